@@ -76,7 +76,8 @@ enum ConfigCommand {
     Check(server::ServerArguments),
 }
 
-/// Words of other tools, and the subcommands that they stand for wherever they are not taken.
+/// Subcommand names of other tools, each with the subcommand that it is an alias for wherever the name is not already
+/// taken.
 const HABITS: [(&str, &str); 8] = [
     ("ls", "list"),
     ("add", "create"),
@@ -99,7 +100,7 @@ fn with_habits(command: clap::Command) -> clap::Command {
     })
 }
 
-/// How long the exit waits for threads, which a disk that hangs would hold for ever.
+/// How long the exit waits for threads, because a disk that hangs would block them forever.
 const THREADS_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Cli {

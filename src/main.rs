@@ -1,6 +1,6 @@
 //! Entry point of the `onggi` binary. The command line is defined in `cli`; the other folders here are crates.
 
-// Its `print!` and `println!` replace the standard ones.
+// This crate's `print!` and `println!` replace the standard macros.
 #[macro_use]
 extern crate onggi_client;
 
@@ -23,8 +23,8 @@ fn main() -> ExitCode {
     maker::run_if_asked().or_else(extractor::run_if_asked).unwrap_or_else(Cli::main)
 }
 
-/// Whether the processor has what `.cargo/config.toml` asks the compiler to use. `is_x86_feature_detected!` would
-/// be replaced by the compiler's own assumption.
+/// Returns whether the processor has the features that `.cargo/config.toml` tells the compiler to use.
+/// `is_x86_feature_detected!` cannot check that, because the compiler would replace it by its own assumption.
 fn has_processor_features() -> bool {
     #[cfg(all(target_arch = "x86_64", target_feature = "sse4.2"))]
     return std::arch::x86_64::__cpuid(1).ecx & (1 << 20) != 0;

@@ -1,9 +1,9 @@
-//! Backup: reads the records and bytes of a cluster as they are stored, and puts them into another one
-//! (docs/internals/backup.md).
-//! Owns: where packs end, and the commands of each step of a restore. Does not own: the files of a backup, and the order
-//! of the steps (`onggi admin backup`).
-//! Invariant: the packs of a user in one group, and their payloads, are of one state. Every step of a restore can be
-//! repeated.
+//! Backup: reads the records and bytes of a cluster as they are stored, and restores them into another cluster
+//! (docs/internals/backup.md). This module splits records into packs, and sends the commands of each step of a restore.
+//! `onggi admin backup` writes the files of a backup, and runs the steps in order.
+//!
+//! Invariant: the packs of a user in one group, and their payloads, come from one consistent state. Every step of a
+//! restore can be repeated.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
@@ -35,20 +35,22 @@ pub const LEVEL: Level = Level::NEWEST;
 /// The first level that has backups.
 const LEVEL_MIN: Level = Level(2);
 
-/// A pack counts records and inline payloads together. A change makes the next backup write about twice the mean.
+/// The mean size of a pack, counting records and inline payloads. One change makes the next backup write about twice
+/// this much.
 const PACK_BYTES_MEAN: u64 = 512 << 10;
 const PACK_BYTES_MAX: u64 = 2 << 20;
-/// A command stays this small, so that it holds up no heartbeat.
+/// The size at which a restore command is split, so that it delays no heartbeat.
 const COMMAND_BYTES: usize = 256 << 10;
 
-/// SHA-256 of the records of a pack. They name its payloads, which never change.
+/// The name of a pack: the SHA-256 of its records. That also covers its payloads, because the records name them and
+/// they never change.
 pub type PackName = [u8; 32];
 
-/// Bytes in chunks that a record references.
+/// A chunked blob that a record references.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReferencedBlob {
     pub blob: BlobId,
-    /// The plain size.
+    /// The size before encryption.
     pub bytes: u64,
     pub chunk_bytes: u32,
 }
@@ -68,11 +70,11 @@ impl ReferencedBlob {
 
 pub struct NextPack {
     pub name: PackName,
-    /// The encoded `Pack` and `PackPayloads`, unless the caller has them.
+    /// The encoded `Pack` and `PackPayloads`, or `None` if the caller already has them.
     pub files: Option<(Bytes, Bytes)>,
 }
 
-/// The packs of the accounts or of a user, in one state of each group.
+/// Iterates over the packs of the accounts or of one user, reading one consistent state of each group.
 pub struct Packs {
     backups: Backups,
     user: Option<UserId>,
@@ -107,8 +109,8 @@ impl Packs {
     }
 }
 
-/// Returns the first pack of a range, and the inline payloads that it names. Whether a pack ends with a record depends
-/// only on that record, up to the limit, so a change leaves the other packs as they were.
+/// Returns the first pack of a range, and the inline payloads that it references. Below the size limit, whether a pack
+/// ends at a record depends only on that record, so a change leaves the other packs as they were.
 fn cut(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
     let (mut pack, mut inline, mut pack_bytes, mut failure) = (Pack::default(), BTreeSet::new(), 0, None);
     view.scan(range.bounds(), &mut |key, value| {
@@ -145,7 +147,7 @@ fn payloads(view: &dyn MetadataView, blobs: BTreeSet<BlobId>) -> Result<PackPayl
     Ok(PackPayloads { payloads: blobs.into_iter().map(read).collect::<Result<_>>()? })
 }
 
-/// Cheap to clone. Refusals are errors of the kind `Conflict`.
+/// The operations of backup and restore. Cheap to clone. Refusals are errors of the kind `Conflict`.
 #[derive(Clone)]
 pub struct Backups {
     metadata: MetadataClient,
@@ -157,7 +159,7 @@ impl Backups {
         Self { metadata, data }
     }
 
-    /// Returns the format level of the records, which must have backups.
+    /// Returns the format level of the cluster. Fails if that level does not support backups.
     pub async fn level(&self) -> Result<Level> {
         match self.metadata.reaches(LEVEL_MIN).await {
             true => Ok(self.metadata.level()),
@@ -165,7 +167,8 @@ impl Backups {
         }
     }
 
-    /// Returns when the cluster was founded, which tells it from others, and the backup that is being restored.
+    /// Returns the time when the cluster was founded, which identifies it, and the time of the backup that is being
+    /// restored, if any.
     pub async fn state(&self) -> Result<(u64, Option<u64>)> {
         let read = |view: &dyn MetadataView| {
             let founded_ms = account::query::cluster(view)?.map_or(0, |cluster| cluster.created_ms);
@@ -187,11 +190,11 @@ impl Backups {
         Ok(Packs { backups: self.clone(), user, view, rest: SystemSpace.all(), next_key: None })
     }
 
-    /// Returns the packs of a user from one of the user's keys on.
+    /// Returns the packs of a user, starting at the owner key `first`.
     async fn packs_from(&self, user: UserId, first: OwnerKey) -> Result<Packs> {
         self.data.readers().backup_begins(user.owner_key());
         let view = self.metadata.hold(Route::Owner(first)).await?;
-        // Read afterwards, so that they include every bucket of that state.
+        // Read the user's keys after taking the view, so that they include every bucket in it.
         let keys = RangeRecord { first, last: self.metadata.keys_of(user).await?.last.max(first) };
         let last = self.metadata.first_part(keys).last;
         let (rest, next_key) = (OwnerSpace::of_range(first, last), keys.after(last).map(|rest| rest.first));
@@ -204,7 +207,7 @@ impl Backups {
         self.data.read_stored(referenced.blob, referenced.bytes, referenced.chunk_bytes, range)
     }
 
-    /// Begins a restore, or goes on with it. Returns whether the records of all users are complete.
+    /// Begins or resumes a restore. Returns whether the records of all users are complete.
     pub async fn begin(&self, backup_ms: u64) -> Result<bool> {
         self.level().await?;
         self.commit(Change::System(SystemChange::Restore(RestoreCluster::BeginRestore { backup_ms }))).await?;
@@ -250,7 +253,7 @@ impl Backups {
         self.commit(Change::Owner { owner: referenced.blob.owner(), change }).await
     }
 
-    /// Call it when all blobs of the user are restored.
+    /// Restores a pack of a user's records. Call it after all blobs of the user are restored.
     pub async fn put_records(&self, backup_ms: u64, user: UserId, pack: Pack, payloads: PackPayloads) -> Result<()> {
         self.check_owners_may_change(backup_ms).await?;
         let rows = by_key(user, pack.rows, |row| OwnerSpace::owner_of(&row.key));
@@ -280,14 +283,15 @@ impl Backups {
         Ok(())
     }
 
-    /// Call it when the records of all users are restored. `has_master_key`: this cluster has that of the backup.
+    /// Restores a pack of account records. Call it after the records of all users are restored. `has_master_key` says
+    /// whether this cluster has the master key of the backup.
     pub async fn put_accounts(&self, backup_ms: u64, mut pack: Pack, has_master_key: bool) -> Result<()> {
         pack.rows.retain(|row| has_master_key || !backup::needs_master_key(&row.key));
         self.put_system_rows(backup_ms, pack.rows).await
     }
 
-    /// Makes the buckets of a user reachable. Call it when the accounts are restored. Returns the names that another user
-    /// has, who got them while the backup was made.
+    /// Restores the bucket names of a user, which makes the buckets reachable. Call it after the accounts are restored.
+    /// Returns the names that another user took while the backup was being made.
     pub async fn name_buckets(&self, backup_ms: u64, user: UserId) -> Result<Vec<String>> {
         if self.metadata.read(Route::System, move |view| account::query::user(view, user)).await?.is_none() {
             return Err(refused(&Refusal::NoSuchUser));
@@ -309,8 +313,9 @@ impl Backups {
         self.commit(Change::System(SystemChange::Restore(RestoreCluster::FinishRestore { backup_ms }))).await
     }
 
-    /// A bucket that was deleted, and created again in another group, while the backup was made is in it twice. No name leads
-    /// to the older one, so nobody could ever free its bytes.
+    /// Drops the older of two buckets with the same name. A bucket that was deleted, and created again in another
+    /// group, while the backup was being made is in the backup twice. No name leads to the older one, so nobody could
+    /// ever free its bytes.
     async fn drop_replaced(&self, backup_ms: u64, user: UserId) -> Result<()> {
         let restore = self.metadata.read(Route::System, backup::restore).await?;
         if restore.is_none_or(|restore| restore.backup_ms != backup_ms) {
@@ -325,7 +330,7 @@ impl Backups {
         let mut newer = None;
         while let Some((name, _, owner, bucket)) = buckets.pop() {
             if newer.as_ref() == Some(&name) {
-                // Refused if it has a locked version.
+                // The command is refused if the bucket has a locked version.
                 self.metadata.commit(Change::Owner { owner, change: OwnerChange::DropBucket { bucket } }).await?;
             }
             newer = Some(name);
@@ -377,7 +382,8 @@ fn refused(refusal: &Refusal) -> Error {
     Error::new(ErrorKind::Conflict, refusal.to_string())
 }
 
-/// Divides items by their keys. What is not the user's goes with the user's own key, where it is refused.
+/// Groups items by owner key. An item that does not belong to the user is put under the user's own key, where it is
+/// refused.
 fn by_key<T>(user: UserId, items: Vec<T>, key_of: impl Fn(&T) -> Option<OwnerKey>) -> BTreeMap<OwnerKey, Vec<T>> {
     let (window, mut by_key) = (spread::window(user.owner_key()), BTreeMap::<OwnerKey, Vec<T>>::new());
     for item in items {

@@ -1,7 +1,6 @@
-//! Metadata client: changes and reads replicated metadata, whichever nodes have the group.
-//! Owns: routing by owner, request IDs and times, the limit on concurrent proposals.
-//! Does not own: the meaning of a change (`apply`), consensus (`raft`), finding the leader (`proposer`), getting a
-//! state to read (`reader`).
+//! Metadata client: changes and reads replicated metadata, whichever nodes have the group. It routes by owner, assigns
+//! request IDs and times, and limits concurrent proposals. `proposer` finds the leader, `reader` gets a state to read,
+//! `raft` does consensus, and `apply` decides what a change means.
 
 mod admission;
 pub mod bucket_steps;
@@ -46,7 +45,8 @@ pub use held_view::HeldView;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;
 
-/// Log entries of one change: enough to check the locks of a billion versions. Two opposite renames would never end.
+/// The most log entries for one change: enough to check the locks of a billion versions. Without a limit, two opposite
+/// renames would never end.
 const ENTRIES_MAX: usize = 100_000;
 
 /// The part of the key space that a read is about.
@@ -99,7 +99,7 @@ impl MetadataClient {
         self.commit_for(None, change)
     }
 
-    /// Like `commit`. The events of an owner's change name `request`, once all nodes can store it.
+    /// Like `commit`, but the events that an owner's change causes record `request`, once all nodes can store it.
     pub async fn commit_for(&self, request: Option<&EventRequest>, mut change: Change) -> Result<Outcome> {
         if let Change::Owner { owner, change } = &mut change
             && let Some((bucket, quota_bytes)) = change.quota_mut()
@@ -161,7 +161,8 @@ impl MetadataClient {
         reader::unboxed(self.inner.reader.own_copy()?.answer(&self.inner.reader, reader::boxed(query)).await)
     }
 
-    /// Like `read`, for several queries on the same state, such as the pages of a listing.
+    /// Returns a view as current as that of `read`, for several queries on the same state, such as the pages of a
+    /// listing.
     pub async fn hold(&self, route: Route) -> Result<HeldView> {
         HeldView::open(self.inner.reader.clone(), route).await
     }
@@ -216,7 +217,8 @@ impl MetadataClient {
         self.inner.reader.group_of(owner)
     }
 
-    /// Returns a value that changes with every change in the route's group. The system group is read on this node.
+    /// Returns a value that changes with every change in the route's group. For the system group, it comes from this
+    /// node's own copy.
     pub async fn log_position(&self, route: Route) -> Result<Option<Bytes>> {
         let applied = |group| move |view: &dyn MetadataView| view.get(&GroupSpace(group).applied());
         match route {
@@ -239,12 +241,13 @@ impl MetadataClient {
         &self.inner.clock
     }
 
-    /// Returns the time that has come for certain. Whatever deletes or unlocks goes by it.
+    /// Returns the earliest that the current time can be. Anything that deletes or unlocks must use this time.
     pub fn now_ms(&self) -> u64 {
         self.inner.clock.range().earliest_ms
     }
 
-    /// Returns the time by which whatever grants access is dated and expires.
+    /// Returns the latest that the current time can be. Anything that grants access is dated, and expires, by this
+    /// time.
     pub fn latest_time(&self) -> LatestTime {
         LatestTime { unix_ms: self.inner.clock.range().latest_ms }
     }

@@ -1,6 +1,6 @@
-//! Cluster clock: the time by which a node dates, deletes and unlocks (docs/internals/time.md).
-//! Owns: the estimate that all nodes of a host share, and reading it.
-//! Does not own: how it follows from the clocks (`estimate`), asking other hosts (`sync`), the file (`checkpoint`).
+//! Cluster clock: the time by which a node dates, deletes and unlocks (docs/internals/time.md). This module holds the
+//! estimate that all nodes of a host share. `estimate` derives it from the clocks, `sync` asks other hosts, and
+//! `checkpoint` saves it in a file.
 
 mod checkpoint;
 mod estimate;
@@ -18,7 +18,7 @@ use crate::id::HostId;
 pub use estimate::{ClockStatus, FAR_OFF_MS, TimeRange};
 pub(crate) use sync::ClockSync;
 
-/// What the nodes of one host share. Cheap to clone.
+/// The time estimate that the nodes of one host share. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HostTime(Arc<Mutex<Option<Shared>>>);
 
@@ -31,7 +31,7 @@ struct Shared {
     asked_at: Option<Instant>,
 }
 
-/// Cheap to clone. As a `Clock`, it shows the earliest time.
+/// The time that the cluster agrees on. Cheap to clone. As a `Clock`, it returns the earliest possible time.
 #[derive(Clone)]
 pub struct ClusterClock {
     machine: Arc<dyn Clock>,
@@ -56,7 +56,8 @@ impl ClusterClock {
         self.with(|shared, _| shared.estimate.is_far_off(host))
     }
 
-    /// Takes the operator's word that this machine's clock is right. A majority of the machines still overrules it.
+    /// Accepts the operator's confirmation that this machine's clock is right. A majority of the machines still
+    /// overrules it.
     pub fn confirm(&self) {
         self.with(|shared, now| shared.estimate.confirm(now));
     }
@@ -81,7 +82,8 @@ impl Clock for ClusterClock {
     }
 }
 
-/// Ids have 47 bits for a time. With this limit, sums and differences of times cannot overflow.
+/// Converts a time to `i64`, capped at the 47 bits that ids have for a time. With this limit, sums and differences of
+/// times cannot overflow.
 fn signed(ms: u64) -> i64 {
     ms.min(1 << 47) as i64
 }

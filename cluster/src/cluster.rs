@@ -1,6 +1,5 @@
-//! Cluster: this node's part of the replicated metadata and of the stored bytes.
-//! Owns: the order in which groups, clients and background tasks start and stop.
-//! Does not own: the work of these components.
+//! Cluster: this node's part of the replicated metadata and of the stored bytes. This module starts and stops the
+//! groups, clients and background tasks in the right order, and reports their status.
 
 mod options;
 mod start;
@@ -46,8 +45,8 @@ pub struct ClusterStatus {
     pub sweep: SweepStatus,
     pub replication: ReplicationStatus,
     pub lifecycle: LifecycleStatus,
-    /// Whether no groups are moved, because too many nodes appear to be lost at once. Set only on the leader of the
-    /// system group.
+    /// Whether moves of groups are suspended, because too many nodes appear to be lost at once. Set only on the leader
+    /// of the system group.
     pub repair_is_held: bool,
     /// Format level of the data that this node writes for other nodes.
     pub level: Level,
@@ -61,7 +60,7 @@ pub struct GroupWithoutQuorum {
     pub silent: Vec<NodeId>,
 }
 
-/// Cheap to clone. All clones share the same state.
+/// A handle to this node's part of the cluster. Clones are cheap and share the same state.
 #[derive(Clone)]
 pub struct Cluster {
     inner: Arc<ClusterParts>,
@@ -100,7 +99,7 @@ impl Cluster {
         self.inner.data.client().clone()
     }
 
-    /// Reports the load of each group, and splits groups.
+    /// Returns the component that reports the load of each group, and splits groups.
     pub fn load_reporter(&self) -> &LoadReporter {
         &self.inner.load_reporter
     }
@@ -163,7 +162,8 @@ impl Cluster {
         self.inner.groups.all().iter().any(|group| group.voters().into_iter().eq([self.inner.node]))
     }
 
-    /// Whether this node has a replica that its status lacks, because the install of a large snapshot must end first.
+    /// Returns whether this node has a replica that is not in its status yet, because the install of a large snapshot
+    /// must end first.
     pub fn has_late_groups(&self) -> bool {
         self.inner.groups.has_late_groups()
     }
@@ -173,7 +173,8 @@ impl Cluster {
         self.inner.engine.log_store().state(GroupId::SYSTEM.0).is_ok_and(|state| state.promised.is_some())
     }
 
-    /// Whether all groups that belong on this node are open, and have what it promised before it lost their logs.
+    /// Returns whether all groups that belong on this node are open, and again have all entries that this node had
+    /// acknowledged before it lost their logs.
     pub async fn has_caught_up(&self) -> bool {
         let placement = self.placement();
         let here = placement.known_groups().filter(|group| placement.replicas(*group).contains(&self.inner.node));
@@ -235,7 +236,7 @@ impl Cluster {
         self.inner.groups.all().iter().filter_map(|group| group.work()).collect()
     }
 
-    /// Returns what may fail at this moment, as far as this node knows.
+    /// Returns which failures the cluster can tolerate at this moment, as far as this node knows.
     pub fn safety(&self) -> Safety {
         let spaces = self.inner.data.spaces();
         let rate = self.inner.groups.repair_rate().expected(self.inner.data.repaired_bytes_per_second());
@@ -249,12 +250,12 @@ impl Cluster {
         self.placement().role(self.inner.node).tier == Tier::Fast
     }
 
-    /// Returns what this node's data directory lies on, if that is known.
+    /// Returns the device of this node's data directory, if it is known.
     pub fn device(&self) -> Option<Device> {
         self.inner.data.conditions().device()
     }
 
-    /// Returns how fast this node may repair at this moment if clients are served.
+    /// Returns this node's current rate limit for repairs while it serves clients.
     pub fn repair_limit_bytes_per_second(&self) -> u64 {
         self.inner.groups.repair_rate().bytes_per_second()
     }
@@ -313,7 +314,8 @@ impl Cluster {
         let handed_over = led.filter_map(|group| {
             let is_able = |voter: &NodeId| *voter != self.inner.node && self.is_up(*voter) && !self.is_slow(*voter);
             let others = group.voters().into_iter().filter(is_able);
-            // Under load every voter lacks the last entries. It gets them, since the leader takes no new ones.
+            // Under load every voter lacks the last entries. The successor still catches up, since the leader accepts
+            // no new ones.
             let (_, successor) = others.filter_map(|voter| Some((group.entries_behind(voter)?, voter))).min()?;
             Some(async move { group.transfer_leader(successor, limit).await })
         });

@@ -1,6 +1,6 @@
-//! Data path: writes the bytes of objects to their replicas and reads them back (docs/internals/volumes.md).
-//! Owns: splitting bodies into chunks, verified reads, and freeing blobs that no record refers to.
-//! Does not own: where a chunk is on disk (storage engine), which blob a version refers to (`metadata`).
+//! Data path: writes the bytes of objects to their replicas and reads them back (docs/internals/volumes.md). It splits
+//! bodies into chunks, verifies reads, and frees blobs that no record refers to. The storage engine knows where a chunk
+//! is on disk, and `metadata` which blob a version refers to.
 
 mod blob_changes;
 mod chunk_message;
@@ -71,11 +71,11 @@ pub use write::BlobWriter;
 pub struct DataOptions {
     pub inline_bytes_max: u32,
     pub chunk_bytes: u32,
-    /// Smaller shards would need more operations of the disks than copies.
+    /// The smallest shard. Smaller shards would need more disk operations than copies.
     pub shard_bytes_min: u64,
     pub background_bodies_max: usize,
     pub code: Code,
-    /// `None`: bodies are stored as they are.
+    /// Encryption at rest. With `None`, bodies are stored unencrypted.
     pub encryption: Option<Encryption>,
 }
 
@@ -90,13 +90,14 @@ impl DataOptions {
         Self { chunk_bytes: (self.chunk_bytes / crowd.max(1)).max(least), ..self.clone() }
     }
 
-    /// Returns into how many data shards a body may be divided, whose first chunk has this size.
+    /// Returns the most data shards for a body whose first chunk has this size.
     fn data_shards_max(&self, chunk_bytes: usize) -> u64 {
         (chunk_bytes as u64 / self.shard_bytes_min).min(self.code.data_shards_max().into())
     }
 
-    /// Returns whether a body, whose first chunk has this size, is so small that seeks are all that its read costs. On hard
-    /// disks and beside metadata disks it is replicated, because each shard on a hard disk is another seek.
+    /// Returns whether a body whose first chunk has this size is so small that seeks dominate the cost of reading it.
+    /// Such a body is replicated on hard disks and where there are metadata disks, because each shard on a hard disk is
+    /// another seek.
     fn is_worth_one_seek(&self, chunk_bytes: usize) -> bool {
         (chunk_bytes as u64) < (4 * self.shard_bytes_min).min(self.chunk_bytes.into())
     }
@@ -104,10 +105,11 @@ impl DataOptions {
 
 /// Number of concurrent bodies up to which chunks have the full size.
 const WRITERS_OF_FULL_CHUNKS_MAX: usize = 4;
-/// With smaller chunks, the work for each chunk (a hop, an index entry) would outweigh the saved memory.
+/// The smallest chunk size under load. With smaller chunks, the work for each chunk (a network hop, an index entry)
+/// would outweigh the saved memory.
 const CHUNK_BYTES_MIN: u32 = 256 * 1024;
 
-/// Cheap to clone.
+/// Writes and reads the bodies of objects. Cheap to clone.
 #[derive(Clone)]
 pub struct DataClient {
     inner: Arc<DataClientParts>,
@@ -168,7 +170,8 @@ impl DataClient {
         self.inner.readers.pin(in_chunks.filter_map(content_blob).collect())
     }
 
-    /// With another key than the cluster's, other nodes could not read what this one writes.
+    /// Returns the encryption settings, unless this node's master key may not be the cluster's. Other nodes could then
+    /// not read what this one writes.
     fn encryption(&self) -> Option<&Encryption> {
         self.inner.options.encryption.as_ref().filter(|encryption| !encryption.options.key.is_doubted())
     }
@@ -189,14 +192,14 @@ impl DataClient {
     }
 
     /// Returns a writer for one uploaded body. If it is dropped or never committed, the sweep frees its bytes.
-    /// `is_encrypted` asks for encryption, which the options of the node can choose for all.
+    /// `is_encrypted` requests encryption; the node's options may also turn it on for all bodies.
     pub fn blob_writer(&self, owner: OwnerKey, is_encrypted: bool) -> BlobWriter {
         let key = self.encryption().filter(|encryption| encryption.applies(is_encrypted));
         self.writer(owner, key.map(|encryption| encryption.options.key.clone()))
     }
 
-    /// Returns a writer for a body from another region, which is encrypted, because it may be so there. During an upgrade
-    /// it is stored plain, unless every body must be encrypted.
+    /// Returns a writer for a body from another region. The body is encrypted, because it may be encrypted at its
+    /// source. During an upgrade it is stored unencrypted, unless every body must be encrypted.
     pub fn replica_writer(&self, owner: OwnerKey) -> Result<BlobWriter> {
         match &self.inner.options.encryption {
             Some(encryption) if self.encrypts_all() && !encryption.applies(true) => {
@@ -228,7 +231,7 @@ impl DataClient {
         Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(bytes))
     }
 
-    /// Like `read`, but does not decrypt: `range` is one of the stored bytes.
+    /// Like `read`, but does not decrypt, so `range` refers to the stored bytes.
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
         let content = Content::Blob { blob, chunk_bytes };
         let stored = read::read(&self.inner.replicas, &self.inner.budget, &content, stored_bytes(blob, bytes), range);

@@ -1,8 +1,7 @@
 //! Format level: the version of the formats in which this node writes data for other nodes
-//! (docs/internals/data-layout.md).
-//! Owns: the newest level of this release, and the cluster's level as far as this node knows it.
-//! Does not own: the cluster's level itself, which the system group decides (`metadata::apply`). A node that does not
-//! know the current level yet writes older formats, which every release can read.
+//! (docs/internals/data-layout.md). This module holds the newest level of this release, and the cluster's level as far
+//! as this node knows it. The system group decides the cluster's level (`metadata::apply`). A node that does not know
+//! the current level yet writes older formats, which every release can read.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::metadata::membership::LevelsRecord;
 /// How long a node may take after its start to learn the cluster's level from the system group.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
-/// Cheap to clone. All clones share the same state.
+/// The format level as this node knows it. Clones are cheap and share the same state.
 #[derive(Clone, Debug)]
 pub struct FormatLevel {
     newest: Level,
@@ -56,8 +55,8 @@ impl FormatLevel {
         level <= self.newest && tokio::time::timeout(HEARD_WITHIN, risen).await.is_ok_and(|risen| risen.is_ok())
     }
 
-    /// Notes that the cluster is at `level`, as a record or a proposed command says. Fails if this release does not
-    /// support it.
+    /// Records that the cluster is at `level`, according to a record or a proposed command. Fails if this release does
+    /// not support it.
     pub fn heard(&self, level: Level) -> Result<()> {
         // This runs for each applied command, but the level changes only during an upgrade.
         if level > *self.cluster.borrow() {

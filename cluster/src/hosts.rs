@@ -1,8 +1,9 @@
-//! What only the process of a host knows, and repairs depend on: whether it serves clients, how much repairs delay them,
-//! which of its disks it has marked failed (docs/internals/volumes.md, "The pace"), and their kinds.
-//! Owns: when a host counts as idle, asking the other hosts (`HOST_STATE`), and the encoding of that call.
-//! Invariant: a host that is up and gives no answer, like one of an earlier release, is busy, allows repairs their whole
-//! rate, and has lost no disk.
+//! The state that only the process of a host knows, and on which repairs depend: whether it serves clients, how much
+//! repairs delay them, which of its disks it has marked failed (docs/internals/volumes.md, "The pace"), and their
+//! kinds. Nodes poll the other hosts for it (`HOST_STATE`).
+//!
+//! Invariant: a host that is up and gives no answer, like one of an earlier release, counts as busy, allows repairs
+//! their whole rate, and has lost no disk.
 
 mod repair_share;
 
@@ -26,12 +27,12 @@ use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
-/// Longer than the pauses of a client that sends one request after the other, and than `ASK_INTERVAL`, so that other
-/// hosts miss no request.
+/// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
+/// request after the other, and than `ASK_INTERVAL`, so that other hosts miss no request.
 const IDLE_AFTER: Duration = Duration::from_millis(500);
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
 const CALL_LIMIT: Duration = Duration::from_millis(500);
-/// How long other hosts are asked after somebody wanted to know. So a cluster without repairs makes no calls.
+/// How long other hosts are polled after their state was last needed. So a cluster without repairs makes no calls.
 const ASK_FOR: Duration = Duration::from_secs(60);
 
 /// The host of this process. Cheap to clone; all its nodes share it.
@@ -48,7 +49,7 @@ pub struct ThisHost {
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for the state of a host")]
 struct HostQuestion {
-    /// The node that asks has repaired something since its last question.
+    /// The caller has repaired something since its last request.
     has_repaired: bool,
 }
 
@@ -67,7 +68,7 @@ impl Default for HostState {
 }
 
 impl ThisHost {
-    /// Notes that a client's request or a piece of a body has passed.
+    /// Records client traffic: a request or a piece of a body.
     pub fn note_use(&self) {
         *self.last_use.lock() = Some(Instant::now());
     }
@@ -76,7 +77,7 @@ impl ThisHost {
         self.last_use.lock().is_none_or(|last| last.elapsed() >= IDLE_AFTER)
     }
 
-    /// Notes that the disk of this node is not used any more.
+    /// Records that the disk of `node` has failed and is no longer used.
     pub fn note_failed(&self, node: NodeId) {
         self.failed.lock().insert(node);
     }
@@ -85,7 +86,8 @@ impl ThisHost {
         self.failed.lock().remove(&node);
     }
 
-    /// Must be called before a new disk is admitted: from then on it counts, and it reports its kind only later.
+    /// Records the kind of a disk. Must be called before a new disk is admitted, because the disk counts from then on,
+    /// and reports its kind only later.
     pub fn note_kind(&self, disk: DiskId, kind: DiskKind) {
         self.kinds.lock().insert(disk, kind);
     }
@@ -132,7 +134,8 @@ impl ThisHost {
     }
 }
 
-/// All hosts of the cluster. The first question begins to ask the others. Cheap to clone; all clones share their state.
+/// The state of all hosts of the cluster. The first query starts polling the other hosts. Clones are cheap and share
+/// their state.
 #[derive(Clone, Default)]
 pub struct Hosts {
     here: ThisHost,
@@ -141,11 +144,11 @@ pub struct Hosts {
 
 #[derive(Default)]
 struct Others {
-    /// What all of them said together.
+    /// The combined answers of all other hosts.
     state: Mutex<HostState>,
     wanted_until: Mutex<Option<Instant>>,
     wanted: Notify,
-    /// Since they were last asked.
+    /// Whether this node has repaired something since the other hosts were last polled.
     has_repaired: AtomicBool,
 }
 
@@ -167,7 +170,8 @@ impl Hosts {
         self.keep_asking();
     }
 
-    /// Returns the least share of their rate that any host allows repairs. This asks nobody; `note_repair` does.
+    /// Returns the smallest percentage of the repair rate that any host allows. This does not start polling;
+    /// `note_repair` does.
     pub fn repair_percent(&self) -> u32 {
         self.here.repair_percent().min(self.others.state.lock().repair_percent).max(PERCENT_MIN)
     }
@@ -183,7 +187,7 @@ impl Hosts {
         self.others.wanted.notify_one();
     }
 
-    /// Runs on `node` until it is dropped.
+    /// Polls the other hosts from `node` while their state is needed. Runs until it is dropped.
     pub async fn run(self, node: NodeId, peers: Peers, placement: PlacementView) {
         loop {
             self.others.wanted.notified().await;

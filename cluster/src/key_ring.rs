@@ -1,6 +1,7 @@
-//! Key ring: seals the keys of objects under named keys, and opens them (docs/s3/encryption.md).
-//! Owns: what wraps the versions of a named key, and how long an unwrapped one stays in memory.
-//! Does not own: the records (`metadata::named_key`), which objects get a named key (the callers).
+//! Key ring: seals the keys of objects under named keys, and opens them (docs/s3/encryption.md). The versions of a
+//! named key are wrapped by the master key or an external service, and cached unwrapped for a short time.
+//! `metadata::named_key` defines the records, and the callers decide which objects get a named key.
+//!
 //! Invariant: no key is stored or logged in the clear. Each use reads the record, so a disabled key opens nothing.
 
 pub mod deletion;
@@ -25,18 +26,19 @@ use crate::metadata::named_key::{self, DEFAULT_KEY, KeyChange, NamedKeyRecord, S
 use crate::metadata::secret_box::SecretBox;
 use crate::metadata::system_change::SystemChange;
 
-/// How long an unwrapped version is used. So an outside service is asked once in this time, however many objects are
-/// read, and what is revoked there ends here as soon.
+/// How long an unwrapped version is cached. An external service is asked once in this time, however many objects are
+/// read, and a revocation there takes effect here within it.
 const UNWRAPPED_FOR: Duration = Duration::from_secs(10);
 
-/// Versions that a rotation wraps at once.
+/// How many versions a rotation wraps concurrently.
 const WRAPS_AT_ONCE: usize = 8;
 
 type KeyBytes = [u8; 32];
 
-/// Keeps keys that never leave it, and encrypts other keys with them.
+/// A service that holds keys which never leave it, and encrypts other keys with them.
 pub trait KeyService: Send + Sync + 'static {
-    /// Fails with `Unavailable` if it is worth trying again, and with `Conflict` if the service refuses.
+    /// Encrypts `plain` with the key `name`. Fails with `Unavailable` if it is worth trying again, and with `Conflict`
+    /// if the service refuses.
     fn wrap<'a>(&'a self, name: &'a str, plain: &'a [u8]) -> BoxFuture<'a, Result<Bytes>>;
 
     fn unwrap<'a>(&'a self, name: &'a str, wrapped: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>>>;
@@ -67,7 +69,7 @@ pub enum KeyFault {
 }
 
 impl KeyFault {
-    /// `kind`: of the faults that only an operator can end.
+    /// Converts the fault to an error. Faults that only an operator can fix get `kind`.
     pub fn into_error(self, kind: ErrorKind) -> Error {
         match self {
             Self::Failed(error) => error,
@@ -99,16 +101,16 @@ impl KeyChoice {
     }
 }
 
-/// A version that is unwrapped by the first request that needs it, and when that began.
+/// A cache entry: when it was created, and the key version, which the first request that needs it unwraps.
 type Unwrapped = (Instant, Arc<OnceCell<Result<KeyBytes, Arc<Error>>>>);
 
-/// Cheap to clone.
+/// Seals and opens the keys of objects. Cheap to clone.
 #[derive(Clone)]
 pub struct KeyRing {
     metadata: MetadataClient,
     master: Arc<SecretBox>,
     outside: Option<Arc<dyn KeyService>>,
-    /// By the wrapped bytes.
+    /// The cache of unwrapped versions, keyed by their wrapped bytes.
     unwrapped: Arc<Mutex<HashMap<Bytes, Unwrapped>>>,
 }
 
@@ -133,7 +135,7 @@ impl KeyRing {
         self.seal(owner, choice, &self.unseal(sealed).await?).await
     }
 
-    /// Returns the change that creates a key. `outside`: the key of the outside service that wraps it.
+    /// Returns the change that creates a key. `outside` names the key of the external service that wraps it.
     pub async fn creation(
         &self,
         name: &str,
@@ -141,13 +143,13 @@ impl KeyRing {
         outside: Option<String>,
     ) -> Result<KeyChange, KeyFault> {
         let wrapped = self.wrap(name, outside.as_deref(), &rand::random()).await?;
-        // A service that may only encrypt would take objects that nobody can read.
+        // Test decryption too, because a service that may only encrypt would accept objects that nobody can read.
         self.unwrap(name, outside.as_deref(), &wrapped).await?;
         Ok(KeyChange::CreateKey { user, outside, wrapped })
     }
 
-    /// Returns the change that adds a version. The others are wrapped anew, so that the outside service can retire the
-    /// old versions of its own key.
+    /// Returns the change that adds a version. The existing versions are wrapped again, so that the external service
+    /// can retire the old versions of its own key.
     pub async fn rotation(&self, key: &NamedKeyRecord) -> Result<KeyChange, KeyFault> {
         let (name, outside) = (key.name.as_str(), key.outside.as_deref());
         let again = |wrapped: Bytes| async move {
@@ -160,12 +162,12 @@ impl KeyRing {
         Ok(KeyChange::RotateKey { first: key.versions.first().cloned().unwrap_or_default(), versions })
     }
 
-    /// Returns a key that new objects in the buckets of `owner` may get.
+    /// Returns the named key if new objects in the buckets of `owner` may use it. Creates the default key on first use.
     pub async fn usable(&self, owner: UserId, name: &str) -> Result<NamedKeyRecord, KeyFault> {
         let key = match self.enabled(name).await {
             Err(KeyFault::Missing(_)) if name == DEFAULT_KEY => {
                 let change = self.creation(name, None, None).await?;
-                // It is refused if another request was faster.
+                // The creation is refused if another request was faster, which is fine.
                 self.metadata
                     .commit(Change::System(SystemChange::ChangeNamedKey { name: name.into(), change }))
                     .await?;
@@ -198,7 +200,7 @@ impl KeyRing {
     async fn unseal(&self, sealed: &SealedKey) -> Result<KeyBytes, KeyFault> {
         let key = self.enabled(&sealed.name).await?;
         let opened = self.version(&key, sealed.version).await?.open(&sealed.context, &sealed.sealed);
-        // The object's key was deleted, and this is a later one of the same name.
+        // If this fails, the object's key was deleted, and this is a later key of the same name.
         opened.ok().and_then(|plain| plain.try_into().ok()).ok_or(KeyFault::Missing(key.name))
     }
 
@@ -214,7 +216,7 @@ impl KeyRing {
         };
         let (name, outside) = (&key.name, key.outside.as_deref());
         let service = self.service(name, outside)?;
-        // Those who wait share a failure, too: otherwise each would wait for the timeouts of all before it.
+        // Waiting requests share a failure too. Otherwise each would wait for the timeouts of all before it.
         let attempt = || async {
             let plain = unwrap(service, outside.unwrap_or(name), wrapped).await;
             plain.inspect_err(|_| drop(self.unwrapped.lock().remove(wrapped))).map_err(Arc::new)

@@ -1,8 +1,9 @@
 //! Losses: finds the objects and files whose bytes cannot be read, and gives up what only lost disks had
-//! (docs/internals/losses.md).
-//! Does not own: groups without a majority (`recovery`), and the moves that follow a declaration (`placement`).
-//! Invariants: no record of a user changes. A volume gets a new disk without its bytes only if those that were not declared
-//! lost could restore none of them. Every step can be repeated.
+//! (docs/internals/losses.md). `recovery` handles groups without a majority, and `placement` the moves that follow a
+//! declaration.
+//!
+//! Invariants: no record of a user changes. A volume gets a new disk without its bytes only if the disks that were not
+//! declared lost could restore none of them. Every step can be repeated.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -27,17 +28,17 @@ use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{bucket, upload};
 
-/// The level at which all nodes say what they have.
+/// The format level from which all nodes can report what they store.
 const LEVEL: Level = Level(3);
 
-/// A page ends after so many records, or after the record with which it has so many blobs.
+/// A page ends after this many records, or after the record with which it has this many blobs.
 const PAGE_RECORDS: usize = 2000;
 const PAGE_BLOBS: usize = 4096;
 
-/// Rounds over all volumes. Each gives a volume one new disk, or meets a change by the leader.
+/// The most rounds over all volumes. In each, a volume gets one new disk, or conflicts with a change by the leader.
 const ROUNDS_MAX: usize = 64;
 
-/// Something of a user that cannot be read.
+/// An object or file that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
     pub bucket: String,
@@ -50,14 +51,14 @@ pub struct Lost {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LostKind {
     Object,
-    /// Of an object, with the id that clients see.
+    /// An older version of an object, with the version id that clients see.
     OlderVersion(String),
     File,
     OlderRevision,
     InTrash,
 }
 
-/// Where a declaration goes on: at this disk, after this blob.
+/// Where a declaration of lost disks continues: at this disk, after this blob.
 pub type Position = (NodeId, Option<BlobId>);
 
 /// A record, and the blobs of its bytes.
@@ -67,7 +68,7 @@ struct Row {
     blobs: Vec<(BlobId, u64, u32)>,
 }
 
-/// Cheap to clone.
+/// Finds and gives up lost data. Cheap to clone.
 #[derive(Clone)]
 pub struct Losses {
     metadata: MetadataClient,
@@ -97,7 +98,7 @@ impl Losses {
         let name = move |view: &dyn MetadataView| {
             let mut lost = Vec::new();
             for row in &rows {
-                // What was deleted meanwhile is gone from the disks, too.
+                // Skip what was deleted meanwhile, which is gone from the disks too.
                 if upload::query::blob_is_referenced(view, row.blobs[0].0)? {
                     lost.extend(describe(view, row)?);
                 }
@@ -129,7 +130,8 @@ impl Losses {
         Ok(unreadable)
     }
 
-    /// Makes one step of giving up what only these nodes had. Returns where the next one begins, or `None` after the last.
+    /// Runs one step of giving up the data that only the `lost` nodes had. Returns where the next step begins, or
+    /// `None` after the last.
     pub async fn declare(&self, lost: &[NodeId], at: Option<Position>) -> Result<Option<Position>> {
         self.check_level().await?;
         let placement = self.placement(lost).await?;
@@ -157,7 +159,7 @@ impl Losses {
         Err(Error::new(ErrorKind::Unavailable, "the volumes keep changing: repeat the command"))
     }
 
-    /// Returns the current placement, unless one of the nodes is not lost.
+    /// Returns the current placement. Fails if one of the `lost` nodes is unknown or up.
     async fn placement(&self, lost: &[NodeId]) -> Result<Placement> {
         let placement = self.metadata.read(Route::System, |view| Placement::read(view)).await?;
         let placement = placement.ok_or_else(|| Error::new(ErrorKind::Unavailable, "the cluster is being founded"))?;
@@ -172,7 +174,7 @@ impl Losses {
         Ok(placement)
     }
 
-    /// Returns `false` if the volume has changed meanwhile.
+    /// Commits a change of a volume. Returns `false` if the volume has changed meanwhile.
     async fn commit(&self, change: SystemChange) -> Result<bool> {
         match self.metadata.commit(Change::System(change)).await? {
             Outcome::Done => Ok(true),
@@ -273,7 +275,7 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
     Ok((rows, None))
 }
 
-/// Returns `None` for a record of a bucket that was dropped.
+/// Returns the bucket, name and kind of a lost record, or `None` if its bucket was dropped.
 fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<Lost>> {
     let (Key::Bucket(space, key), Some(mut naming)) = (key::parse(&row.key)?, Naming::read(&row.key, &row.value)?)
     else {

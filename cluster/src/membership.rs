@@ -1,7 +1,7 @@
-//! Membership: how a node joins a cluster, and what it records about itself.
-//! Owns: join tokens, region tokens, the call with which an invited node joins, the records that the founder creates,
-//! and the addresses that a node announces.
-//! Does not own: the records and their rules (`metadata`), certificates (`peer::authority`), files on disk (the node).
+//! Membership: how a node joins a cluster, and what it records about itself. This covers join tokens, region tokens,
+//! the call with which an invited node joins, the records that the founder creates, and the addresses that a node
+//! announces. The records and their rules are in `metadata`, certificates in `peer::authority`, and the files on disk
+//! in the node crate.
 
 mod announce;
 mod founder;

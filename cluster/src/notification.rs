@@ -1,7 +1,7 @@
-//! Notification sender: sends events of buckets to notification targets (docs/s3/notifications.md).
-//! Owns: the order of events for each key, and the pauses for targets that fail or ask for one.
-//! Does not own: which events are recorded (`metadata::apply`), and their transport (`NotificationLink`, from the
-//! caller).
+//! Notification sender: sends events of buckets to notification targets (docs/s3/notifications.md). It keeps the events
+//! of each key in order, and pauses targets that fail or ask for a pause. `metadata::apply` records the events, and the
+//! caller provides the transport (`NotificationLink`).
+//!
 //! Invariant: an event is deleted only after its target accepted it or was removed. Targets do not wait for each other.
 
 use std::collections::{BTreeMap, HashMap};
@@ -30,7 +30,7 @@ use crate::metadata::view::MetadataView;
 
 /// Maximum delay before an event is sent, if nothing else holds it up.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Number of events that are read together and settled by one command.
+/// Number of events that are read together, and acknowledged by one command.
 const PAGE: usize = 256;
 /// Number of events of a page that are sent at the same time. Each is for a different key.
 const TOLD_AT_ONCE: usize = 16;
@@ -55,7 +55,7 @@ pub trait NotificationLink: Send + Sync + 'static {
 /// Why a target did not accept an event, in words for operators, and what this means for other events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeliveryError {
-    /// The target may accept other events.
+    /// The target refused this event, but may accept others.
     Refused(String),
     /// The target accepts no events at the moment. `rest` is the pause that it asks for.
     Unavailable { why: String, rest: Option<Duration> },
@@ -79,7 +79,7 @@ pub struct NotificationStatus {
     pub dropped: u64,
 }
 
-/// Cheap to clone.
+/// Delivers the queued events of the groups that this node leads. Cheap to clone.
 #[derive(Clone)]
 pub struct NotificationSender {
     metadata: MetadataClient,
@@ -103,7 +103,7 @@ struct Rest {
     target: Arc<NotificationTargetRecord>,
 }
 
-/// A user, the name of a target that events of the user's buckets are sent to, and the key under which they wait.
+/// Identifies a queue of events: the user, the name of the target, and the owner key under which the events wait.
 type Place = (UserId, String, OwnerKey);
 
 /// Result of sending a page of events.
@@ -123,7 +123,8 @@ impl NotificationSender {
         *self.status.lock()
     }
 
-    /// Can be cancelled at any point: events that were sent but not settled are sent again.
+    /// Sends events until `stop`. It can be cancelled at any point: events that were sent but not yet deleted are sent
+    /// again.
     pub async fn run(self, stop: CancellationToken) {
         stop.run_until_cancelled(self.look_after_all()).await;
     }
@@ -152,7 +153,7 @@ impl NotificationSender {
         }
     }
 
-    /// Returns where events are waiting, in the groups that this node leads.
+    /// Returns the queues that have waiting events, in the groups that this node leads, and updates the status.
     async fn look(&self, users: &[(UserId, RangeRecord)]) -> Vec<Place> {
         let (mut places, mut status, mut led) = (Vec::new(), NotificationStatus::default(), Vec::new());
         for (user, keys) in users {
@@ -184,7 +185,7 @@ impl NotificationSender {
         }
     }
 
-    /// Runs until no events are waiting, or another node leads the group.
+    /// Sends the events of one queue until none are waiting, or another node leads the group.
     async fn try_to_tell_all(&self, place: &Place) -> Result<()> {
         let (mut pause, mut known_problem) = (PAUSE_MIN, String::new());
         while self.metadata.leads(place.2) {
@@ -204,7 +205,7 @@ impl NotificationSender {
         Ok(())
     }
 
-    /// Returns `None` if no events are waiting.
+    /// Sends the next page of a queue. Returns `None` if no events are waiting.
     async fn tell_page(&self, (user, target, owner): &Place) -> Result<Option<PageResult>> {
         let (user, owner, name) = (*user, *owner, target.clone());
         let read = move |view: &dyn MetadataView| notification::query::events(view, owner, &name, PAGE);
@@ -299,7 +300,7 @@ fn notified_keys(view: &dyn MetadataView) -> Result<Vec<(UserId, RangeRecord)>> 
     users.into_iter().map(|user| Ok((user, spread::keys_of(view, user)?))).collect()
 }
 
-/// Returns the counts of each target under each of the keys.
+/// Returns the event counts of each target under each of the keys.
 fn counts_in(view: &dyn MetadataView, keys: RangeRecord) -> Result<Vec<(OwnerKey, String, EventCounts)>> {
     let mut all = Vec::new();
     for owner in spread::keys_in(view, keys)? {

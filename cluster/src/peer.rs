@@ -1,6 +1,6 @@
-//! Peer: how the nodes of a cluster call each other.
-//! Owns: the contract of a call (caller, method, time limit, meaning of a failure), and its transports.
-//! Does not own: what a method does (its handler's module), who is a member (the system group).
+//! Peer: how the nodes of a cluster call each other. This module defines the contract of a call (caller, method, time
+//! limit, meaning of a failure), and its transports. What a method does is in its handler's module, and the system
+//! group knows who is a member.
 //!
 //! Transports: `Mesh` uses the connections of a real node. `Neighbours` calls nodes of the same process without the
 //! network. `memory` loses, delays and cuts off messages as a test demands.
@@ -44,10 +44,10 @@ pub use server::LocalNodes;
 pub use slow_disks::SlowDisks;
 pub use tls::explain;
 
-/// The pieces are concatenated on the wire, without copying them.
+/// The body of a request or response. The pieces are concatenated on the wire, without copying them.
 pub type Payload = Vec<Bytes>;
 
-/// What a node lets the other nodes of its process read without a call. Its type belongs to a higher layer.
+/// State that a node lets the other nodes of its process read without a call. Its type belongs to a higher layer.
 pub type Shared = Arc<dyn Any + Send + Sync>;
 
 /// The caller, as identified by its certificate.
@@ -60,8 +60,8 @@ pub enum Caller {
 
 /// Carries calls to other nodes.
 pub trait Transport: Send + Sync + 'static {
-    /// Control calls to one node are sent in the order in which `call` returned, whether or not the futures are polled
-    /// in that order. Bulk calls use any connection.
+    /// Calls `method` on another node. Control calls to one node are sent in the order in which `call` returned,
+    /// whether or not the futures are polled in that order. Bulk calls use any connection.
     ///
     /// Error kinds: `Unavailable` and `Overloaded` mean that the call was not executed, `OutcomeUnknown` that it was
     /// sent but not answered within `limit`. An error of the handler keeps its kind.
@@ -79,7 +79,7 @@ pub trait Transport: Send + Sync + 'static {
         Box::pin(async move { Ok(vec![answer.await?]) })
     }
 
-    /// Returns how a call to `node` goes.
+    /// Returns whether a call to `node` goes over the network or stays in this process.
     fn way_to(&self, _node: NodeId) -> Way {
         Way::Network
     }
@@ -93,8 +93,8 @@ pub trait Transport: Send + Sync + 'static {
     /// Whether `node` is probably reachable, judging by recent messages from it.
     fn is_up(&self, node: NodeId) -> bool;
 
-    /// Whether the disk of `node`, which may be this node, hangs or is much slower than others. Use it only if no other
-    /// will do.
+    /// Returns whether the disk of `node`, which may be this node, hangs or is much slower than others. Such a disk
+    /// should be used only if no other will do.
     fn is_slow(&self, _node: NodeId) -> bool {
         false
     }

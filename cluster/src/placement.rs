@@ -37,7 +37,7 @@ pub use safety::{Layout, Safety, SafetyOptions};
 pub use tolerance::Tolerance;
 pub use volumes::takes_new_blobs;
 
-/// Cheap to clone.
+/// The components of a node that the placement jobs share. Cheap to clone.
 #[derive(Clone)]
 pub struct Parts {
     pub node: NodeId,
@@ -46,8 +46,6 @@ pub struct Parts {
     pub metadata: MetadataClient,
     pub peers: Peers,
 }
-
-// Loads the partition map, or creates it in a new cluster.
 
 /// Returns the partition map of the system group. A new cluster gets one with `groups` equal partitions. After that the
 /// stored map is used, whatever the configuration says.

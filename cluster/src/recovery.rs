@@ -1,7 +1,6 @@
 //! Recovery: lets a group continue with its remaining replicas if its majority is lost forever
-//! (docs/internals/consensus.md).
-//! Owns: the reports of disks, the choice of replicas that take over, and their takeover. All of this runs on stopped
-//! nodes.
+//! (docs/internals/consensus.md). Disks report their replicas, a plan chooses the replicas that take over, and those
+//! carry it out. All of this runs on stopped nodes.
 
 mod divergence;
 mod lost_logs;

@@ -60,7 +60,7 @@ const TROUBLE: Duration = Duration::from_secs(25);
 /// These seeds inject faults for a shorter time than the others, so that more scenarios fit into a run.
 const BRIEF_SEEDS: RangeInclusive<u64> = 41..=200;
 const BRIEF_TROUBLE: Duration = Duration::from_secs(8);
-/// Time after which everything can be read again when a node is lost.
+/// After a node is lost, everything must be readable again within this time.
 const LOSS_NOTICED_WITHIN: Duration = Duration::from_secs(30);
 /// Number of events before a failure that are printed.
 const EVENTS_SHOWN: usize = 150;
@@ -80,7 +80,7 @@ struct Scenario {
     groups: u32,
     /// The nodes are the disks of one host.
     is_one_host: bool,
-    /// The operator gives nodes back until no more may leave.
+    /// The operator drains and removes nodes until the cluster refuses to let another one leave.
     shrinks: bool,
     /// The owners of a group are the spread buckets of one user with a quota, so that splits fall between them.
     spreads: bool,
@@ -102,7 +102,7 @@ enum Accident {
 impl Scenario {
     fn of_seed(seed: u64) -> Self {
         let trouble = if BRIEF_SEEDS.contains(&seed) { BRIEF_TROUBLE } else { TROUBLE };
-        // These take six times as long as others.
+        // Runs that shrink the cluster take six times as long as other runs, so they are rare.
         let shrinks = seed % 23 == 7;
         let nodes = if shrinks { [8, 6][(seed / 23 % 2) as usize] } else { [3, 3, 4, 6][(seed % 4) as usize] };
         let groups = 1 + (seed / 4 % 3) as u32;
@@ -121,7 +121,7 @@ impl Scenario {
         };
         let with = |accident: Accident, allowed, sizes: [(u64, bool); 5]| {
             let (nodes, is_one_host) = sizes[(seed / 40 % 5) as usize];
-            // That run measures space, which moving groups would change.
+            // The run with full disks measures space, which moving groups would change.
             let spreads = plain.spreads && accident != Accident::FullDisks;
             Self { nodes, is_one_host, spreads, accident: Some(accident), allowed, ..plain }
         };
@@ -140,7 +140,7 @@ impl Scenario {
             }
             _ => {}
         }
-        // These take four times as long as others.
+        // Runs with disk faults take four times as long as other runs, so they are rare.
         if seed % 14 != 3 || shrinks {
             return plain;
         }
@@ -163,7 +163,7 @@ impl Scenario {
 }
 
 fn run(seed: u64, scenario: Scenario) -> Ending {
-    // Kept here so that its events can be printed if the run fails.
+    // The world is kept outside the simulation so that its events can be printed if the run fails.
     let world: Arc<Mutex<Option<World>>> = Arc::default();
     let ending =
         catch_unwind(AssertUnwindSafe(|| testing::simulate(seed, async || simulate(seed, scenario, &world).await)));
@@ -207,7 +207,7 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
     let mut locked = if has_wrong_clocks { Some(LockedVersions::prepare(world).await) } else { None };
     let clients: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(client(number).run(stop.clone()))).collect();
     if scenario.shrinks {
-        // Until then, the only host may give back all its disks but one.
+        // Wait for three voters first. Before that, a single host would be allowed to remove all its disks but one.
         let has_three = |up: &Up| up.cluster.placement().groups.values().all(|group| group.target.len() >= 3);
         failing_disks::until(world, "groups have three voters", || world.up().iter().all(|(_, up)| has_three(up)))
             .await;
@@ -271,7 +271,7 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
     }
 }
 
-/// Lets the simulation fail if a check failed in a task.
+/// Resumes the panic of a task, so that a failed check in the task fails the simulation.
 fn passed_on(ended: std::result::Result<(), JoinError>) {
     match ended {
         Err(ended) if ended.is_panic() => resume_unwind(ended.into_panic()),
@@ -292,7 +292,7 @@ fn run_apart(seed: u64) -> String {
     said.lines().find(|line| line.starts_with("Ending")).expect("an ending").to_owned()
 }
 
-/// Does nothing unless `run_apart` asks for it.
+/// The entry point of the subprocess that `run_apart` starts. It does nothing in an ordinary test run.
 #[test]
 fn one_run() {
     if let Some(seed) = number(SEED_OF_ONE_RUN) {

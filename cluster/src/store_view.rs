@@ -18,7 +18,7 @@ pub use in_memory::InMemoryView;
 
 pub struct StoreView {
     snapshot: MetadataSnapshot,
-    /// `None`: all owners.
+    /// The owners whose records may be read. `None` means all owners.
     owners: Option<RangeRecord>,
 }
 
@@ -27,8 +27,8 @@ impl StoreView {
         Self { snapshot, owners: None }
     }
 
-    /// The state of a group that decides for `owners`. The same disk may have outdated records of other owners, so
-    /// reading those is an error.
+    /// Creates a view for a group that is responsible for `owners`. The same disk may have outdated records of other
+    /// owners, so reading their records is an error.
     pub fn of_owners(snapshot: MetadataSnapshot, owners: Option<RangeRecord>) -> Self {
         Self { snapshot, owners }
     }

@@ -61,8 +61,9 @@ impl TestEngine {
         self.open_in(Environment::real()).await
     }
 
-    /// Waits until the engine before it is gone. Commits and blocking work are never cancelled, so they may hold its
-    /// database for seconds after the node has stopped. In a real process they end with it.
+    /// Opens the engine, first waiting until the previous engine on this directory is gone. Commits and blocking work
+    /// are never cancelled, so they may hold the database for seconds after the node has stopped. In production they
+    /// end with the process.
     pub async fn open_in(&self, environment: Environment) -> StorageEngine {
         let options = EngineOptions::new(self.directory.path().to_owned());
         let deadline = Instant::now() + WAIT_MAX;
@@ -93,7 +94,7 @@ impl TestEngine {
     }
 }
 
-/// The lock of the disk is released after RocksDB's own.
+/// Returns whether the previous engine still has the disk open. The disk's lock is released after RocksDB's own lock.
 fn is_still_open(error: &onggi_storage_engine::error::Error) -> bool {
     error.fault() == Some(onggi_storage_engine::error::DiskFault::Locked)
 }
@@ -136,12 +137,13 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Returns false if a file disappeared or a manifest grew in the meantime: the engine keeps running, so the copy may
-/// mix several moments.
+/// Copies a directory recursively. Returns `false` if a file disappeared or a manifest grew in the meantime: the engine
+/// keeps running, so the copy may then mix several moments.
 fn copy_directory(from: &Path, to: &Path) -> bool {
     std::fs::create_dir_all(to).expect("directory");
     let mut listed = list(from);
-    // What refers to other data is copied before it: the mark of the log, then `rocks`, then `extents`.
+    // Files that refer to other data are copied before that data: first the mark of the log, then `rocks`, then
+    // `extents`.
     listed.sort_by_key(|(path, _)| (path.is_dir(), Reverse(path.clone())));
     let copied = listed.iter().all(|(path, _)| {
         let target = to.join(path.file_name().expect("name"));
@@ -151,8 +153,8 @@ fn copy_directory(from: &Path, to: &Path) -> bool {
     copied && listed.iter().all(|entry| still_there.contains(entry))
 }
 
-/// Lists the files, for manifests with their size: a table is written before the manifest refers to it, so it may have
-/// been copied when it was half written.
+/// Lists the files in a directory, with the size for manifests and 0 for other files. A manifest that grows spoils the
+/// copy: a table is written before the manifest refers to it, so the table may have been copied half written.
 fn list(directory: &Path) -> Vec<(PathBuf, u64)> {
     let is_manifest = |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("MANIFEST"));
     let paths = std::fs::read_dir(directory).expect("reads").map(|entry| entry.expect("reads").path());

@@ -51,7 +51,7 @@ struct Create {
     /// Limits the key to these buckets.
     #[serde(default)]
     buckets: Vec<String>,
-    /// Limits the key to object keys that begin with it.
+    /// Limits the key to object keys that begin with this prefix.
     #[serde(default)]
     prefix: String,
     /// Limits the key to reading.

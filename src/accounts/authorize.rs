@@ -1,7 +1,7 @@
-//! `/oauth2/authorize`: a user authorizes a client (RFC 6749 §4.1, with PKCE).
-//! Owns: validation of the client's request, and the redirect back to the client. Does not own: the look of the page
-//! (`page`).
-//! Invariant: codes and errors are sent to allowed redirect URIs only, and the password to this node only.
+//! `/oauth2/authorize`: a user authorizes a client (RFC 6749 §4.1, with PKCE). This module validates the client's
+//! request and redirects back to the client; `page` renders the pages.
+//!
+//! Invariant: codes and errors are sent only to allowed redirect URIs, and the password only to this node.
 
 pub mod page;
 
@@ -34,7 +34,7 @@ pub struct Ask {
     challenge: String,
     /// Dropbox's `token_access_type`.
     access_type: Option<String>,
-    /// Of the browser.
+    /// The browser's language.
     language: Language,
 }
 
@@ -135,7 +135,8 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
     }
 }
 
-/// Answers the request that `submit` has passed on to the identity provider.
+/// Completes an authorization request after the user has signed in at the identity provider, to which `submit` sent
+/// them.
 pub async fn grant_vouched(
     accounts: &Accounts,
     form: &Form,
@@ -180,7 +181,7 @@ async fn sign_in(
     match accounts.service.authorize_client(sign_in, code_request).await {
         Ok(code) => Ok(ask.granted(&code)),
         Err(error) if error.offer().is_some() => {
-            // Sealing it again would prolong its life.
+            // Reuse the sealed password, because sealing it again would extend its lifetime.
             let sealed = match sealed {
                 Some(sealed) => sealed.to_owned(),
                 None => accounts.service.seal_password(&password)?,
@@ -220,7 +221,7 @@ impl Ask {
         })
     }
 
-    /// Returns the request as `parse` and `code_request` read it.
+    /// Returns the request's parameters, in the form that `parse` and `code_request` read.
     fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
             ("response_type", Some("code")),
@@ -234,7 +235,7 @@ impl Ask {
         all.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
-    /// Errors from here on are reported to the client.
+    /// Validates the rest of the request. Unlike the errors of `parse`, these errors are reported to the client.
     fn code_request(&self, form: &Form) -> Result<CodeRequest, &'static str> {
         let get = |name| form.get(name).map_err(|_| "a parameter occurs twice");
         if get("response_type")? != Some("code") {
@@ -281,7 +282,7 @@ impl Ask {
         response
     }
 
-    /// The target of the "Cancel" link.
+    /// Returns the target of the "Cancel" link.
     fn cancel(&self) -> Option<String> {
         let uri = self.redirect.as_ref()?;
         let mut parameters = vec![("error", "access_denied")];

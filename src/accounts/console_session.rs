@@ -104,7 +104,7 @@ pub async fn close(
 
 // Browser: the name of a browser in the list of sign-ins, from its `User-Agent`. For display only.
 
-/// The first match counts, because most browsers claim to be others, too.
+/// Markers in the `User-Agent`, and browser names. The first match wins, because most browsers also claim to be others.
 const BROWSERS: [(&str, &str); 5] =
     [("Edg/", "Edge"), ("OPR/", "Opera"), ("Firefox/", "Firefox"), ("Chrome/", "Chrome"), ("Safari/", "Safari")];
 

@@ -41,7 +41,7 @@ use crate::login_flow::WaitingCodes;
 // Router of the accounts API. Every route requires an `AuthenticatedCaller`, except `/oauth2/*`, the sign-ins of the
 // web page and of apps, and changes of second factors.
 
-/// Cheap to clone.
+/// The state of the accounts API. It is cheap to clone.
 #[derive(Clone)]
 pub struct Accounts {
     pub(crate) service: AccountService,
@@ -53,7 +53,7 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// `redirect_uris`: the allowed redirect URIs, besides loopback addresses.
+    /// Creates the API. `redirect_uris` are the allowed redirect URIs, besides loopback addresses.
     pub fn new(services: &Services, redirect_uris: &[String]) -> Self {
         let Services { accounts: service, identity, mail, single_sign_on, .. } = services.clone();
         let redirect_uris = redirect_uris.iter().cloned().chain([login_flow::RETURN_PATH.to_owned()]).collect();

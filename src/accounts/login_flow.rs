@@ -1,8 +1,9 @@
 //! Nextcloud's login flow v2, by which its apps get an app password: the app opens a page in the browser, and polls.
-//! The page is that of OAuth, and the token that the app polls with is the verifier of PKCE. So the code that waits here
-//! is of no use to anybody else.
-//! Invariant: only the node that the browser came back to has the code. Behind a load balancer, the app polls until it
-//! meets that node.
+//! The page is the OAuth sign-in page, and the token that the app polls with is the PKCE verifier. So the code that
+//! waits here is useless to anybody else.
+//!
+//! Invariant: only the node to which the browser returned has the code. Behind a load balancer, the app polls until it
+//! reaches that node.
 
 use std::sync::Arc;
 
@@ -25,14 +26,14 @@ use crate::Accounts;
 use crate::authorize::page;
 use crate::request_body::Form;
 
-/// Where the browser comes back to.
+/// The path to which the browser returns after the sign-in.
 pub const RETURN_PATH: &str = "/index.php/login/v2/done";
 const POLL_PATH: &str = "/index.php/login/v2/poll";
 const WAITING_MAX: usize = 1000;
 const CLIENT_CHARS_MAX: usize = 60;
 const QUERY_BYTES_MAX: usize = 1024;
 
-/// The code and the client's name, by the challenge. Cheap to clone.
+/// The codes that wait to be polled, each with the client's name, by PKCE challenge. It is cheap to clone.
 #[derive(Clone)]
 pub struct WaitingCodes(Arc<Cache<String, (String, String)>>);
 
@@ -78,7 +79,8 @@ async fn done(State(accounts): State<Accounts>, request: Request) -> Response {
     page::back_to_the_app(language)
 }
 
-/// 404 tells the app to ask again.
+/// Returns a new app password once the user has signed in. Until then it responds with 404, which tells the app to poll
+/// again.
 async fn poll(State(accounts): State<Accounts>, address: PeerAddress, request: Request) -> Result<Response> {
     let (server, query) = (origin(request.uri(), request.headers()), request.uri().query().map(str::to_owned));
     let form = match query {

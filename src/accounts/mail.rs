@@ -1,5 +1,6 @@
-//! `/account/mail`: a person's address and choices, a forgotten password, and the links in mail.
-//! Invariant: tokens travel in bodies, so that no log has them.
+//! `/account/mail`: a person's address and preferences, forgotten passwords, and the links in mail.
+//!
+//! Invariant: tokens are sent in request bodies, so that no log contains them.
 
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -137,7 +138,7 @@ async fn settings(accounts: &Accounts, caller: &Caller) -> Result<Response> {
     }))
 }
 
-/// Returns the language of the web page in this browser. Programs name none.
+/// Returns the language of the web page in this browser, or `None` for programs, which send no `Accept-Language`.
 pub fn language_of_page(headers: &HeaderMap) -> Option<MailLanguage> {
     headers.contains_key(ACCEPT_LANGUAGE).then(|| match language_of(headers) {
         Language::English => MailLanguage::English,
@@ -145,7 +146,8 @@ pub fn language_of_page(headers: &HeaderMap) -> Option<MailLanguage> {
     })
 }
 
-/// A failure must not keep the user from the page, whose next load tries again.
+/// Sets the user's mail language to that of the web page. A failure must not keep the user from the page, whose next
+/// load tries again.
 pub async fn follow_page(accounts: &Accounts, user: UserId, language: Option<MailLanguage>) {
     let Some(language) = language else { return };
     if let Err(error) = accounts.mail.follow_language(user, language).await {

@@ -1,6 +1,7 @@
-//! Redirect URI: where a browser is sent with an authorization code. Allowed are loopback addresses (RFC 8252 §7.3) and
-//! exactly the URIs that the operator registered.
-//! Invariant: browsers are never redirected anywhere else, so that the page is no open redirect.
+//! Validates redirect URIs, to which a browser is sent with an authorization code. Loopback addresses (RFC 8252 §7.3)
+//! and exactly the URIs that the operator registered are allowed.
+//!
+//! Invariant: browsers are never redirected anywhere else, so the page is not an open redirect.
 
 use http::Uri;
 
@@ -28,7 +29,8 @@ impl RedirectUri {
         format!("{}{separator}{query}", self.0)
     }
 
-    /// The URI as a source in a Content-Security-Policy: browsers also check the target of a redirect after a form.
+    /// Returns the URI as a source for a Content-Security-Policy. Browsers also check the target of a redirect that
+    /// follows a form.
     pub fn csp_source(&self) -> String {
         let Some((scheme, rest)) = self.0.split_once(':') else { return "'self'".to_owned() };
         let authority = rest.strip_prefix("//").map(|rest| rest.split(['/', '?']).next().unwrap_or(""));

@@ -23,7 +23,7 @@ use crate::{Accounts, AuthenticatedCaller, second_factor};
 
 const BYTES_MAX: usize = 16 << 10;
 
-/// A request in progress counts against the limit on concurrent requests.
+/// The time limit for reading a body, because a request in progress counts against the limit on concurrent requests.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The fields of an `application/x-www-form-urlencoded` body or of a query.
@@ -38,7 +38,7 @@ impl Form {
         Self(form_urlencoded::parse(bytes).into_owned().collect())
     }
 
-    /// RFC 6749 §3.1: an empty parameter counts as omitted, and none may occur twice.
+    /// Returns a parameter. As RFC 6749 §3.1 says, an empty parameter counts as omitted, and none may occur twice.
     pub fn get(&self, name: &str) -> Result<Option<&str>> {
         let mut values = self.0.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str());
         let value = values.next();
@@ -53,7 +53,8 @@ impl Form {
     }
 }
 
-/// Requires the content type of JSON: a page of another site can send a form here without permission, but not JSON.
+/// Reads a JSON body. The JSON content type is required, because a page of another site can send a form here without
+/// permission, but not JSON.
 pub async fn json<T: DeserializeOwned>(request: Request) -> Result<T> {
     let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     if !content_type.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {

@@ -20,7 +20,7 @@ struct SecondFactors {
     required: bool,
     authenticator: bool,
     passkeys: Vec<Passkey>,
-    /// How many are left.
+    /// The number of recovery codes that are left.
     recovery_codes: u64,
     password: Source,
 }
@@ -39,7 +39,7 @@ enum Source {
 struct Passkey {
     id: String,
     name: String,
-    /// The only address at which it works.
+    /// The only origin at which the passkey works.
     origin: String,
     #[schema(format = DateTime)]
     created: String,

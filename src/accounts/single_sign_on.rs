@@ -22,7 +22,7 @@ use crate::{Accounts, console_session};
 
 const COOKIE_NAME: &str = "__Host-onggi-sign-in";
 const CALLBACK: &str = "/oauth2/provider/callback";
-/// Sealed with the rest, this fits the 4,096 bytes of a cookie.
+/// The longest `next` value. Sealed with the rest of the state, it fits into the 4,096 bytes of a cookie.
 const NEXT_BYTES_MAX: usize = 2000;
 
 #[derive(Serialize, ToSchema)]
@@ -56,13 +56,15 @@ pub async fn begin(State(accounts): State<Accounts>, request: Request) -> Respon
     leave(&accounts, &head, next.to_owned(), redirect).await
 }
 
-/// Like `begin`, for a person who has agreed to the request of an OAuth client. `asked`: its parameters, as a form.
+/// Like `begin`, for a person who has consented to the request of an OAuth client. `asked` has that request's
+/// parameters, form-encoded.
 pub async fn begin_for_client(accounts: &Accounts, head: &Parts, asked: &str) -> Response {
     let language = page::language_of(&head.headers);
     if asked.len() >= NEXT_BYTES_MAX {
         return page::problem(language, "The request of the application is too long for single sign-on.");
     }
-    // A redirect would be refused by the policy of our form, which cannot name every host of the provider.
+    // Use a refresh, because a redirect would be refused by our form's content security policy, which cannot name every
+    // host of the provider.
     let moved_on = |url: &str| {
         let mut response = page::going_on(language, url);
         response.headers_mut().extend(HeaderValue::try_from(format!("0; url={url}")).map(|to| (REFRESH, to)));
@@ -115,7 +117,8 @@ async fn finished(accounts: &Accounts, head: &Parts, address: PeerAddress) -> Re
     })
 }
 
-/// Browsers read `//host` and `/\host` as other sites, and drop tabs first.
+/// Returns whether `path` leads to a page of this server. Browsers read `//host` and `/\host` as other sites, and drop
+/// tabs first.
 fn is_own_page(path: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'\\';
     path.starts_with('/') && !path.starts_with("//") && path.len() <= NEXT_BYTES_MAX && path.bytes().all(is_plain)
@@ -126,7 +129,7 @@ fn redirect(to: &str) -> Response {
     crate::private((StatusCode::SEE_OTHER, [(LOCATION, location)]).into_response())
 }
 
-/// `Lax`, because the browser comes back from another site.
+/// Sets the cookie of a pending sign-in. It is `Lax`, because the browser returns from another site.
 fn with_cookie(mut response: Response, value: &str, seconds: u64) -> Response {
     let text = format!("{COOKIE_NAME}={value}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
     if let Ok(value) = HeaderValue::try_from(text) {

@@ -137,7 +137,8 @@ impl<E: Into<AuthError>> From<E> for OauthError {
 }
 
 impl OauthError {
-    /// 400 if the request is wrong; 429 or 5xx if that is unknown.
+    /// Returns the status and the OAuth error code: 400 if the request is wrong, and 429 or 5xx if that could not be
+    /// determined.
     fn answer(&self) -> (StatusCode, &'static str) {
         let Self::Account(error) = self else { return (StatusCode::BAD_REQUEST, "unsupported_grant_type") };
         match (&error.0, error.answer().0) {

@@ -1,9 +1,11 @@
-//! Authentication of the admin API: a Signature Version 4 in the `Authorization` header, verified as for S3 but for a
-//! separate service name, or a session of the web console.
-//! Invariant: only enabled admins are accepted, and none of their limited access keys. Access tokens and app passwords of the drive are refused, because they
-//! were given to programs.
-//! Invariant: the operation reads the same bytes that were verified. Only the bodies of backups are too large for that:
-//! they are passed on unread, after a signature of the headers, and TLS protects them.
+//! Authentication of the admin API. A request needs either a session of the web console, or a Version 4 signature in
+//! the `Authorization` header, which is verified as for S3 but with a separate service name.
+//!
+//! Invariant: only enabled admins are accepted, and none of their limited access keys. Access tokens and app passwords
+//! of the drive are refused, because they were given to programs.
+//!
+//! Invariant: the operation reads the same bytes that were verified. Only the bodies of backups are too large for that.
+//! They are passed on unread once the signature of the headers is verified, and TLS protects them.
 
 use std::time::{Duration, SystemTime};
 
@@ -32,11 +34,11 @@ use crate::router::AdminApi;
 /// The service in the credential scope. A request signed for S3 is not valid here, and vice versa.
 pub const SIGNING_SERVICE: &str = "onggi-admin";
 
-/// Larger than any valid request, which has only a few names and numbers.
+/// The largest request body. It exceeds any valid request, which has only a few names and numbers.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// The body is read before the client is authenticated, and meanwhile the request occupies one of a limited number of
-/// places.
+/// The time limit for the body. It is read before the client is authenticated, and meanwhile the request occupies one
+/// of a limited number of slots.
 const BODY_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Middleware: authenticates the admin, adds the principal to the request, and writes the audit log.
@@ -86,7 +88,8 @@ async fn read(body: Body) -> Result<Bytes, AdminError> {
     }
 }
 
-/// `body` is `None` if it is not read here.
+/// Authenticates the request, and checks that its sender is an admin. `body` is `None` for a backup, whose body is not
+/// read here.
 async fn admit(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
     let principal = match head.headers.contains_key(AUTHORIZATION) {
         true => signer(api, head, body).await?,
@@ -184,7 +187,8 @@ impl Action {
 
     pub fn done(&self, user: &str, access_key: &str, status: StatusCode) {
         let (method, path) = (self.method.as_str(), self.path.as_str());
-        // Watchers ask every second, and a backup for each large object. The access log has these.
+        // Watchers poll every second, and a backup makes a request for each large object. These requests appear only in
+        // the access log.
         if status.is_success()
             && (matches!(path, "/hosts" | "/requests" | "/traffic") || is_of_backup(path) && path.contains("/blobs/"))
         {

@@ -1,5 +1,5 @@
-//! Errors of the admin API: a message for the operator, and a code for programs.
-//! Owns: the mapping from service errors to HTTP status and code.
+//! Errors of the admin API, with a message for the operator and a code for programs. This module maps service errors to
+//! an HTTP status and a code.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -55,7 +55,7 @@ impl AdminError {
         Self::new(StatusCode::NOT_FOUND, "NotFound", format!("there is no {what}"))
     }
 
-    /// Keeps the code and message of the signature check.
+    /// Converts an error of the signature check, and keeps its code and message.
     pub fn from_s3(error: S3Error) -> Self {
         Self::new(error.code.status(), error.code.as_str(), onggi_s3::error::bounded(error.message.to_string()))
     }

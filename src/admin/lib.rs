@@ -1,6 +1,7 @@
-//! Admin API: manages users, buckets, nodes and regions, as JSON over HTTPS below `/admin/v1`.
-//! Owns: the routes, the authentication of admins (signatures as in S3), the audit log.
-//! Does not own: the rules for users and keys (services), the health and metrics endpoints (`gateway::web`).
+//! The admin API manages users, buckets, nodes and regions, as JSON over HTTPS below `/admin/v1`.
+//!
+//! This crate has the routes, the authentication of admins (with signatures as in S3) and the audit log. The services
+//! hold the rules for users and keys, and `gateway::web` serves health and metrics.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]

@@ -77,7 +77,7 @@ pub struct Users {
     pub users: Vec<User>,
 }
 
-/// The time that the machine goes by from now on.
+/// The time that the machine trusts from now on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfirmedClock {
     pub time_ms: u64,
@@ -117,7 +117,7 @@ pub struct CreateKey {
     pub prefix: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// A policy document, instead of the three before.
+    /// A policy document, as an alternative to `buckets`, `prefix` and `read_only`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -125,7 +125,7 @@ pub struct CreateKey {
     /// The key belongs to this IAM user, whose policies limit it, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iam_user: Option<String>,
-    /// A key that programs have already, instead of a new one.
+    /// Imports a key that programs already use, instead of creating a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub existing: Option<ExistingKey>,
 }
@@ -181,7 +181,7 @@ pub struct ChangeMasterKey {
 pub struct MasterKeyState {
     /// How many keys there were before the newest.
     pub earlier_keys: usize,
-    /// A change has begun, and is not finished.
+    /// Whether a change of the key has begun and is not finished.
     pub changing: bool,
 }
 
@@ -217,7 +217,7 @@ pub struct Bucket {
     pub bytes: u64,
     #[serde(default)]
     pub quota_bytes: Option<u64>,
-    /// The growth of the last 30 days. Only lists fill it in.
+    /// The growth in the last 30 days. It is only filled in when buckets are listed.
     #[serde(default)]
     pub growth_bytes: i64,
 }
@@ -225,7 +225,8 @@ pub struct Bucket {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateBucket {
-    /// `null` removes the quota. Required, so that an empty request does not.
+    /// The new quota, or `null` to remove it. The field is required, so that an empty request does not remove the
+    /// quota.
     #[serde(deserialize_with = "Option::deserialize")]
     pub quota_bytes: Option<u64>,
 }
@@ -287,12 +288,14 @@ pub struct Status {
     pub alarms: Vec<hosts::Alarm>,
 }
 
-/// How much may fail at this moment, whatever it is, with nothing lost and everything still working.
+/// How many disks or machines may fail at this moment, whichever they are, with nothing lost and everything still
+/// working.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Safety {
     pub disks_may_fail: u64,
     pub hosts_may_fail: u64,
-    /// What the cluster aims for: hosts from three on, and otherwise disks. 0.2.0 does not say.
+    /// The number of failures that the cluster aims to survive: of machines if there are three or more, and otherwise
+    /// of disks. Release 0.2.0 does not report it.
     #[serde(default)]
     pub failures_to_tolerate: u64,
     /// Volumes that are being copied to other disks, and about how many bytes and seconds are left.
@@ -312,7 +315,7 @@ pub struct Safety {
 pub struct LocalDisk {
     pub node: u64,
     pub data_dir: String,
-    /// `hdd`, `ssd`, `metadata` or `unknown`. Empty from an earlier release.
+    /// The kind of disk: `hdd`, `ssd`, `metadata` or `unknown`. It is empty if an earlier release responds.
     #[serde(default)]
     pub kind: String,
     /// Why the disk is out of service.
@@ -404,10 +407,10 @@ pub struct Scrub {
 #[serde(deny_unknown_fields)]
 pub struct CreateEncryptionKey {
     pub name: String,
-    /// The only user whose buckets may use it.
+    /// The only user whose buckets may use the key.
     #[serde(default)]
     pub user: Option<String>,
-    /// The key of Vault's transit engine that wraps it, instead of the master key.
+    /// The key in Vault's transit engine that wraps this key, instead of the master key.
     #[serde(default)]
     pub vault_key: Option<String>,
 }
@@ -422,7 +425,7 @@ pub struct UpdateEncryptionKey {
 pub struct EncryptionKey {
     pub name: String,
     pub enabled: bool,
-    /// The account number, if the user was deleted.
+    /// The only user whose buckets may use the key. If that user was deleted, this is the account number.
     pub user: Option<String>,
     pub vault_key: Option<String>,
     pub versions: usize,

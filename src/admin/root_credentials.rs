@@ -1,6 +1,7 @@
-//! Root credentials: the access key of a new cluster's first user. It comes from the environment, from the disk, or is
-//! generated at the first start.
-//! Owns: also the credentials that `onggi recover root` leaves for the next start.
+//! Root credentials: the access key of a new cluster's first user. It comes from the environment or from the disk, or
+//! is generated at the first start. This module also stores the credentials that `onggi recover root` leaves for the
+//! next start.
+//!
 //! Invariant: credentials from the environment are never written to disk.
 
 use std::path::{Path, PathBuf};
@@ -16,8 +17,8 @@ pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("root-credentials")
 }
 
-/// Returns a client's credentials from the environment, or else from disk. Unlike a new secret, one that came from
-/// another store may have spaces and any letters.
+/// Returns a client's credentials from the environment, or else from disk. Unlike a new secret, a secret that was
+/// imported from another store may contain spaces and non-ASCII characters.
 pub fn find(data_dir: &Path) -> Result<Option<KeyPair>> {
     let secret = std::env::var(SECRET_KEY_VARIABLE).ok();
     let plain = secret.as_ref().map(|secret| secret.replace(|letter: char| letter == ' ' || !letter.is_ascii(), "x"));
@@ -44,7 +45,8 @@ pub fn create(data_dir: &Path) -> Result<KeyPair> {
     Ok(credentials)
 }
 
-/// Gives a disk without credentials those of the first of `data_dirs` that has some.
+/// Copies the credentials from the first of `data_dirs` that has them to the directory `to`, unless it already has
+/// some.
 pub fn copy_if_missing(data_dirs: &[PathBuf], to: &Path) -> Result<()> {
     let to = path(to);
     let found = data_dirs.iter().find_map(|data_dir| read(&path(data_dir)).ok()?);
@@ -64,8 +66,8 @@ pub fn to_recover(data_dir: &Path) -> Result<Option<KeyPair>> {
     read(&recovery_path(data_dir))
 }
 
-/// Keeps the credentials that `recover` stored in `left_in`, once they belong to root, in place of the old ones on each
-/// disk.
+/// Completes a recovery once the credentials belong to root: writes them to each disk in place of the old ones, and
+/// removes the file that `recover` stored in `left_in`.
 pub fn recovered(data_dirs: &[PathBuf], left_in: &Path, credentials: &KeyPair) -> Result<()> {
     data_dirs.iter().try_for_each(|data_dir| replace(data_dir, credentials))?;
     let recovery = recovery_path(left_in);

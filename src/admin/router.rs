@@ -39,7 +39,7 @@ use crate::setup::apply_setup;
 
 pub const PATH_PREFIX: &str = "/admin/v1";
 
-/// Cheap to clone.
+/// The state of the admin API's handlers. It is cheap to clone.
 #[derive(Clone)]
 pub struct AdminApi {
     pub(crate) services: Services,
@@ -49,7 +49,7 @@ pub struct AdminApi {
     pub(crate) regions: RegionClient,
     pub(crate) comparison: RegionComparison,
     pub(crate) webhooks: Webhooks,
-    /// Of the buckets that a setup document creates.
+    /// The object ownership of the buckets that a setup document creates.
     pub(crate) ownership: Ownership,
 }
 
@@ -63,8 +63,8 @@ impl AdminApi {
         webhooks: Webhooks,
         ownership: Ownership,
     ) -> Self {
-        // Any region is accepted, because an admin need not know that of the node's S3 API. SigV2 is only needed for
-        // S3.
+        // Any region is accepted, because an admin need not know the region of the node's S3 API. SigV2 is only needed
+        // for S3.
         let options =
             AuthOptions { service: SIGNING_SERVICE, region: None, sigv2_presigned: false, sigv2_headers: false };
         let authenticator = Arc::new(Authenticator::new(options));
@@ -76,7 +76,7 @@ impl AdminApi {
         Ok(self.system.progress().await.map_err(Error::from)?)
     }
 
-    /// Returns the principal of any user. The services only know owners.
+    /// Returns the principal of any user, so that an admin can call services that only accept requests from owners.
     pub(crate) async fn principal(&self, user: UserId) -> Result<Principal> {
         Ok(Principal::new(self.services.identity.user(user).await?, String::new()))
     }
@@ -179,11 +179,11 @@ pub trait System: Send + Sync + 'static {
     fn scrub(&self) -> Scrub;
     /// Starts a scrub, unless one is running.
     fn start_scrub(&self);
-    /// Returns whether this node receives messages from another one. True for itself.
+    /// Returns whether this node receives messages from `node`. It is always true for this node itself.
     fn is_up(&self, node: NodeId) -> bool;
     /// Returns how far the clock of another node is ahead of this node's clock, if it is known.
     fn clock_ahead_ms(&self, node: NodeId) -> Option<i64>;
-    /// Trusts this machine's clock, and returns its time. The error says why it is overruled.
+    /// Trusts this machine's clock, and returns its time. If the other machines overrule the clock, the error says why.
     fn confirm_clock(&self) -> std::result::Result<u64, String>;
     /// Returns the service that reports the size of groups and splits them. `None` if no disk is in service.
     fn load_reporter(&self) -> Option<LoadReporter>;

@@ -30,13 +30,13 @@ use crate::operations::wire;
 
 pub use document::Document;
 
-/// Holds the document itself. It is not a setting, because settings are printed.
+/// The environment variable that holds the document itself. It is not a setting, because settings are printed.
 pub const VARIABLE: &str = "ONGGI_SETUP";
 
-/// Of the document, and of each file that it names.
+/// The largest size of the document, and of each file that it names.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Returns the document for the start of a node, if there is one. `file` is the setting `setup_file`.
+/// Returns the document to apply at startup, if there is one. `file` is the setting `setup_file`.
 pub fn of_start(file: Option<&Path>) -> Result<Option<Document>> {
     let is_in_variable = std::env::var_os(VARIABLE).is_some_and(|text| !text.is_empty());
     ensure!(file.is_none() || !is_in_variable, "`setup_file` and {VARIABLE} exclude each other: set one");
@@ -62,7 +62,8 @@ pub fn read_file(file: &Path) -> Result<(Document, ApplySetup)> {
     Ok((document.with_context(|| file.display().to_string())?, ApplySetup { text, values, dry_run: false }))
 }
 
-/// Errors do not repeat `source`, because a secret may stand in its place by mistake.
+/// Reads the file or variable that `source` names. Errors do not repeat `source`, because a secret may have been
+/// written there by mistake.
 fn look_up(source: &str, folder: &Path) -> Result<String> {
     match source.strip_prefix("file:") {
         Some(path) => saved(&folder.join(path)).context("cannot read the file"),

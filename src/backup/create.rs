@@ -1,7 +1,8 @@
-//! Makes a backup: for each user and team space the packs of one state and the blobs that they reference, and then the
-//! accounts.
-//! Invariant: the owners to copy are taken from the backup's own accounts, so that no kind of owner can be left out. The
-//! accounts come last, because an object may be sealed under a version of a named key that is new.
+//! Makes a backup. For each user and team space, it copies the packs of one consistent state and the blobs that they
+//! reference, and then the accounts.
+//!
+//! Invariant: the owners to copy are taken from the backup's own accounts, so that no kind of owner can be left out.
+//! The accounts come last, because an object may be encrypted with a new version of a named key.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -27,50 +28,52 @@ use parking_lot::Mutex;
 use crate::repository::{Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, pieces};
 use crate::{JOBS, Job};
 
-/// A pass is repeated if a blob was freed before it was copied. Each one is shorter, since less is left.
+/// The most passes. A pass is repeated if a blob was freed before it was copied. Each pass is shorter than the last,
+/// since less is left to copy.
 const PASSES_MAX: usize = 8;
-/// The code of an answer when too few disks of a blob are up.
+/// The error code of a response when too few disks of a blob are up.
 const UNAVAILABLE: &str = "Unavailable";
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Options {
-    /// Afterwards, delete all backups there but so many of the latest
+    /// Afterwards, delete all backups in the place except this many of the latest
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Copy everything again, which replaces damaged files
     #[arg(long)]
     full: bool,
-    /// Go on with the backups of the cluster that this one was restored from; needed once
+    /// Continue the backups of the cluster that this cluster was restored from; needed only once
     #[arg(long)]
     take_over: bool,
 }
 
-/// The packs of one user that are in the place.
+/// The packs of one user that the backup location already has.
 #[derive(Default)]
 struct Stored {
     packs: HashSet<String>,
-    /// Those whose blobs may be missing.
+    /// The blobs of each pack that this run has stored. These blobs may still be missing.
     unfinished: HashMap<String, Vec<ReferencedBlob>>,
-    /// Whether files that are there are written again.
+    /// Whether existing files are written again.
     is_full: bool,
 }
 
 impl Job<'_> {
-    /// Returns the name of the backup.
+    /// Makes a backup, and returns its name.
     pub async fn create(&self, options: Options) -> Result<String> {
         let source: BackupSource = self.admin.get("/backup").await?;
         ensure!(source.level <= LEVEL.0, "the cluster runs release {}: make its backups with that", source.release);
         let work = async {
             let snapshot = self.snapshot(source, options).await?;
-            // Its accounts might need another key than the one that it names.
+            // If the master key has changed meanwhile, the backup's accounts might need a different key than the backup
+            // names.
             let now: BackupSource = self.admin.get("/backup").await?;
             ensure!(
                 now.master_key_check == snapshot.master_key_check,
                 "the master key was changed meanwhile: try again"
             );
             self.repository.put_snapshot(&snapshot).await?;
-            // An older backup may be the only one with what is lost now.
+            // No backups are deleted if data is lost, because an older backup may be the only one that has it.
             if let Some(keep) = options.keep.filter(|_| snapshot.users.iter().all(|user| user.lost.is_empty())) {
                 let deleted = self.repository.keep(keep as usize).await;
                 self.report.counts.lock().deleted_backups =
@@ -101,7 +104,7 @@ impl Job<'_> {
                         last.founded_ms == founded_ms || options.take_over,
                         "this place has backups of another cluster: if this one was restored from them, add --take-over once"
                     );
-                    // The latest is the last by name, whatever the clock says.
+                    // The new backup must sort last by name, whatever the clock says.
                     time_ms = time_ms.max(last.time_ms + 1);
                     let whole = last.users.into_iter().filter(|user| user.lost.is_empty() && !is_full);
                     before.extend(whole.map(|user| (user.id, user.packs)));
@@ -112,8 +115,8 @@ impl Job<'_> {
         Ok(Snapshot { format: FORMAT, time_ms, cluster, founded_ms, release, level, master_key_check, accounts, users })
     }
 
-    /// Copies the accounts, then their owners, and repeats that until the accounts have exactly the owners that were copied.
-    /// `known_packs` are those that the place already has, by owner.
+    /// Copies the accounts, then their owners, and repeats that until the accounts have exactly the owners that were
+    /// copied. `known_packs` lists, by owner, the packs that the backup location already has.
     async fn accounts_and_owners(
         &self,
         mut known_packs: HashMap<u64, Vec<String>>,
@@ -125,7 +128,8 @@ impl Job<'_> {
             let is_last_pass = pass == PASSES_MAX;
             let accounts = self.packs("", &stored_accounts).await?;
             let mut owners = self.repository.owners(&accounts).await?;
-            // The files of an owner who was deleted meanwhile may have gone to one who was read before.
+            // The files of an owner who was deleted meanwhile may have been handed over to an owner who was read
+            // earlier.
             if copied.iter().any(|user| !owners.contains_key(&user.id)) {
                 if is_last_pass {
                     break;
@@ -137,7 +141,8 @@ impl Job<'_> {
                 owners.remove(&user.id);
             }
             if owners.is_empty() || is_last_pass {
-                // Owners keep being created. Those of the last pass are backed up as they began: with nothing.
+                // If owners keep being created, the new owners of the last pass are backed up in their initial, empty
+                // state.
                 for (id, Owner { name, is_space }) in owners {
                     copied.push(UserPacks { id, name, is_space, packs: Vec::new(), lost: Vec::new() });
                 }
@@ -166,7 +171,7 @@ impl Job<'_> {
             }
             blobs.retain(|name, _| !copied.contains(name));
             let failed = self.copy_blobs(&blobs, is_full).await?;
-            // A blob that is still referenced after it could not be read was not freed.
+            // A blob that is still referenced after it could not be read was not freed, so it is lost.
             if failed.is_subset(&unreadable) {
                 self.tell_lost(&owner.name, &packs, &failed).await?;
                 let lost = failed.into_iter().collect();
@@ -180,7 +185,7 @@ impl Job<'_> {
         ))
     }
 
-    /// Stores the packs of one state, and returns their names.
+    /// Stores the packs of one consistent state, and returns their names. Transient errors are retried.
     async fn packs(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
         let mut pauses = PAUSES_S.into_iter();
         loop {
@@ -227,17 +232,17 @@ impl Job<'_> {
         Ok(buffer.split_to(bytes).freeze())
     }
 
-    /// Returns the names of those that the cluster does not have.
+    /// Copies the blobs, and returns the names of those that the cluster cannot deliver and the backup location lacks.
     async fn copy_blobs(&self, blobs: &HashMap<String, ReferencedBlob>, replace: bool) -> Result<HashSet<String>> {
         let mut ordered: Vec<&ReferencedBlob> = blobs.values().collect();
-        // As they were written, which disks read fastest.
+        // Blobs are read in the order in which they were written, which is fastest for disks.
         ordered.sort_by_key(|layout| layout.blob.created_ms());
         let all = ordered.into_iter().flat_map(|layout| pieces(layout).map(move |piece| (layout, piece)));
         let is_gone = |refused: &Refused| ["NotFound", "Corrupt", UNAVAILABLE].contains(&refused.code.as_str());
         let copy = async |(layout, piece): (&ReferencedBlob, u64)| match self.copy_piece(layout, piece, replace).await {
             Ok(()) => Ok(None),
             Err(error) if error.downcast_ref().is_some_and(is_gone) => {
-                // An earlier backup may have it.
+                // An earlier backup may have stored the piece.
                 Ok((!self.repository.has_piece(layout, piece).await?).then(|| blob_name(layout)))
             }
             Err(error) => Err(error),
@@ -259,7 +264,8 @@ impl Job<'_> {
         self.repository.put_piece(layout, piece, stored).await
     }
 
-    /// Waits for disks that are down only once, because there may be millions of blobs on them.
+    /// Reads one piece of a blob. It waits only once per backup for disks that are down, because there may be millions
+    /// of blobs on them.
     async fn read_piece(&self, path: &str) -> Result<Bytes> {
         let is_unavailable = |read: &Result<Bytes>| {
             let refused = read.as_ref().err().and_then(|error| error.downcast_ref::<Refused>());
@@ -291,7 +297,7 @@ impl Job<'_> {
                 }
             }
         }
-        // Parts are told by the objects that they belong to, unless their upload is unfinished.
+        // A lost part is reported as the object that it belongs to, unless its upload is unfinished.
         for pack in if uploads.is_empty() { &[] } else { packs } {
             for row in self.repository.rows_of(pack).await? {
                 if let Some((Content::Parts { upload, .. }, _)) = contents::referenced_by(&row.key, &row.value)?

@@ -1,7 +1,7 @@
-//! `onggi admin backup`: makes, lists, checks and restores backups (docs/operate/backup.md).
-//! Owns: the commands and their output. Does not own: the files (`repository`), the steps (`create`, `restore`).
+//! `onggi admin backup`: makes, lists, checks and restores backups (docs/operate/backup.md). This module has the
+//! commands and their output. `repository` handles the files, and `create` and `restore` have the steps.
 
-// Its `print!` and `println!` replace the standard ones.
+// This crate's `print!` and `println!` replace the standard macros.
 #[macro_use]
 extern crate onggi_client;
 
@@ -32,9 +32,9 @@ use serde_json::json;
 use crate::place::Place;
 use crate::repository::{Damaged, Repository, Snapshot, describe, pieces};
 
-/// Requests at once. Each holds a piece of 8 MiB.
+/// The number of concurrent requests. Each holds a piece of 8 MiB in memory.
 const JOBS: usize = 8;
-/// Of the problems, in the JSON. All are printed.
+/// The most problems that the JSON output lists. All problems are printed.
 const LISTED_MAX: usize = 1000;
 
 #[derive(Debug, Subcommand)]
@@ -53,7 +53,7 @@ pub enum BackupCommand {
     },
     /// Read a whole backup, and verify its checksums; needs no cluster
     Check(Which),
-    /// Restore a backup into a new cluster of any shape; repeat it after a break
+    /// Restore a backup into a new cluster of any shape; if it is interrupted, run it again
     Restore {
         #[command(flatten)]
         which: Which,
@@ -79,7 +79,7 @@ pub struct PlaceArguments {
 pub struct Which {
     #[command(flatten)]
     place: PlaceArguments,
-    /// The latest backup whose name begins so, like 2026-12-24 [default: the latest of all]
+    /// Use the latest backup whose name begins with NAME, like 2026-12-24 [default: the latest of all]
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     at: String,
 }
@@ -201,7 +201,7 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Sends a request that may be repeated, and does so if that may help.
+    /// Sends an idempotent request, and retries it after transient errors.
     async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
         let once =
             async || self.admin.collect(self.admin.stream(method.clone(), path, whole(body.clone())).await?).await;
@@ -213,14 +213,14 @@ impl Job<'_> {
 struct Report {
     counts: Mutex<Counts>,
     line: Mutex<Line>,
-    /// A blob stayed unavailable through all attempts.
+    /// Whether a blob has stayed unavailable through all attempts, so that later blobs do not wait again.
     has_waited_for_disks: AtomicBool,
 }
 
 #[derive(Default, Serialize)]
 struct Counts {
     backup: String,
-    /// Copied, verified or restored in this run.
+    /// The bytes that were copied, verified or restored in this run.
     bytes: u64,
     deleted_backups: usize,
     problem_count: usize,
@@ -236,7 +236,7 @@ impl Report {
         }
     }
 
-    /// Names of objects must not steer the terminal.
+    /// Prints and counts a problem. Object names in it must not be able to control the terminal.
     fn problem(&self, text: String) {
         eprintln!("{text}");
         let mut counts = self.counts.lock();

@@ -1,5 +1,6 @@
-//! Where backups are kept: a folder, or a prefix in a bucket of an S3 store. Both hold whole files under paths.
-//! Invariant: a file is there whole or not at all, also after a loss of power.
+//! The location of backups: a folder, or a prefix in a bucket of an S3 store. Both hold whole files under paths.
+//!
+//! Invariant: a file exists completely or not at all, even after a power loss.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -13,7 +14,7 @@ use onggi_client::store::{Call, Store, has_code, status_of};
 use onggi_services::{KeyPair, Secret};
 use onggi_storage_engine::env::spawn_blocking;
 
-/// The end of the name of a file that is being written.
+/// The suffix of a file that is being written.
 pub const PART: &str = ".part";
 
 pub enum Place {
@@ -36,7 +37,7 @@ impl Place {
         Ok(Self::Bucket { store, bucket: bucket.to_owned(), prefix })
     }
 
-    /// Makes the folder, but not its parents: they may be a disk that is not mounted.
+    /// Creates the folder, but not its parents, because a missing parent may be a disk that is not mounted.
     pub fn prepare(&self) -> Result<()> {
         let Self::Folder(folder) = self else { return Ok(()) };
         match DirBuilder::new().mode(0o700).create(folder) {
@@ -82,7 +83,7 @@ impl Place {
         }
     }
 
-    /// Returns the names of the files in a folder that has no folders.
+    /// Returns the names of the files in a folder, which must have no subfolders.
     pub async fn list(&self, path: &str) -> Result<Vec<String>> {
         let (store, bucket, prefix) = match self {
             Self::Folder(folder) => return on_file(folder, path, names_in).await,
@@ -103,7 +104,7 @@ impl Place {
         }
     }
 
-    /// Makes the names of all files durable that were put or deleted so far.
+    /// Makes all earlier creations and deletions of files durable.
     pub async fn sync(&self) -> Result<()> {
         match self {
             Self::Folder(folder) => on_file(folder, "", |path| Ok(rustix::fs::syncfs(File::open(path)?)?)).await,

@@ -1,6 +1,7 @@
-//! The files of the backups in one place (docs/internals/backup.md).
-//! Owns: their paths and checksums, the lock, and deleting what no backup needs.
-//! Invariant: a snapshot is written after everything that it names, and deleted before it.
+//! The files of the backups in one location (docs/internals/backup.md): their paths and checksums, the lock, and the
+//! deletion of files that no backup needs.
+//!
+//! Invariant: a snapshot is written after all files that it names, and deleted before them.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
@@ -32,7 +33,7 @@ const PIECES: &str = "large";
 const SNAPSHOTS: &str = "snapshots";
 const LOCKS: &str = "locks";
 const LOCK_RENEWAL: Duration = Duration::from_secs(60);
-/// After this, the lock of another machine counts as left behind.
+/// After this time without renewal, the lock of another machine counts as stale.
 const LOCK_LIFE_MS: u64 = 30 * 60_000;
 
 /// One backup.
@@ -45,7 +46,7 @@ pub struct Snapshot {
     pub release: String,
     pub level: u8,
     pub master_key_check: String,
-    /// Names of packs, in hex.
+    /// The names of the accounts' packs, in hex.
     pub accounts: Vec<String>,
     /// Every user and team space that the accounts have.
     pub users: Vec<UserPacks>,
@@ -75,7 +76,7 @@ impl Snapshot {
     }
 }
 
-/// Like `2026-12-24T03-00-00.123Z`, so that names are in the order of time.
+/// Returns the name of a backup, like `2026-12-24T03-00-00.123Z`. Names sort in the order of time.
 pub fn name_of(time_ms: u64) -> String {
     let time = output::time(time_ms).replace(' ', "T").replace(':', "-");
     format!("{}.{:03}Z", time.trim_end_matches('Z'), time_ms % 1000)
@@ -96,7 +97,8 @@ pub struct Repository {
     place: Place,
 }
 
-/// It stays the same after a restore, so the new cluster goes on with the same files.
+/// Returns the name of a blob in a backup. It stays the same after a restore, so the new cluster can reuse the same
+/// files.
 pub fn blob_name(layout: &ReferencedBlob) -> String {
     blob_text(layout.blob.lasting())
 }
@@ -105,7 +107,7 @@ pub fn pieces(layout: &ReferencedBlob) -> std::ops::Range<u64> {
     0..layout.stored_bytes().div_ceil(PIECE_BYTES)
 }
 
-/// Says what a record is about, as far as its key tells.
+/// Describes for the operator what a record is about, as far as its key reveals.
 pub fn describe(key: &[u8]) -> String {
     match key::parse(key) {
         Ok(Key::Bucket(_, BucketKey::Object { key })) => format!("the object `{key}`"),
@@ -116,7 +118,7 @@ pub fn describe(key: &[u8]) -> String {
     }
 }
 
-/// Files are spread over 256 folders by the last two digits of their name.
+/// Returns the path of a file. Files are spread over 256 folders by the last two digits of their name.
 fn path(kind: &str, name: &str) -> String {
     format!("{kind}/{}/{name}", name.get(name.len().saturating_sub(2)..).unwrap_or(""))
 }
@@ -125,7 +127,7 @@ fn piece_path(layout: &ReferencedBlob, piece: u64) -> String {
     format!("{}.{piece}", path(PIECES, &blob_name(layout)))
 }
 
-/// Covers the path, so that files cannot change places.
+/// Returns the checksum of a file. It covers the path, so that swapped files are detected.
 fn checksum(path: &str, bytes: &[u8]) -> [u8; 32] {
     Sha256::new().chain_update(path).chain_update(bytes).finalize().into()
 }
@@ -150,7 +152,8 @@ impl Repository {
         spawn_blocking(verify).await?
     }
 
-    /// Returns whether the files were written. `replace`: also if they are there.
+    /// Stores the two files of a pack, and returns whether they were written. Existing files are only written again
+    /// with `replace`.
     pub async fn put_pack(&self, name: &str, records: Bytes, payloads: Bytes, replace: bool) -> Result<bool> {
         if !replace && self.place.has(&path(RECORDS, name)).await? && self.place.has(&path(PAYLOADS, name)).await? {
             return Ok(false);
@@ -159,7 +162,7 @@ impl Repository {
         Ok(true)
     }
 
-    /// Returns the records and the payloads.
+    /// Reads the two files of a pack: the records and the payloads.
     pub async fn pack_files(&self, name: &str) -> Result<(Bytes, Bytes)> {
         tokio::try_join!(self.get(path(RECORDS, name)), self.get(path(PAYLOADS, name)))
     }
@@ -173,7 +176,7 @@ impl Repository {
         Ok(Pack::from_bytes(&self.get(path(RECORDS, pack)).await?)?.rows)
     }
 
-    /// Returns the owners that the packs of the accounts have, by their numbers.
+    /// Returns the owners in the accounts' packs, by their ids.
     pub async fn owners(&self, accounts: &[String]) -> Result<BTreeMap<u64, Owner>> {
         let mut owners: BTreeMap<u64, Owner> = BTreeMap::new();
         for pack in accounts {
@@ -211,7 +214,7 @@ impl Repository {
         self.get(piece_path(layout, piece)).await
     }
 
-    /// Oldest first.
+    /// Returns the names of all backups, oldest first.
     pub async fn names(&self) -> Result<Vec<String>> {
         let files = self.place.list(SNAPSHOTS).await?;
         let mut names: Vec<String> =
@@ -241,7 +244,8 @@ impl Repository {
         self.place.sync().await
     }
 
-    /// Deletes all but the latest backups, and then the files that these do not need. Returns how many it deleted.
+    /// Deletes all but the `latest` backups, and then the files that the remaining backups do not need. Returns the
+    /// number of deleted backups.
     pub async fn keep(&self, latest: usize) -> Result<usize> {
         let names = self.names().await?;
         let (old, kept) = names.split_at(names.len().saturating_sub(latest));
@@ -269,7 +273,7 @@ impl Repository {
         Ok(old.len())
     }
 
-    /// Leaves files of other programs alone.
+    /// Deletes the unneeded and unfinished files in a folder. Files of other programs are left alone.
     async fn clear(&self, folder: &str, needed: &HashSet<String>) -> Result<()> {
         for file in self.place.list(folder).await? {
             let name = file.split('.').next().unwrap_or("");
@@ -281,8 +285,8 @@ impl Repository {
         Ok(())
     }
 
-    /// Runs `work` while no other process writes here. Each writes its own lock first and then looks for others, so two
-    /// that begin together may both give up, but never both go on.
+    /// Runs `work` while no other process writes to this location. Each process writes its own lock first and then
+    /// looks for other locks, so two processes that start together may both give up, but never both continue.
     pub async fn locked<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         self.place.prepare()?;
         let own = format!("{:016x}.json", rand::random::<u64>());

@@ -1,5 +1,7 @@
-//! Restores a backup: for each user the blobs and then the records; then the accounts; then the names of the buckets.
-//! Invariant: the cluster knows how far it is, so the same command goes on after a break.
+//! Restores a backup: for each user the blobs and then the records, then the accounts, and last the names of the
+//! buckets.
+//!
+//! Invariant: the cluster records the progress, so the same command continues an interrupted restore.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,7 +27,7 @@ pub struct Options {
     /// The master key is lost: restore without access keys, and with encrypted objects unreadable
     #[arg(long)]
     without_master_key: bool,
-    /// Go on if bytes of objects are damaged in the backup; these objects cannot be read then
+    /// Continue even if the data of some objects is damaged in the backup; those objects will be unreadable
     #[arg(long)]
     skip_damaged: bool,
 }
@@ -41,7 +43,8 @@ impl Job<'_> {
              the key is lost, --without-master-key restores all but access keys and encrypted objects"
         );
         match here.restoring_ms {
-            // Once it has begun, no other backup can be restored here.
+            // The packs are verified first, because once a restore has begun, no other backup can be restored into this
+            // cluster.
             None => {
                 let packs = snapshot.users.iter().flat_map(|user| &user.packs).chain(&snapshot.accounts);
                 let verify = async |pack: &String| self.repository.pack_files(pack).await.map(drop);
@@ -77,7 +80,7 @@ impl Job<'_> {
             }
         }
         match self.call(Method::DELETE, &base, Bytes::new()).await {
-            // Only the answer was lost.
+            // The restore has finished, and only the response was lost.
             Err(_) if self.admin.get::<BackupSource>("/backup").await?.restoring_ms.is_none() => Ok(()),
             finished => finished.map(drop),
         }
@@ -132,8 +135,8 @@ impl Job<'_> {
         Ok(blobs)
     }
 
-    /// A piece that cannot be read ends the body early, and the node refuses a blob that is too short. `counted`: the
-    /// bytes of the blob that earlier attempts have added to the report.
+    /// Uploads one blob. A piece that cannot be read ends the body early, and the node refuses a blob that is too
+    /// short. `counted` holds the bytes of this blob that earlier attempts have added to the report.
     async fn put_blob(&self, base: &str, layout: &ReferencedBlob, counted: &AtomicUsize) -> Result<()> {
         let path = format!(
             "{base}/blobs/{}?bytes={}&chunk_bytes={}",
@@ -149,7 +152,7 @@ impl Job<'_> {
                 read += stored.len();
                 self.report.add(read.saturating_sub(counted.fetch_max(read, Ordering::Relaxed)));
                 if sender.send(Ok(Frame::data(stored))).await.is_err() {
-                    // The response says why.
+                    // The node has stopped reading, and its response says why.
                     break;
                 }
             }

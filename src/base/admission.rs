@@ -1,6 +1,5 @@
-//! Admission: shares the slots, connections, memory and processor of a host between those who send requests
-//! (docs/internals/admission.md).
-//! Owns: what there is to share, and the separate limits of requests that wait for a change (long polling).
+//! Admission control shares the request slots, connections, memory and processor of a host fairly between the senders
+//! of requests (docs/internals/admission.md). Requests that wait for a change (long polling) have separate limits.
 //! Invariant: a request is either being processed or waiting for a change, and counts towards that limit only.
 
 mod ledger;
@@ -34,8 +33,8 @@ pub use ticket::{Arrival, RequestSlot};
 /// The usual maximum of one request: three chunks of 4 MiB, their parity, and what waits for its hash.
 const BUFFERS_OF_REQUEST_BYTES: u64 = 24 << 20;
 
-/// Leaves a party 280 connections. If the process has too few descriptors for the usual 256 of one client, further ones
-/// wait to be accepted, which is better than 503.
+/// The least capacity of the ledger of connections, which leaves one party 280 connections. If the process has too few
+/// descriptors for the usual 256 of one client, further connections wait to be accepted, which is better than 503.
 const CONNECTIONS_SHARED_MIN: usize = 320;
 
 /// Why a request is refused. Nothing was done, and the client should retry after a pause.
@@ -51,17 +50,17 @@ pub enum Overload {
     Rate,
 }
 
-/// What all listeners of the process share.
+/// The resources that all listeners of the process share.
 pub struct Shares {
-    /// Requests from their head to the end of their response.
+    /// The ledger of open requests, from their head to the end of their response.
     open: Arc<Ledger>,
-    /// In bytes.
+    /// The ledger of buffer memory, in bytes.
     buffers: Arc<Ledger>,
     rates: Rates,
     turns: Turns,
     stalls: Stalls,
     is_memory_scarce: bool,
-    /// In the order of `Overload`.
+    /// The number of refusals for each reason, in the order of `Overload`.
     refused: [AtomicU64; 4],
 }
 
@@ -113,7 +112,7 @@ impl Shares {
         overload
     }
 
-    /// Takes one unit for a new request, if need be from a stalled one.
+    /// Takes one unit for a new request, and reclaims it from a stalled request if necessary.
     fn take_one(&self, ledger: &Arc<Ledger>) -> Option<Charge> {
         loop {
             let charge = ledger.take_one(Party::Unknown);
@@ -133,9 +132,11 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// `connections`: how many the listener accepts, which may be fewer than the configuration says.
+    /// Creates the limits of a listener. `connections` is how many it accepts, which may be fewer than the
+    /// configuration says.
     pub fn new(config: &GatewayConfig, connections: NonZeroUsize, shares: Arc<Shares>) -> Arc<Self> {
-        // A listener that has less than the operator has set keeps half of it from requests that wait.
+        // If the listener has fewer connections than the operator has set, requests that wait may use only half of
+        // them.
         let half = connections.div_ceil(NonZeroUsize::MIN.saturating_add(1));
         let slots_max =
             if connections < config.connections_max { config.waiting_max.min(half) } else { config.waiting_max };
@@ -153,12 +154,13 @@ impl Admission {
         self.shares.is_memory_scarce
     }
 
-    /// Returns `None` if nobody could be served. The caller then responds with status 503.
+    /// Admits a new request. Returns `None` if no slot or memory is left for anybody, and the caller then responds with
+    /// status 503.
     pub fn admit(self: &Arc<Self>, connection: Arc<dyn Connection>, arrival: Arrival) -> Option<RequestSlot> {
         RequestSlot::new(self, connection, arrival)
     }
 
-    /// Call it while the listener is full. Closes an idle or stalled connection of the heaviest party, if there is one.
+    /// Closes an idle or stalled connection of the heaviest party, if there is one. Call it while the listener is full.
     pub fn take_back_connection(&self) {
         self.shares.stalls.take_back(&self.connections, Party::Unknown, 1);
     }
@@ -168,13 +170,13 @@ impl Admission {
 pub trait Connection: Send + Sync {
     fn wait_begins(&self);
     fn wait_ends(&self);
-    /// Restarts the time after which it counts as stalled.
+    /// Restarts the time after which the connection counts as stalled.
     fn note_work(&self);
     fn share(&self) -> &ConnectionShare;
     fn has_requests(&self) -> bool;
     /// When the last byte of a request or response passed.
     fn last_transfer(&self) -> Instant;
-    /// Closes it at once, with all its requests.
+    /// Closes the connection at once, with all its requests.
     fn close(&self);
 }
 
@@ -185,12 +187,13 @@ pub struct ConnectionShare(Mutex<Share>);
 #[derive(Debug, Default)]
 struct Share {
     charge: Option<Charge>,
-    /// Those that have a party, also some that have ended.
+    /// The connection's requests that have a party, including some that have ended.
     requests: Vec<Weak<Ticket>>,
 }
 
 impl ConnectionShare {
-    /// Returns `false` if no sender is known, or if the last one had too many connections.
+    /// Returns whether the connection is charged to a party. It is not if no sender is known, or if the last one had
+    /// too many connections.
     pub fn is_held(&self) -> bool {
         self.0.lock().charge.is_some()
     }
@@ -204,7 +207,7 @@ impl ConnectionShare {
         share.requests.retain(|other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(ticket));
         share.requests.push(Arc::downgrade(ticket));
         if share.charge.as_ref().is_none_or(|charge| charge.party() != party) {
-            // Returned first, because it may be the last one.
+            // Release the old charge first, because it may hold the last free unit.
             share.charge = None;
             share.charge = admission.connections.take_one(party);
         }

@@ -1,7 +1,6 @@
-//! Configuration of a node, read from defaults, `onggi.toml`, `ONGGI_*` variables and flags. Later sources override
-//! earlier ones.
-//! Owns: precedence, and reporting all problems at once, each with its setting and how to fix it.
-//! Does not own: the effect of a section, which belongs to the component that it configures.
+//! The configuration of a process, read from defaults, `onggi.toml`, `ONGGI_*` variables and flags. Later sources
+//! override earlier ones. All problems are reported at once, each with its setting and how to fix it. The effect of a
+//! section belongs to the component that it configures.
 
 pub mod cluster;
 pub mod drive;
@@ -104,7 +103,7 @@ impl Config {
         problems.extend(assignments.iter().filter_map(|assignment| config.assign(assignment).err()));
         let is_set = |path| assignments.iter().any(|assignment| assignment.path == path);
         if is_set("storage.repair_bytes_per_second") && !is_set("storage.repair_idle_bytes_per_second") {
-            // The limit may protect a link or a disk that others use, too.
+            // The operator's limit applies to idle times too, because it may protect a link or a disk that others use.
             config.storage.repair_idle_bytes_per_second = config.storage.repair_bytes_per_second;
         }
         // Conflicts between values are only checked if each value is valid on its own.
@@ -125,7 +124,7 @@ impl Config {
         Self::default().settings()
     }
 
-    /// Returns the keys with their values here.
+    /// Returns the keys of all sections with their values in this configuration.
     pub fn settings(&self) -> Vec<Key> {
         [
             self.node.settings(),

@@ -11,29 +11,30 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 
-/// Longer than the server's diagnoses. It limits how deep causes nest.
+/// The longest diagnosis that is translated, which is more than the server writes. It limits how deep causes nest.
 const DIAGNOSIS_BYTES_MAX: usize = 2000;
-/// Stands between the diagnoses of a directory's servers, each of which begins with its URL.
+/// The separator between the diagnoses of a directory's servers, each of which begins with its URL.
 const NEXT_SERVER: &str = "; ldap";
 
-/// The tests fail if it cannot be parsed.
+/// The Korean translations. The tests fail if the file cannot be parsed.
 static KOREAN: LazyLock<List> =
     LazyLock::new(|| serde_json::from_str(include_str!("language/refusals.ko.json")).unwrap_or_default());
 
 type Texts = BTreeMap<String, String>;
 
-/// tests/console/browser/looks.test.mjs checks that the server still has the keys of `by_message` and `diagnoses`.
+/// The tables of translations. tests/console/browser/looks.test.mjs checks that the server still has the keys of
+/// `by_message` and `diagnoses`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct List {
-    /// For refusals that share their code.
+    /// Translations by the English message, for refusals that share their code.
     by_message: Texts,
-    /// By the rule that a name breaks, or else by the code.
+    /// Translations by the rule that a name breaks, or else by the error code.
     by_code: Texts,
-    /// By the code. The English message follows, because only it says what is wrong.
+    /// General translations by the error code. The English message is appended, because only it says what is wrong.
     general: Texts,
     diagnoses: Texts,
-    /// Diagnoses in the words of `lettre` and `ldap3`.
+    /// Translations of the messages of `lettre` and `ldap3`.
     of_libraries: Texts,
 }
 
@@ -72,7 +73,7 @@ impl Language {
     }
 }
 
-/// The address of a server or a recipient may come first.
+/// Translates one diagnosis, which may begin with the address of a server or a recipient.
 fn one_diagnosis(text: &str) -> String {
     if text.len() > DIAGNOSIS_BYTES_MAX {
         return text.to_owned();

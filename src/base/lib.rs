@@ -1,4 +1,4 @@
-//! What every layer of the server and the command line stands on: settings, logs and metrics, admission of requests,
+//! The foundation of every layer of the server and the command line: settings, logs and metrics, admission of requests,
 //! and the safe use of files and outside addresses.
 
 pub mod admission;

@@ -1,6 +1,5 @@
-//! Memory: how much the process may use, and how that is divided (docs/internals/admission.md).
-//! Owns: reading the limit of the cgroup, and the size of each cache and of each part of the budget.
-//! Does not own: staying within a part (`admission`, the caches).
+//! Finds out how much memory the process may use, from the setting or the cgroup, and divides it between the caches and
+//! the parts of the request budget (docs/internals/admission.md). `admission` and the caches keep to their parts.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -14,13 +13,15 @@ use crate::config::storage::StorageConfig;
 pub const REQUEST_BYTES: u64 = 192 << 10;
 /// What a connection takes between two requests.
 const CONNECTION_BYTES: u64 = 32 << 10;
-/// For what has a fixed size: the program, the kept buffers of large reads and of parity, and password hashes.
+/// The memory for things of a fixed size: the program, the kept buffers of large reads and of parity, and password
+/// hashes.
 const FIXED_BYTES: u64 = 160 << 20;
-/// With less, a node could not work at all, so it rather exceeds its limit.
+/// The least budget. With less, a node could not work at all, so it rather exceeds its limit.
 const BUDGET_BYTES_MIN: u64 = 64 << 20;
-/// If no limit is stated, other programs and the page cache need the machine, too. This is enough for 400 large uploads.
+/// The largest budget if no limit is stated, because other programs and the page cache need the machine, too. It is
+/// enough for 400 large uploads.
 const UNSTATED_BUDGET_BYTES_MAX: u64 = 4 << 30;
-/// The recent entries of its Raft logs that a disk keeps, if there is enough memory.
+/// The memory for the recent entries of its Raft logs that a disk keeps, if there is enough memory.
 const LOG_TAIL_BYTES: u64 = 32 << 20;
 /// Below this limit, connections get small buffers.
 const SCARCE_BYTES: u64 = 1536 << 20;
@@ -28,27 +29,27 @@ const SCARCE_BYTES: u64 = 1536 << 20;
 const THUMBNAIL_BYTES_MAX: u64 = 1152 << 20;
 /// Fewer thumbnails are made at once if each would get less than this, because a slow thumbnail is better than none.
 const THUMBNAIL_BYTES_MIN: u64 = 512 << 20;
-/// For the term dictionaries and the extracted texts of search.
+/// The largest cache for the term dictionaries and the extracted texts of search.
 const SEARCH_CACHE_BYTES_MAX: u64 = 128 << 20;
 /// What a commit to a search index may take, with its merges. Tantivy does not work with less than the minimum.
 const INDEX_COMMIT_BYTES_MIN: u64 = 32 << 20;
 const INDEX_COMMIT_BYTES_MAX: u64 = 128 << 20;
 /// From this limit on, traffic between nodes and regions has its full bounds.
 const AMPLE_BYTES: u64 = 4 << 30;
-/// For a machine that does not tell its memory.
+/// The memory that is assumed for a machine that does not report it.
 const ASSUMED_BYTES: u64 = 4 << 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
     pub limit_bytes: u64,
     pub block_cache_bytes: u64,
-    /// Of all disks together.
+    /// The write buffers of all disks together.
     pub write_buffer_bytes: u64,
-    /// Of each disk.
+    /// The cached tail of the Raft logs of each disk.
     pub log_tail_bytes: u64,
     pub thumbnail_cache_bytes: u64,
     pub search_cache_bytes: u64,
-    /// For the bodies of requests, for thumbnails, and for the work of search.
+    /// The memory for the bodies of requests, for thumbnails, and for the work of search.
     pub buffer_bytes: u64,
     pub open_requests: u64,
     pub s3_connections: NonZeroUsize,
@@ -56,7 +57,7 @@ pub struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// Goes by the setting, or else by the cgroup, or else by the machine.
+    /// Divides the memory limit, which comes from the setting, or else from the cgroup, or else from the machine.
     pub fn of_process(config: &Config) -> Self {
         if let Some(ByteSize(stated)) = config.node.memory_bytes {
             return Self::divide(config, stated, u64::MAX);
@@ -126,7 +127,8 @@ impl MemoryPlan {
         let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes, share);
         let write_buffer_bytes = cache(config.storage.write_buffer_bytes, storage.write_buffer_bytes, share);
         let search_cache_bytes = if config.drive.search_contents { SEARCH_CACHE_BYTES_MAX.min(share / 2) } else { 0 };
-        // Thumbnails are on the disk, too, so their cache gives way to that of search before requests do.
+        // Thumbnails are on the disk, too, so their cache shrinks in favour of the search cache before the budget of
+        // requests does.
         let thumbnail_share = if limit_bytes < SCARCE_BYTES { share - search_cache_bytes } else { share };
         let thumbnail_cache_bytes =
             cache(config.drive.thumbnail_cache_bytes, drive.thumbnail_cache_bytes, thumbnail_share);

@@ -1,5 +1,5 @@
-//! Calls to the services that an operator has named in the configuration: Vault, identity providers, the office editor.
-//! Owns: which certificates are trusted, and the limits of time and size. No redirect is followed.
+//! HTTP calls to the services that an operator has named in the configuration: Vault, identity providers and the office
+//! editor. This module decides which certificates are trusted, and limits time and size. No redirect is followed.
 
 pub mod vault;
 
@@ -26,15 +26,17 @@ use tokio::time::timeout;
 
 use crate::text;
 
-/// From the start of the connection to the end of the response.
+/// The timeout of a call, from the start of the connection to the end of the response.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Shorter than servers keep an idle connection, so that no request meets its end.
+/// How long an idle connection is kept. It is shorter than servers keep one, so that no request runs into a connection
+/// that is being closed.
 const IDLE_MAX: Duration = Duration::from_secs(2);
-/// Of texts from outside, in messages.
+/// The most characters of an outside text that a message quotes.
 const QUOTED_CHARS_MAX: usize = 200;
 
-/// Trusts the certificate authorities of the system and, if given, those in the PEM file `authority`.
+/// Returns a TLS configuration that trusts the certificate authorities of the system and, if given, those in the PEM
+/// file `authority`.
 pub fn client_tls(authority: Option<&Path>) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     // Unreadable certificates of the system are skipped. If one of them is needed, the handshake fails.
@@ -51,7 +53,7 @@ pub fn client_tls(authority: Option<&Path>) -> anyhow::Result<ClientConfig> {
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
-/// Cheap to clone.
+/// An HTTP client for JSON services. Cheap to clone.
 #[derive(Clone)]
 pub struct JsonClient(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
 
@@ -63,13 +65,14 @@ impl JsonClient {
         Ok(Self(builder.build(tls.https_or_http().enable_http1().build())))
     }
 
-    /// Returns the status and the document, which is `null` if it is no JSON; or why there is no answer.
+    /// Sends a request. Returns the status and the document, which is `null` if it is not JSON. The error says why
+    /// there is no answer.
     pub async fn call(&self, head: Builder, body: String) -> Result<(StatusCode, Value), String> {
         let (status, body) = self.exchange(head, body, ANSWER_BYTES_MAX).await?;
         Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }
 
-    /// Returns a document that is no JSON, or why there is none.
+    /// Fetches a document that is not JSON. The error says why there is none.
     pub async fn fetch(&self, url: &str, bytes_max: usize) -> Result<Bytes, String> {
         let (status, body) = self.exchange(Request::get(url), String::new(), bytes_max).await?;
         if status.is_success() { Ok(body) } else { Err(format!("the answer is {status}")) }
@@ -90,7 +93,7 @@ impl JsonClient {
     }
 }
 
-/// The outermost error of a client only says "connect".
+/// Returns the message of the innermost cause, because the outermost error of a client only says "connect".
 pub fn root_cause(error: &(dyn StdError + 'static)) -> String {
     successors(Some(error), |error| (**error).source()).last().map_or_else(String::new, ToString::to_string)
 }

@@ -23,7 +23,7 @@ pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     sync_directory_of(path)
 }
 
-/// Removes a file for good, if it exists.
+/// Removes a file durably, if it exists.
 pub fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,5 +1,5 @@
-//! Proxies: the address of the client behind a load balancer.
-//! Owns: which proxies are trusted to state it, and in which form: a request header, or the PROXY protocol.
+//! Finds the address of the client behind a load balancer. Only trusted proxies may state it, in a request header or by
+//! the PROXY protocol.
 //! Invariant: the headers of any other peer are ignored.
 
 use std::io;
@@ -26,7 +26,7 @@ const LINE_BYTES_MAX: usize = 107;
 /// Limit for version 2, after the first 16 bytes: addresses, and the fields that cloud providers add.
 const DETAILS_BYTES_MAX: usize = 4096;
 
-/// Cheap to clone.
+/// The trusted proxies, and the header in which they report clients. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Proxies {
     trusted: Arc<[IpNet]>,
@@ -58,7 +58,8 @@ impl Proxies {
         self.trusted.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
-    /// `told`: the client's address from the PROXY protocol header of a trusted peer.
+    /// Determines the client of a request. `told` is the client's address from the PROXY protocol header of a trusted
+    /// peer.
     pub fn client(&self, peer: IpAddr, told: Option<IpAddr>, headers: &HeaderMap) -> Client {
         let is = |address: IpAddr, is_known| Client { address: address.to_canonical(), is_known, over_tls: false };
         if !self.is_trusted(peer) {
@@ -108,14 +109,14 @@ fn of_forwarded(headers: &HeaderMap) -> Hops {
     (elements.iter().map(|element| element.as_ref()?.forwarded_for.as_ref()?.ip().copied()).collect(), over_tls)
 }
 
-/// The items of a list that may be spread over several headers (RFC 9110 §5.3).
+/// Returns the items of a list that may be spread over several headers (RFC 9110 §5.3).
 fn items<'h>(headers: &'h HeaderMap, name: &'static str) -> impl Iterator<Item = &'h str> {
     let values = headers.get_all(HeaderName::from_static(name)).into_iter();
     values.flat_map(|value| value.to_str().unwrap_or("").split(',')).map(str::trim)
 }
 
-/// Reads the PROXY protocol header, version 1 or 2, and not a byte more. `None`: it names no client, as for the proxy's
-/// own health checks.
+/// Reads the PROXY protocol header, version 1 or 2, and not a byte more. Returns `None` if it names no client, as for
+/// the proxy's own health checks.
 pub async fn read_proxy_header<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<IpAddr>> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("PROXY protocol: {why}"));
     let mut header = vec![0; SHORTEST_BYTES];

@@ -1,5 +1,5 @@
-//! Text that people save or paste, and counts in messages to them.
-//! Owns: byte order marks, UTF-16, line endings, and what word processors and web pages do to spaces and quotes.
+//! Decodes text that people save or paste, and formats counts in messages to them. It handles byte order marks, UTF-16,
+//! line endings, and what word processors and web pages do to spaces and quotes.
 //! Invariant: no encoding is guessed. Text that is not certain is refused, with the cause.
 
 use std::fmt::Display;
@@ -65,8 +65,8 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Unreadable> {
     char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| Unreadable::BrokenUtf16)
 }
 
-/// Without a mark, UTF-16 is only certain if most of it is Latin, and none of it looks like ASCII, as it does after
-/// PowerShell has appended to a file.
+/// Decodes UTF-16 without a byte order mark. That is only certain if most of it is Latin, and none of it looks like
+/// ASCII, as it does after PowerShell has appended to a file.
 fn unmarked_utf16(bytes: &[u8]) -> Result<String, Unreadable> {
     let (pairs, _) = bytes.as_chunks::<2>();
     let is_mostly_zero = |at: usize| 2 * pairs.iter().filter(|pair| pair[at] == 0).count() > pairs.len();
@@ -105,7 +105,7 @@ fn plain_char(c: char) -> Option<char> {
     }
 }
 
-/// Mends pasted JSON or TOML: outside of strings it is made `plain`, and typographic quotes around a string become
+/// Repairs pasted JSON or TOML: outside of strings it is made `plain`, and typographic quotes around a string become
 /// straight ones. Valid JSON does not change.
 pub fn straightened(text: &str) -> String {
     let mut mended = String::with_capacity(text.len());

@@ -46,17 +46,18 @@ enum Noun {
     Apply(apply::ApplyArguments),
     /// List the limits on requests and bytes per second; `limit` of `user`, `key` and `bucket` sets them
     Limits,
-    /// Copy the buckets of another S3 store or of MinIO's directories, with all versions; repeat it until the switch
+    /// Copy the buckets of another S3 store or of MinIO's directories, with all versions; repeat it until you switch
+    /// over
     Import(onggi_import::ImportArguments),
-    /// Free the space of MinIO's files after a start has taken its data over; MinIO cannot be used again
+    /// Delete MinIO's files to free their space after Onggi has taken over their data; MinIO cannot be used again
     RemoveMinioFiles(onggi_minio::RemoveArguments),
     /// Back up everything to a folder or an S3 store, and restore it into a new cluster
     #[command(subcommand)]
     Backup(onggi_backup::BackupCommand),
-    /// List what cannot be read after disks were lost, and give it up
+    /// List the data that cannot be read after disks were lost, and declare it lost
     #[command(subcommand)]
     Lost(lost::LostCommand),
-    /// Show the requests of all machines as they end
+    /// Show the requests of all machines as they finish
     Trace(trace::TraceArguments),
     /// Show the state of the cluster
     #[command(subcommand)]
@@ -101,7 +102,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         return print_ca(&connection);
     }
     let noun = match noun {
-        // Some of these need no cluster.
+        // These commands run before the client is created, because they do not all need a cluster.
         Noun::Backup(command) => return onggi_backup::run(&connection, command).await,
         Noun::RemoveMinioFiles(arguments) => return onggi_minio::remove_files(&arguments, connection.json),
         noun => noun,

@@ -23,14 +23,14 @@ pub enum BucketCommand {
         name: String,
         #[arg(long, value_name = "USER")]
         owner: String,
-        /// Region that S3 clients are told as the bucket's location [default: the node's region]
+        /// Region that is reported to S3 clients as the bucket's location [default: the node's region]
         #[arg(long, value_name = "REGION", default_value = "")]
         location: String,
         /// Enable Object Lock for the bucket; it cannot be disabled later
         #[arg(long)]
         object_lock: bool,
     },
-    /// Set or remove the quota of a bucket, which counts in addition to that of its owner
+    /// Set or remove the quota of a bucket, which applies in addition to its owner's quota
     Quota {
         name: String,
         /// Maximum size of all versions and of the parts of unfinished uploads, like `10GiB`, or `none`

@@ -1,4 +1,4 @@
-//! `onggi admin clock`: the operator's word that a machine's clock is right.
+//! `onggi admin clock`: lets the operator confirm that a machine's clock is right.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -9,7 +9,7 @@ use onggi_client::output;
 
 #[derive(Debug, Subcommand)]
 pub enum ClockCommand {
-    /// Trust the machine's clock after a jump: what has expired by it is deleted, and locks end by it
+    /// Trust the machine's clock after a jump; data that has expired by this clock is deleted, and locks end by it
     Confirm,
 }
 

@@ -13,10 +13,10 @@ pub enum EncryptionKeyCommand {
     /// Create a key, which requests and buckets name as their KMS key id
     Create {
         name: String,
-        /// Let only the buckets of this user use it
+        /// Let only the buckets of this user use the key
         #[arg(long)]
         user: Option<String>,
-        /// Protect it by this key of Vault's transit engine, instead of the master key
+        /// Protect the key with this key of Vault's transit engine, instead of the master key
         #[arg(long, value_name = "NAME")]
         vault_key: Option<String>,
     },
@@ -24,9 +24,9 @@ pub enum EncryptionKeyCommand {
     List,
     /// Add a version for new objects; older objects stay readable
     Rotate { name: String },
-    /// Refuse reads and writes of the objects under a key
+    /// Refuse reads and writes of the objects that are encrypted with a key
     Disable { name: String },
-    /// Allow them again
+    /// Allow reads and writes of these objects again
     Enable { name: String },
     /// Delete a disabled key that no locked version needs; its objects can never be read again
     Delete { name: String },

@@ -46,7 +46,7 @@ pub async fn run(client: &AdminClient, command: GroupCommand, json: bool) -> Res
     }
 }
 
-/// Returns when the nodes know the new group.
+/// Waits until the nodes know the new group.
 async fn wait(client: &AdminClient, split: &GroupSplit) -> Result<()> {
     for _ in 0..LOOKS_MAX {
         let OwnersGroups { groups } = client.get("/groups").await?;

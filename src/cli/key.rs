@@ -37,10 +37,10 @@ pub enum KeyCommand {
         /// Let a policy decide what the key may do; `-` reads standard input
         #[arg(long, value_name = "FILE", conflicts_with_all = ["buckets", "prefix", "read_only"])]
         policy: Option<PathBuf>,
-        /// When the key ends: a time from now (`12h`, `90d`) or a date (`2030-01-31`: the end of that day in UTC)
+        /// When the key expires: a time from now (`12h`, `90d`) or a date (`2030-01-31`: the end of that day in UTC)
         #[arg(long, value_name = "WHEN", value_parser = parse_end)]
         expires: Option<u64>,
-        /// Take over a key that programs have already; its secret key is read from standard input
+        /// Import a key that programs already use; its secret key is read from standard input
         #[arg(long, value_name = "ACCESS_KEY")]
         existing: Option<String>,
     },

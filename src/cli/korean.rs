@@ -1,4 +1,5 @@
-//! Which commands speak Korean, and their help and usage errors in Korean, translated by a language model.
+//! Lists the commands that are translated to Korean, and translates their help and usage errors. The translations were
+//! made by a language model.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -6,12 +7,12 @@ use std::process::ExitCode;
 use clap::Command;
 use clap::builder::StyledStr;
 
-/// The commands under `admin` that are translated. All of `drive` is.
+/// The commands under `admin` that are translated. All commands under `drive` are translated, too.
 const ADMIN_NOUNS: [&str; 5] = ["team", "space", "ldap", "mail", "user"];
 
 const HELP: &str = include_str!("korean_help.txt");
 
-/// What clap and the parsers of values write, replaced in this order.
+/// The English phrases of clap and of the value parsers, with their translations. They are replaced in this order.
 const CLAP_PHRASES: [(&str, &str); 39] = [
     ("Usage:", "사용법:"),
     ("Commands:", "명령:"),
@@ -63,7 +64,7 @@ pub fn is_translated(arguments: &[OsString]) -> bool {
         if !argument.starts_with('-') {
             words.push(argument);
         } else if argument != "--json" && !argument.contains('=') {
-            // The value of the option.
+            // Skip the value of the option.
             rest.next();
         }
     }

@@ -24,7 +24,7 @@ pub struct Rates {
     bytes: Option<Rate>,
 }
 
-/// `None`: no limit.
+/// A rate per second, where `None` means no limit.
 #[derive(Clone, Copy, Debug)]
 struct Rate(Option<u64>);
 
@@ -41,7 +41,8 @@ fn parse_size(text: &str) -> Result<Rate, String> {
 
 pub async fn set(client: &AdminClient, kind: RateLimitKind, mut name: String, rates: Rates, json: bool) -> Result<()> {
     if kind == RateLimitKind::User {
-        // The rate that is not given stays, and is listed under the user's exact name.
+        // A rate that is not given is kept. The list has it under the user's exact name, so that name is looked up
+        // first.
         let all: Users = client.get("/users").await?;
         name = user_name::choose(all.users, &name, |user| user.name.as_str()).map_or(name, |user| user.name);
     }

@@ -12,11 +12,11 @@ use onggi_client::store::repeated;
 
 #[derive(Debug, Subcommand)]
 pub enum LostCommand {
-    /// List the objects and files whose bytes the disks that are up do not have
+    /// List the objects and files whose data is not on the disks that are up
     List,
-    /// Give up the bytes that only these nodes had, so that the nodes can be removed
+    /// Declare lost the data that only these disks had, so that the disks can be removed
     Declare {
-        /// Numbers of all nodes that will never come back
+        /// Numbers of all disks that will never come back
         #[arg(required = true, value_name = "NODE", value_delimiter = ',')]
         nodes: Vec<u64>,
         /// Confirms that these bytes stay lost, even if a disk comes back
@@ -44,7 +44,7 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
 async fn list(client: &AdminClient, json: bool) -> Result<()> {
     let (mut lost, mut unchecked) = (Vec::new(), Vec::new());
     for user in client.get::<Users>("/lost/owners").await?.users {
-        // The group of one user may be without a majority.
+        // One user's group may lack a majority, so the other users are checked anyway.
         if let Err(error) = of_user(client, user.id, &mut lost).await.with_context(|| format!("user {}", user.name)) {
             eprintln!("{error:#}");
             unchecked.push(user.name);
@@ -79,7 +79,7 @@ async fn of_user(client: &AdminClient, user: u64, lost: &mut Vec<LostItem>) -> R
 
 fn row(item: &LostItem) -> Vec<String> {
     let what = item.version.as_ref().map_or(item.kind.clone(), |version| format!("version {version}"));
-    // Names of objects must not steer the terminal.
+    // Object names must not be able to control the terminal.
     let name = item.name.replace(char::is_control, "\u{fffd}");
     vec![item.user.clone(), item.bucket.clone(), what, output::bytes(item.bytes), name]
 }

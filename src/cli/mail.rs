@@ -1,4 +1,4 @@
-//! `onggi admin mail`: the outbox, a test, invitations and the addresses of users.
+//! `onggi admin mail`: shows the outbox, sends a test mail, invites users and sets their addresses.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -39,7 +39,7 @@ pub enum MailCommand {
     },
 }
 
-/// `endpoint`: where the node was asked.
+/// Runs a mail command. `endpoint` is the node's web address, which completes an invitation link that is only a path.
 pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, json: bool) -> Result<()> {
     match command {
         MailCommand::Status => print_status(&client.get::<MailStatus>("/mail").await?, json),

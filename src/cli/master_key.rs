@@ -11,19 +11,20 @@ use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_cluster::metadata::secret_box::MASTER_KEY_BYTES;
 
-/// In this time, every node that is up has seen the new key and stored it.
+/// How long `finish` waits, so that every node that is up has seen the new key and stored it.
 const LEARNING: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub enum MasterKeyCommand {
-    /// Give all nodes a new master key. It overwrites the old one on their disks: keep a copy of that for earlier backups
+    /// Give all machines a new master key. It overwrites the old key on their disks, so keep a copy of the old key for
+    /// earlier backups
     Change {
         /// The file with the new key, 64 hex digits. If it does not exist, a random key is written there
         file: PathBuf,
     },
-    /// End the old key: no node starts with it, and what was signed with it is refused
+    /// Retire the old key: no machine starts with it any more, and everything that was signed with it is refused
     Finish {
-        /// Do so although nodes are down. They start only when they are given the new key
+        /// Finish even though machines are down. They will start only when they are given the new key
         #[arg(long)]
         force: bool,
     },
@@ -63,7 +64,8 @@ pub async fn run(client: &AdminClient, command: MasterKeyCommand, json: bool) ->
     Ok(())
 }
 
-/// The key is on the operator's disk before any node has it.
+/// Reads the new key from a file, which is created if it does not exist. So the key is on the operator's disk before
+/// any node has it.
 fn key_in(file: &Path) -> Result<String> {
     if !file.exists() {
         let key: [u8; MASTER_KEY_BYTES] = rand::random();

@@ -1,4 +1,5 @@
-//! `onggi admin region status`, `resync`, `replay` and `verify`: the replication of buckets and drives to other places.
+//! `onggi admin region status`, `resync`, `replay` and `verify`: the replication of buckets and drives to their
+//! destinations.
 
 use anyhow::{Result, bail};
 use serde_json::json;
@@ -119,7 +120,7 @@ pub async fn resync(client: &AdminClient, bucket: &str, region: Option<String>, 
     output::done(json, &text)
 }
 
-/// Sends versions again that could not be replicated.
+/// Retries the versions that could not be replicated.
 pub async fn replay(client: &AdminClient, bucket: &str, region: Option<String>, json: bool) -> Result<()> {
     let path = format!("/outboxes/{}/replay", segment(bucket));
     let SentAgain { destinations } = client.post(&path, &SendAgain { region }).await?;

@@ -1,6 +1,7 @@
 //! `onggi recover`: repairs the files of stopped nodes. Groups without a majority continue from one surviving replica
 //! (docs/internals/consensus.md), and root gets new credentials.
-//! Owns: the report and plan files. Does not own: which replica takes over (`onggi_cluster::recovery`).
+//!
+//! This module reads and writes the report and plan files. `onggi_cluster::recovery` decides which replica takes over.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -76,7 +77,7 @@ struct PlanFile {
     plan: Plan,
 }
 
-/// Reports and plans go to standard output, descriptions of them to standard error.
+/// Runs a recovery command. Reports and plans go to standard output, and their descriptions to standard error.
 pub async fn run(command: RecoverCommand) -> Result<()> {
     match command {
         RecoverCommand::Report { drives } => {

@@ -199,7 +199,7 @@ fn print_regions(regions: Vec<Region>, json: bool) -> Result<()> {
     Ok(())
 }
 
-/// The direction in which users are replicated. A star means that some users have not been replicated yet.
+/// Formats the direction in which users are replicated. A star means that some users have not been replicated yet.
 fn accounts(region: &Region) -> &'static str {
     match (region.accounts.way, region.accounts.in_step) {
         (AccountsWay::None, _) => "none",

@@ -1,4 +1,4 @@
-//! `onggi admin user second-factor`: shows, demands and resets the second factors of users.
+//! `onggi admin user second-factor`: shows, requires and resets the second factors of users.
 
 use anyhow::Result;
 use clap::{Args, Subcommand};

@@ -85,7 +85,8 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
 
 /// Starts with MinIO's arguments and environment.
 pub async fn run_as_minio(start: onggi_minio::Start) -> anyhow::Result<()> {
-    // The master key reaches a node only through its environment.
+    // A node reads the master key only from its environment, so the process executes itself again with the variable
+    // set.
     if let Some(key) = start.master_key.filter(|_| std::env::var_os(MASTER_KEY_VARIABLE).is_none()) {
         return Err(same_command()?.env(MASTER_KEY_VARIABLE, key.expose()).exec().into());
     }
@@ -93,7 +94,7 @@ pub async fn run_as_minio(start: onggi_minio::Start) -> anyhow::Result<()> {
     serve(start.inputs, Options { extension, warnings: start.ignored, ..Options::default() }).await
 }
 
-/// What a start has besides its settings.
+/// The inputs of a start other than the settings.
 #[derive(Default)]
 struct Options {
     welcome: bool,
@@ -173,8 +174,8 @@ pub fn check(arguments: ServerArguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Replaces the process by a new one with the same arguments. Returns only if that fails; then whoever watches over the
-/// process has to start it. Like after a kill, nothing acknowledged is lost.
+/// Replaces the process by a new one with the same arguments. As after a kill, nothing that was acknowledged is lost.
+/// Returns only if the replacement fails, and the supervisor then has to start the process.
 fn start_again(node: &Node) -> anyhow::Error {
     let replace = || Ok(same_command()?.stdin(node.s3_socket()?).exec());
     let (Ok(error) | Err(error)): std::io::Result<_> = replace();

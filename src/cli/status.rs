@@ -53,7 +53,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         println!("{name:<8}  {value}");
     }
     status.warnings.iter().for_each(|warning| println!("warning   {warning}"));
-    // The lines above and below have the others.
+    // Only these alarms are printed here, because the lines above and below already show the others.
     let is_new = |name: &str| {
         ["OnggiCertificate", "OnggiRequests", "OnggiAudit", "OnggiMail"].iter().any(|new| name.starts_with(new))
     };
@@ -87,7 +87,8 @@ fn disks(disks: &[LocalDisk]) -> String {
     output::table(&["NODE", "DISK", "KIND", "FREE", "IN USE", "GROUPS", "DAMAGED", "DIRECTORY"], &rows)
 }
 
-/// Several disks have their kinds in the table.
+/// Formats the data directory, with the kind of its disk if there is only one disk. The kinds of several disks are
+/// shown in the table.
 fn data(status: &Status) -> String {
     match status.drives.as_slice() {
         [only] if !["", "unknown"].contains(&only.kind.as_str()) => format!("{} ({})", status.data_dir, only.kind),

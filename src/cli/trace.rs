@@ -1,4 +1,4 @@
-//! `onggi admin trace`: shows the requests of all machines as they end, or the last slow and failed ones.
+//! `onggi admin trace`: shows the requests of all machines as they finish, or the last slow and failed requests.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub struct TraceArguments {
-    /// Show the last slow or failed requests, and end
+    /// Show the last slow or failed requests, and exit
     #[arg(long)]
     notable: bool,
 }

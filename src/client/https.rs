@@ -1,5 +1,5 @@
-//! HTTPS client of the command line.
-//! Owns: which certificate authorities are trusted, and how errors of the connection and of the server are reported.
+//! The HTTPS client of the command line. It decides which certificate authorities are trusted, and how errors of the
+//! connection and of the server are reported.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -49,7 +49,7 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// The body is `{"error": {"code", "message", …}}`, unless the response is from a proxy.
+    /// Parses an error response. The body is `{"error": {"code", "message", …}}`, unless the response is from a proxy.
     pub fn of(status: StatusCode, body: &[u8]) -> Self {
         let mut answer: Value = serde_json::from_slice(body).unwrap_or_default();
         let fields = answer.get_mut("error").map(Value::take).unwrap_or_default();
@@ -68,7 +68,7 @@ impl std::fmt::Display for Refused {
     }
 }
 
-/// A connection broke, or nothing came in time.
+/// An error for a connection that broke, or a response that did not arrive in time.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Broken(pub String);
@@ -84,8 +84,9 @@ pub fn client<B: Body<Data: Send> + Send>(
     Ok(Client::builder(TokioExecutor::new()).build(https))
 }
 
-/// Returns `given`, or another disk of its machine if that one is lost or hangs: each has the certificate authority and
-/// the root credentials. The others are known if the server's settings are, from the environment or its file.
+/// Returns `given`, or another disk of the same machine if `given` is lost or hangs. Every disk has the certificate
+/// authority and the root credentials. The other disks are only known if the server's settings are available, from the
+/// environment or its configuration file.
 pub fn working_data_dir(given: PathBuf) -> PathBuf {
     if works(&given) {
         return given;
@@ -99,7 +100,8 @@ pub fn working_data_dir(given: PathBuf) -> PathBuf {
     disks.into_iter().find(|disk| is_of_this_machine && !is_given(disk) && works(disk)).unwrap_or(given)
 }
 
-/// Looks on another thread, because a disk that hangs would keep this one.
+/// Returns whether a data directory is usable. The check runs on another thread, because a disk that hangs would block
+/// this thread.
 fn works(data_dir: &Path) -> bool {
     const WAIT_MAX: Duration = Duration::from_secs(2);
     let (data_dir, (tell, told)) = (data_dir.to_owned(), std::sync::mpsc::channel());
@@ -151,13 +153,13 @@ fn advice(why: &CertificateError) -> Option<&'static str> {
     }
 }
 
-// Admin client: sends requests to a node's admin API, signed with AWS Signature Version 4.
-// Owns: where the credentials and the trusted certificate authority come from.
+// The admin client sends requests to a node's admin API, signed with AWS Signature Version 4. It finds the credentials
+// and the certificate authority to trust.
 
 /// Limit for a request and its whole response. Every admin operation takes less.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Enough for a list of a million users.
+/// The largest response. It is enough for a list of a million users.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 pub struct AdminClient {
@@ -206,7 +208,7 @@ impl AdminClient {
         Ok(Self { endpoint, credentials, http })
     }
 
-    /// For a listener of this process, which has no TLS.
+    /// Creates a client for a loopback listener of this process, which has no TLS.
     pub fn on_loopback(address: SocketAddr, credentials: KeyPair) -> Result<Self> {
         anyhow::ensure!(address.ip().is_loopback(), "{address} needs TLS");
         let plain = HttpsConnectorBuilder::new().with_tls_config(client_tls(None)?).https_or_http().enable_http1();
@@ -252,7 +254,7 @@ impl AdminClient {
         if status.is_success() { Ok(body) } else { Err(Refused::of(status, &body).into()) }
     }
 
-    /// Sends a request of a backup once, without a limit of time, and returns the body of a successful response.
+    /// Sends a backup request once, without a time limit, and returns the body of a successful response.
     pub async fn stream(&self, method: Method, path: &str, body: AnyBody) -> Result<Incoming> {
         let mut request =
             Request::builder().method(method).uri(format!("{}{PATH_PREFIX}{path}", self.endpoint)).body(body)?;
@@ -281,7 +283,7 @@ impl AdminClient {
     }
 }
 
-/// Signs a request with all its headers by Signature Version 4, for a service and a region.
+/// Signs a request and all its headers with Signature Version 4, for a service and a region.
 pub fn sign_request<B>(
     request: &mut Request<B>,
     KeyPair { access_key, secret }: &KeyPair,

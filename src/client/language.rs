@@ -22,12 +22,12 @@ macro_rules! say {
     };
 }
 
-/// Returns the one of two texts, or rows of texts, that is in the language of the command.
+/// Returns the English or the Korean value, according to the language of the command.
 pub fn pick<T>(english: T, korean: T) -> T {
     if is_korean() { korean } else { english }
 }
 
-/// Translates what a table calls the kind of a row. Roles stay English, because people type them.
+/// Translates the kind of a table row, such as "user" or "folder". Roles stay in English, because people type them.
 pub fn kind(english: &str) -> String {
     let korean = match english {
         "user" => "사용자",
@@ -48,13 +48,14 @@ pub fn is_korean() -> bool {
     current() == Language::Korean
 }
 
-/// Makes the command speak the user's language. Commands that are not translated do not call this.
+/// Selects the user's language for the command's output. Commands that are not translated do not call this.
 pub fn follow_user() {
     let variable = |name: &str| std::env::var(name).ok();
     CHOSEN.get_or_init(|| choose(variable, std::io::stdout().is_terminal(), output::is_json_asked()));
 }
 
-/// The locale counts only at a terminal, so that scripts which read the output work under any locale.
+/// Chooses the language. The locale applies only at a terminal, so that scripts which read the output work under any
+/// locale.
 fn choose(variable: impl Fn(&str) -> Option<String>, is_terminal: bool, is_json: bool) -> Language {
     let locale = ["LC_ALL", "LC_MESSAGES", "LANG"].into_iter().filter_map(&variable).find(|value| !value.is_empty());
     let is_korean = match variable("ONGGI_LANGUAGE").as_deref() {
@@ -65,7 +66,8 @@ fn choose(variable: impl Fn(&str) -> Option<String>, is_terminal: bool, is_json:
     if is_korean && !is_json { Language::Korean } else { Language::English }
 }
 
-/// A locale is `language[_territory][.encoding][@modifier]`. Our output is always UTF-8.
+/// Returns whether a locale, `language[_territory][.encoding][@modifier]`, is Korean with UTF-8. The output is always
+/// UTF-8.
 fn shows_korean(locale: &str) -> bool {
     let locale = locale.split_once('@').map_or(locale, |(locale, _)| locale);
     let (name, encoding) = locale.split_once('.').unwrap_or((locale, "UTF-8"));

@@ -1,8 +1,10 @@
-//! Output of commands: tables for people, JSON for programs, and errors for both.
-//! Owns: writing to a closed pipe. The standard `print!` macros panic there, so the macros of this file replace them
-//! in every crate of the command line.
-//! Invariant: no text of a user controls the terminal. `println!` and the cells of tables also escape line breaks; `print!`
-//! is for text whose lines are ours.
+//! The output of commands: tables for people, JSON for programs, and errors for both.
+//!
+//! The standard `print!` macros panic on a closed pipe, so the macros of this file replace them in every crate of the
+//! command line.
+//!
+//! Invariant: no text from a user can control the terminal. `println!` and the cells of tables also escape line breaks.
+//! Use `print!` for text whose line breaks come from the program.
 
 use std::fmt::Arguments;
 use std::io::{ErrorKind, Write};
@@ -40,8 +42,8 @@ macro_rules! eprintln {
     ($($text:tt)*) => { $crate::eprint!("{}\n", $crate::output::line(&format!($($text)*))) };
 }
 
-/// Returns the text without what would move the cursor, change the terminal or turn the writing around. The escapes are
-/// valid in JSON, too.
+/// Escapes the characters that would move the cursor, change the terminal's state or reverse the writing direction. The
+/// escapes are valid in JSON, too.
 fn escaped(text: &str, keeps_lines: bool) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
@@ -57,7 +59,7 @@ fn escaped(text: &str, keeps_lines: bool) -> String {
     shown
 }
 
-/// Returns the text as one line. Empty lines before and after it stay.
+/// Escapes the text so that it is one line. Empty lines before and after it are kept.
 pub fn line(text: &str) -> String {
     let (start, rest) = text.split_at(text.len() - text.trim_start_matches('\n').len());
     let (middle, end) = rest.split_at(rest.trim_end_matches('\n').len());
@@ -103,14 +105,15 @@ pub struct Incomplete {
 pub fn fail(error: &anyhow::Error, json: bool) -> ExitCode {
     match json {
         true => eprintln!("{}", json!({ "error": error_json(error) })),
-        // It has a line for each problem, and no text of other users.
+        // A configuration error keeps its line breaks: it has a line for each problem, and contains no text from other
+        // users.
         false if error.chain().any(|cause| cause.is::<ConfigError>()) => eprint!("onggi: {error:#}\n"),
         false => eprintln!("onggi: {error:#}"),
     }
     ExitCode::FAILURE
 }
 
-/// If the error is a response of the server, its `code` and other fields are included.
+/// Converts an error to JSON. If it is a response of the server, its `code` and other fields are included.
 pub fn error_json(error: &anyhow::Error) -> Value {
     let refused = error.downcast_ref::<Refused>();
     let mut fields = refused.and_then(|refused| refused.fields.as_object().cloned()).unwrap_or_default();

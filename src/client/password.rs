@@ -1,6 +1,5 @@
 //! Reads passwords from the terminal or standard input. Passwords are never arguments, because other users of the
-//! machine see those.
-//! Owns: hiding the input, and restoring the terminal afterwards, even after Ctrl-C.
+//! machine can see arguments. The input is hidden, and the terminal is restored afterwards, even after Ctrl-C.
 
 use std::fs::File;
 use std::io::{IsTerminal, Read, Write};
@@ -49,7 +48,7 @@ pub fn first_code(from_stdin: bool) -> Result<String> {
     )
 }
 
-/// Reads a mailed link, which is as secret as a password.
+/// Reads a link from a mail. The link is as secret as a password.
 pub fn link(from_stdin: bool) -> Result<String> {
     next_code(
         from_stdin,

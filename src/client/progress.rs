@@ -15,7 +15,7 @@ const BAR_CHARS: u64 = 24;
 
 /// Formats a progress bar, like `[######------------------]  25 %`.
 pub fn bar(done: u64, all: u64) -> String {
-    // An empty task is complete.
+    // An empty task counts as complete.
     let (done, all) = if all == 0 { (1, 1) } else { (done.min(all), all) };
     let of = |parts: u64| u128::from(done) * u128::from(parts) / u128::from(all);
     let full = usize::try_from(of(BAR_CHARS)).unwrap_or(0);
@@ -74,7 +74,8 @@ pub fn copy(group: u32, copy: &Copy) -> String {
     format!("group {group} to node {}  {size}", copy.node)
 }
 
-/// Measures progress against the largest remainder so far, so that a bar does not go back when more work is found.
+/// Measures progress against the largest amount of remaining work seen so far, so that a bar does not move back when
+/// more work is found.
 #[derive(Default)]
 pub struct Track {
     groups: u64,
@@ -96,7 +97,7 @@ impl Track {
 /// updated in place; elsewhere each change is printed as a new line.
 pub struct Line {
     last: String,
-    /// Hidden if standard error is not a terminal.
+    /// The line that is updated in place. It is hidden if standard error is not a terminal.
     in_place: ProgressBar,
 }
 
@@ -143,7 +144,7 @@ pub struct Transfers {
 }
 
 impl Transfers {
-    /// `all` is the total size of the files in bytes.
+    /// Creates the status line. `all` is the total size of the files in bytes.
     pub fn of(all: u64) -> Self {
         Self { line: Mutex::default(), done: AtomicU64::new(0), all }
     }

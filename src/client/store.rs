@@ -1,4 +1,5 @@
-//! Requests to an S3 store, for imports and backups: signed, with a limit of time, and repeated if that may help.
+//! Requests to an S3 store, for imports and backups. They are signed, have a time limit, and are retried after
+//! transient errors.
 
 use std::path::Path;
 use std::time::Duration;
@@ -23,11 +24,12 @@ use onggi_services::KeyPair;
 
 use crate::https::{AnyBody, Broken, Refused, causes, sign_request};
 
-/// Time for a request, and the slowest transfer that gets enough.
+/// The base time limit of a request. A transfer gets additional time, enough for the rate `BYTES_PER_SECOND_MIN`.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
-/// Together longer than a node needs to start, or a group to elect a leader.
+/// The pauses between retries, in seconds. Together they are longer than a node needs to start, or a group to elect a
+/// leader.
 pub const PAUSES_S: [u64; 3] = [1, 3, 8];
 
 /// An error response of a store.
@@ -56,7 +58,8 @@ pub fn is_passing(error: &anyhow::Error) -> bool {
         || error.downcast_ref().is_some_and(is_busy)
 }
 
-/// `None`: there is no such setting, or the store has none of this kind.
+/// Converts the response for a bucket setting to `None` if the setting does not exist, or the store does not support
+/// it.
 pub fn unless_missing<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(error) if matches!(status_of(&error), Some(404 | 405 | 501)) => Ok(None),
@@ -64,7 +67,7 @@ pub fn unless_missing<T>(answer: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// Runs a step that moves about `bytes`, and again if that may help.
+/// Runs a step with a time limit that allows for transferring about `bytes`, and retries it after transient errors.
 pub async fn repeated<T>(bytes: u64, step: impl AsyncFn() -> Result<T>) -> Result<T> {
     let (limit, mut pauses) =
         (ANSWER_TIME_MAX + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN), PAUSES_S.into_iter());
@@ -77,11 +80,11 @@ pub async fn repeated<T>(bytes: u64, step: impl AsyncFn() -> Result<T>) -> Resul
     }
 }
 
-/// A request, without the store that gets it.
+/// A request that is not yet addressed to a particular store.
 #[derive(Clone)]
 pub struct Call {
     method: Method,
-    /// With the query.
+    /// The path, including the query.
     path: String,
     headers: Vec<(String, Vec<u8>)>,
     body: Bytes,
@@ -144,14 +147,14 @@ impl Store {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(Duration::from_secs(10)));
-        // Notices a store that is gone in the middle of a long transfer.
+        // Keepalive detects a store that disappears in the middle of a long transfer.
         tcp.set_keepalive(Some(Duration::from_secs(30)));
         let tls = HttpsConnectorBuilder::new().with_tls_config(client_tls(authority)?);
         let http = Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().wrap_connector(tcp));
         Ok(Self { endpoint, region: region.to_owned(), keys, http })
     }
 
-    /// Sends a request once. `passed_on`: a body that is arriving from the source of an import.
+    /// Sends a request once. `passed_on` is a body that is streamed from the source of an import.
     pub async fn send(&self, call: Call, passed_on: Option<AnyBody>) -> Result<Response<Incoming>> {
         let head = Request::builder().method(call.method).uri(format!("{}{}", self.endpoint, call.path));
         let head = call.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value));
@@ -185,7 +188,7 @@ impl Store {
         match parse(&bytes)
             .with_context(|| format!("{} answered with no XML: is this its S3 address?", self.endpoint))?
         {
-            // A slow completion has sent its status before it fails.
+            // A slow CompleteMultipartUpload sends status 200 before it fails.
             document if document.name == "Error" => Err(self.refused(StatusCode::INTERNAL_SERVER_ERROR, &bytes)),
             document => Ok(document),
         }
@@ -212,7 +215,7 @@ impl Store {
 
     fn refused(&self, status: StatusCode, body: &[u8]) -> anyhow::Error {
         let document = parse(body).unwrap_or_default();
-        // IAM has one element more around it.
+        // IAM wraps the error in one more element.
         let text = |name| quoted(document.child("Error").unwrap_or(&document).text(name).unwrap_or("no reason"));
         StoreRefused { store: self.endpoint.clone(), status, code: text("Code"), message: text("Message") }.into()
     }

@@ -1,6 +1,7 @@
-//! Assets: serves the embedded files of the console, compressed if the browser supports it, and with its security
-//! headers.
-//! Invariant: each encoding of a file has its own ETag, and `Vary` tells caches about it.
+//! Serves the embedded files of the console with its security headers, compressed if the browser supports it.
+//!
+//! Invariant: each encoding of a file has its own ETag, and `Vary` tells caches that the response depends on the
+//! encoding.
 
 use axum::response::{IntoResponse, Response};
 use http::header::{
@@ -105,9 +106,10 @@ fn names<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = 
 // Invariant: only the console's own scripts, styles and frames are loaded. Files of users are shown from `blob:` URLs
 // or by the API, which sandboxes them.
 
-/// PDFs can be shown in a frame despite `frame-ancestors 'none'`, which does not apply to documents that the page
-/// itself creates (CSP 3, 6.4.2). `require-trusted-types-for` prevents scripts from being created from text. The
-/// allowed policies are for Svelte's templates and for the URL of the worker.
+/// The Content Security Policy of the console. PDFs can be shown in a frame despite `frame-ancestors 'none'`, which
+/// does not apply to documents that the page itself creates (CSP 3, 6.4.2). `require-trusted-types-for` prevents
+/// scripts from being created from text. The allowed Trusted Types policies are for Svelte's templates and for the URL
+/// of the worker.
 const CONTENT_SECURITY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' blob:; media-src 'self' blob:; \
      frame-src 'self' blob:; manifest-src 'self'; worker-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; \

@@ -1,6 +1,8 @@
 //! `/account/buckets`: the S3 buckets of the signed-in user, for the web page. Programs use S3.
-//! Owns: who gets in, which is a person on the web page; and that settings, restoring and the details of objects are for
-//! the owner of a bucket. Does not own: what S3 allows and does (`s3`, `services`).
+//!
+//! This module admits only users of the web page, and reserves settings, restoring and the details of objects for the
+//! owner of a bucket. `s3` and `services` decide what S3 allows and does.
+//!
 //! Invariant: before an operation runs, the same permissions have been checked as for a signed S3 request.
 
 mod error;
@@ -52,11 +54,11 @@ use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::buckets::error::{BucketError, Result};
 
-/// Cheap to clone.
+/// The state of the bucket API's handlers. It is cheap to clone.
 #[derive(Clone)]
 pub struct BucketApi {
     pub s3: S3Api,
-    /// Signs the addresses of downloads.
+    /// The drive API, which signs the URLs of downloads.
     pub drive: DriveApi,
 }
 
@@ -70,7 +72,7 @@ impl BucketApi {
     }
 }
 
-/// Both the routes and the API description are made from this table.
+/// Returns the table of operations, from which both the routes and the API description are built.
 pub fn operations() -> Vec<UtoipaMethodRouter<BucketApi>> {
     vec![
         routes!(list, create),
@@ -90,7 +92,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<BucketApi>> {
     ]
 }
 
-/// A person on the web page, who uses their own buckets, or those that others opened to them.
+/// A user of the web page, who uses their own buckets or buckets that other users have opened to them.
 pub struct PageUser {
     principal: Principal,
     info: RequestInfo,
@@ -117,8 +119,8 @@ impl FromRequestParts<BucketApi> for PageUser {
 }
 
 impl PageUser {
-    /// Checks that S3 allows the user the operation. `query` has the parameters that an S3 client would send. In a bucket
-    /// of somebody else, the principal of the admission is that owner.
+    /// Checks that S3 allows the user the operation. `query` has the parameters that an S3 client would send. In
+    /// another user's bucket, the principal of the result is that bucket's owner.
     async fn admit(
         &self,
         api: &BucketApi,
@@ -150,7 +152,8 @@ impl PageUser {
         Ok(api.services().buckets.get(&self.principal, bucket).await.map(drop)?)
     }
 
-    /// As in S3, only those who could find out by a listing learn that a key is missing.
+    /// Turns a 404 into "access denied" where S3 would. Only a user who could find out from a listing may learn that a
+    /// key is missing.
     async fn hide_missing(&self, api: &BucketApi, object: &ObjectTarget, error: BucketError) -> BucketError {
         if error.0.status != StatusCode::NOT_FOUND {
             return error;
@@ -166,7 +169,8 @@ impl PageUser {
         }
     }
 
-    /// Returns whether S3 would allow the user the operation, without anything that a request can add to it.
+    /// Returns whether S3 would allow the user the operation in its plain form, without the optional headers that a
+    /// request can add.
     async fn may(&self, api: &BucketApi, operation: Operation, target: Target, query: &[(&str, &str)]) -> Result<bool> {
         match logging::unlogged(self.admit(api, operation, target, query)).await {
             Ok(Admission { restricted: Some(restricted), .. }) => {
@@ -192,14 +196,14 @@ impl PageUser {
         request.headers_mut().extend(self.headers.clone());
         request.headers_mut().extend(sent.headers);
         match api.s3.run_for(self.principal.clone(), request, &self.info).await {
-            // S3 answers a rate limit with 503, like any other overload.
+            // S3 answers a rate limit with 503, like any other overload, so the cause is restored here.
             Err(_) if ticket::is_over_rate() => Err(DriveError::from(Overload::Rate).into()),
             reply => Ok(reply?),
         }
     }
 }
 
-/// The parts of an S3 request besides its address.
+/// The headers and the body of an S3 request.
 #[derive(Default)]
 struct Sent {
     headers: HeaderMap,
@@ -207,7 +211,7 @@ struct Sent {
 }
 
 impl Sent {
-    /// S3 demands a checksum for some documents.
+    /// Builds a request with a document and its Content-MD5, because S3 requires a checksum for some documents.
     fn document(document: Bytes) -> Self {
         let digest = HeaderValue::try_from(STANDARD.encode(Md5::digest(&document)));
         let headers = digest.ok().map(|digest| (HeaderName::from_static("content-md5"), digest));
@@ -229,9 +233,9 @@ struct BucketJson {
     name: String,
     #[schema(format = DateTime)]
     created: String,
-    /// Objects, without those that are deleted.
+    /// The number of objects, without deleted ones.
     objects: u64,
-    /// All versions that can be restored, with the latest.
+    /// The number of versions that can be restored, including the latest ones.
     versions: u64,
     /// Everything that counts towards the quota: all versions, and unfinished uploads.
     bytes: u64,
@@ -239,7 +243,8 @@ struct BucketJson {
     versioning: &'static str,
     /// Whether objects can be locked.
     object_lock: bool,
-    /// Whether everybody, or everybody with an account, may do something in it. Single objects may be public, too.
+    /// Whether everybody, or everybody with an account, has some access to the bucket. Single objects may be public,
+    /// too.
     public: bool,
 }
 
@@ -303,10 +308,10 @@ pub async fn iam(State(api): State<BucketApi>, user: PageUser, body: Body) -> Re
 #[serde(deny_unknown_fields)]
 pub struct Create {
     name: String,
-    /// Keeps what is overwritten or deleted.
+    /// Keeps the versions that are overwritten or deleted.
     #[serde(default)]
     versioning: bool,
-    /// Allows to lock objects. This keeps versions, too, and cannot be switched off again.
+    /// Allows locking objects. This also turns on versioning, and cannot be switched off again.
     #[serde(default)]
     object_lock: bool,
 }
@@ -326,7 +331,7 @@ pub async fn create(
     Document(asked): Document<Create>,
 ) -> Result<Json<Done>> {
     let name = BucketName::parse(&asked.name)?;
-    // S3 reports success if the caller already has such a bucket.
+    // This is checked here, because S3 reports success if the caller already has such a bucket.
     if api.services().buckets.get(&user.principal, &name).await.is_ok() {
         return Err(DriveError::conflict("exists", "you already have a bucket of this name").into());
     }

@@ -1,6 +1,8 @@
-//! Description: the API as an OpenAPI document, made from the same tables as its routers (docs/files/openapi.json).
-//! Owns: what applies to every operation: errors and authentication. Does not own: the arguments and responses of an
-//! operation, which are described at its handler.
+//! The API description: an OpenAPI document that is built from the same tables as the routers
+//! (docs/files/openapi.json).
+//!
+//! This module describes what applies to every operation: errors and authentication. The arguments and responses of an
+//! operation are described at its handler.
 
 mod page;
 
@@ -87,7 +89,7 @@ fn security_schemes() -> [(&'static str, SecurityScheme); 5] {
     ]
 }
 
-/// `/docs` needs no authentication, because it reveals nothing about users.
+/// Returns the routes of `/docs`. They need no authentication, because they reveal nothing about users.
 pub fn router() -> Router {
     Router::new().route("/docs", get(docs)).route("/docs/openapi.json", get(openapi_json))
 }

@@ -1,6 +1,7 @@
-//! Console: the web page, the bucket API that only the page uses, and the description of all APIs on the web port.
-//! The page is embedded in the binary. Its sources are in `console/app`, and the built files in `console/dist`.
-//! Owns: the paths of the page, and the response headers that restrict it in the browser.
+//! The console: the web page, the bucket API that only the page uses, and the description of all APIs on the web port.
+//!
+//! The page is embedded in the binary. Its sources are in `console/app`, and the built files in `console/dist`. This
+//! crate serves the page's paths, with the response headers that restrict it in the browser.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]

@@ -116,7 +116,7 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
     output::done(json, &say!("signed in as {user}", "{user} 계정으로 로그인했습니다"))
 }
 
-/// Returns whether the server has agreed, and its answer.
+/// Returns whether the server accepted the sign-in, and the body of its response.
 async fn ask_for_tokens(client: &DriveClient, fields: &[(&str, &str)]) -> Result<(bool, Bytes)> {
     let response = client.token("/oauth2/token", fields).await?;
     let is_in = response.status().is_success();

@@ -12,7 +12,8 @@ pub fn is_executable(found: &Metadata) -> bool {
     found.mode() & 0o100 != 0
 }
 
-/// Whoever may read the file may also run it. Nothing changes if the drive does not know the bit.
+/// Sets the execute bit for everyone who may read the file, or clears it. Changes nothing if the drive has not stored
+/// the bit.
 pub fn set_executable(file: &File, executable: Option<bool>) -> io::Result<()> {
     let found = file.metadata()?;
     let mode = match executable.filter(|&executable| executable != is_executable(&found)) {
@@ -27,12 +28,13 @@ pub fn is_private(found: &Metadata) -> bool {
     found.mode() & 0o044 == 0
 }
 
-/// Returns whether only its owner may enter a folder. The drive has no permissions of folders, so its files count as private.
+/// Returns whether only the owner may enter a folder. The drive stores no permissions for folders, so the files in such
+/// a folder count as private.
 pub fn is_closed(folder: &Metadata) -> bool {
     folder.mode() & 0o011 == 0
 }
 
-/// Takes all rights from the group and from others. Nothing gives them back but the user.
+/// Removes all permissions of the group and of others. Only the user can give them back.
 pub fn make_private(file: &File) -> io::Result<()> {
     let found = file.metadata()?;
     if is_private(&found) { Ok(()) } else { set_mode(file, found.mode() & !0o077) }
@@ -52,7 +54,7 @@ fn set_mode(file: &File, mode: u32) -> io::Result<()> {
     }
 }
 
-/// Takes nanoseconds since 1970, and keeps the milliseconds.
+/// Formats nanoseconds since 1970 as RFC 3339, truncated to milliseconds.
 pub fn rfc3339(unix_ns: i128) -> Result<String> {
     let time = OffsetDateTime::from_unix_timestamp_nanos(unix_ns - unix_ns.rem_euclid(1_000_000))?;
     Ok(time.format(&Rfc3339)?)

@@ -1,5 +1,5 @@
-//! Drive client: sends requests to the drive API as the signed-in user.
-//! Owns: the access and refresh tokens, and the refresh of expired ones.
+//! The drive client, which sends requests to the drive API as the signed-in user. It stores the access and refresh
+//! tokens, and refreshes an expired access token.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +39,7 @@ pub struct SignIn {
     pub refresh_token: String,
 }
 
-/// Supports concurrent requests.
+/// A client for the drive API. It supports concurrent requests.
 pub struct DriveClient {
     endpoint: String,
     user: String,
@@ -161,8 +161,8 @@ impl DriveClient {
         self.call(&format!("{}{path}", self.endpoint), argument).await
     }
 
-    /// Like `call`, for an argument with a password or a code: 401 then does not mean that the token has expired, and
-    /// a repetition would count as another wrong guess.
+    /// Like `call`, but never retries, for an argument that contains a password or a code. In that case 401 does not
+    /// mean that the token has expired, and a retry would count as another wrong guess.
     pub async fn call_once<T: DeserializeOwned>(&self, path: &str, argument: &impl Serialize) -> Result<T> {
         let (body, token) = (Bytes::from(serde_json::to_vec(argument)?), self.sign_in().access_token);
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static("application/json"))]);
@@ -195,7 +195,7 @@ impl DriveClient {
         if response.status() != StatusCode::UNAUTHORIZED {
             return checked(response).await;
         }
-        // Sent again, a wrong code would count twice.
+        // A wrong code is not sent again, because it would count as two wrong guesses.
         if let Err(error) = checked(response).await
             && is_refused(&error, "wrong_second_factor")
         {

@@ -68,7 +68,7 @@ pub async fn list(client: &DriveClient, path: &str, json: bool) -> Result<()> {
         let author = comment["author"].as_str().unwrap_or(pick("(deleted user)", "(삭제된 사용자)"));
         let edited = if comment["edited"].is_null() { "" } else { pick("  edited", "  수정됨") };
         println!("{}  {author}  {}{edited}", text(&comment["comment"]), text(&comment["created"]));
-        // Indented, so that no text can pass for the comment of somebody else.
+        // The text is indented, so that it cannot imitate the comment of another user.
         for line in text(&comment["text"]).lines() {
             println!("    {}", line.replace('\t', "    "));
         }

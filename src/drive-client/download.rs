@@ -1,6 +1,7 @@
 //! `onggi drive get`: downloads a file, or a folder with all of its contents.
-//! Invariants: an interrupted download continues with the same revision. A file appears under its name only when it
-//! is complete, and with its original date. Other files are only replaced with `--overwrite`.
+//!
+//! An interrupted download resumes with the same revision. A file appears under its name only when it is complete, and
+//! has its original date. Existing files are only replaced with `--overwrite`.
 
 use std::fs::FileTimes;
 use std::io::ErrorKind;
@@ -215,7 +216,7 @@ pub struct Wanted {
     pub bytes: u64,
     /// Content hash. Unknown for files that were uploaded in parts through S3.
     pub hash: Option<String>,
-    /// Others must not read it, not even while it arrives.
+    /// Whether other users must not be able to read the file, even during the download.
     pub private: bool,
 }
 
@@ -243,7 +244,7 @@ pub async fn fetch_part(
     let received = retried(async || receive(client, wanted, part, show).await).await;
     let is_full = |error: &std::io::Error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     if received.as_ref().is_err_and(|error| error.downcast_ref().is_some_and(is_full)) {
-        // The remaining space is left to other programs.
+        // The partial file is removed, to leave the remaining space to other programs.
         std::fs::remove_file(part).ok();
     }
     received
@@ -273,7 +274,7 @@ async fn receive(
     part: &Path,
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<String> {
-    // An earlier attempt may have given it the permissions of a read-only file that it was to replace.
+    // An earlier attempt may have given the partial file the permissions of the read-only file that it was to replace.
     if part.metadata().is_ok_and(|found| found.permissions().readonly()) {
         tokio::fs::remove_file(part).await?;
     }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::client::{DriveClient, Entry, Page, Revision, Revisions};
 use super::upload::existing;
 
-/// The most that the server sends at once.
+/// The maximum number of entries that the server returns in one page.
 pub const PAGE_ENTRIES: u32 = 2000;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,10 +34,11 @@ pub async fn all(client: &DriveClient, path: &str, recursive: bool) -> Result<Ve
     }
 }
 
-/// Entries that change during a listing are returned again with their new state.
+/// The entries of a listing so far. An entry that changes during the listing is returned again with its new state,
+/// which replaces the earlier one.
 #[derive(Default)]
 struct Listed {
-    /// By folded path, each with its place in the listing.
+    /// The entries by case-folded path, each with its position in the listing.
     by_path: BTreeMap<String, (usize, Entry)>,
     taken: usize,
 }
@@ -88,8 +89,8 @@ pub async fn create_folder(client: &DriveClient, path: &str, json: bool) -> Resu
     shown(&entry, pick("created", "만들었습니다:"), json)
 }
 
-/// Returns the new path of a moved or copied entry. It keeps its name if `to` is another folder that exists and is
-/// written with a slash at the end, like the root.
+/// Returns the new path of a moved or copied entry. If `to` ends with a slash (as the root does) and is another folder
+/// that exists, the entry is placed in it and keeps its name.
 async fn destination(client: &DriveClient, from: &str, to: &str) -> Result<String> {
     let from = from.trim_end_matches('/');
     if let Some(folder) = to.strip_suffix('/')
@@ -124,7 +125,7 @@ async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infal
     let target = name::folded(to.trim_matches('/'));
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
-        // An older server has no such operation, nor has a shared folder.
+        // Errors are ignored: this operation does not exist on an older server or in a shared folder.
         let answer: Value = client.call("/files/list_copies", &json!({})).await.unwrap_or_default();
         let mut copies = answer["copies"].as_array().into_iter().flatten();
         if let Some(copy) = copies.find(|copy| name::folded(text(&copy["to"]).trim_matches('/')) == target) {

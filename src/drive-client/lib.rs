@@ -1,7 +1,7 @@
-//! `onggi drive`: access to a user's drive from the terminal, through the drive API.
-//! Owns: the commands and their flags. Each command is a function in one of the modules below.
+//! `onggi drive`: access to a user's drive from the terminal, through the drive API. This file defines the commands and
+//! their flags. Each command is a function in one of the modules below.
 
-// Its `print!` and `println!` replace the standard ones.
+// The `print!` and `println!` macros of this crate replace the standard ones.
 #[macro_use]
 extern crate onggi_client;
 

@@ -36,7 +36,8 @@ impl Report {
         self.left_out.push((path.display().to_string(), why));
     }
 
-    /// Adds the result for a file, which is its size in bytes. Returns whether the other files should be tried.
+    /// Adds the result for a file, which on success is its size in bytes. Returns whether the other files should be
+    /// tried.
     pub fn add(&mut self, name: String, done: Result<u64>) -> bool {
         match done {
             Ok(bytes) => {

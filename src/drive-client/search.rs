@@ -14,7 +14,7 @@ use crate::client::DriveClient;
 use crate::entries::text;
 use crate::sharing;
 
-/// How often, and how long, the command waits for files that were just uploaded.
+/// How often the command waits for newly uploaded files to be indexed. `WAIT` is the length of each wait.
 const WAITS_MAX: u32 = 10;
 const WAIT: Duration = Duration::from_millis(500);
 
@@ -47,7 +47,7 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
             "path": arguments.path,
             "limit": limit - hits.len(),
             "cursor": cursor,
-            // A terminal cannot add the lines later.
+            // The server must wait for the context lines, because a terminal cannot add them later.
             "wait_for_context": true,
         });
         let page: Page = client.call("/files/search_contents", &asked).await?;

@@ -1,5 +1,5 @@
-//! Client side of upload sessions, which transfer a file in pieces and do not send stored pieces again.
-//! Owns: the state file of an interrupted upload, and continuing it from the position that the server reports.
+//! Client side of upload sessions, which transfer a file in pieces and do not send stored pieces again. An interrupted
+//! upload leaves a state file, and is resumed from the position that the server reports.
 
 use std::path::Path;
 
@@ -127,8 +127,8 @@ impl<'a> UploadSession<'a> {
         self.bytes
     }
 
-    /// Returns whether the session can be continued. `is_of_this` tells whether the file is unchanged since the
-    /// session was started.
+    /// Returns whether the session can be resumed. `is_of_this` is whether the file is unchanged since the session was
+    /// started.
     async fn goes_on(&self, is_of_this: bool) -> Result<bool> {
         let get = || self.client.json(Method::GET, &self.url, HeaderMap::new(), Bytes::new());
         let SessionStatus { finished } = retried(get).await?;

@@ -132,7 +132,7 @@ pub async fn revoke_link(client: &DriveClient, id: &str, json: bool) -> Result<(
 #[derive(Deserialize)]
 struct SharedFolders {
     folders: Vec<SharedFolder>,
-    /// Older servers share no single files.
+    /// Missing on older servers, which cannot share single files.
     #[serde(default)]
     files: Vec<SharedFolder>,
 }
@@ -154,7 +154,7 @@ struct SharedFolder {
 }
 
 impl SharedFolder {
-    /// Returns its name for `--in`.
+    /// Returns the name by which `--in` selects it.
     fn label(&self) -> String {
         if self.space { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
     }

@@ -1,5 +1,7 @@
 //! `onggi drive sync`: keeps a local folder and a folder in the drive in sync (docs/files/clients.md).
-//! Owns: when the next pass starts, which errors end the command and which are retried, and the messages to the user.
+//!
+//! This module decides when the next pass starts, which errors end the command and which are retried, and prints the
+//! messages to the user.
 
 mod delta;
 mod disk;
@@ -84,7 +86,7 @@ pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> 
     if once { sync.once().await } else { sync.always().await }
 }
 
-/// Finds a shared folder, and waits for a connection as the sync itself would.
+/// Looks up the root ID of a shared folder. Retries while there is no connection, as the sync itself does.
 pub async fn wait_for_root(client: &DriveClient, folder: &str) -> Result<String> {
     let mut delay = RETRY_MIN;
     loop {

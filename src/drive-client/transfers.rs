@@ -18,7 +18,7 @@ pub async fn give(client: &DriveClient, path: &str, to: &str, json: bool) -> Res
     follow(client, transfer, json).await
 }
 
-/// `verb` is "accept", "decline" or "cancel".
+/// Accepts, declines or cancels a transfer. `verb` is "accept", "decline" or "cancel".
 pub async fn answer(client: &DriveClient, verb: &str, id: &str, json: bool) -> Result<()> {
     let transfer = client.call(&format!("/transfers/{verb}"), &json!({ "transfer": id })).await?;
     follow(client, transfer, json).await
@@ -75,7 +75,7 @@ fn bar(transfer: &Value) -> String {
     say!("{bar} {} of {} files", "{bar} 파일 {1}개 중 {0}개", number("files_done"), number("files"))
 }
 
-/// Waits while the transfer runs. The server goes on if this command is interrupted.
+/// Waits while the transfer runs. The server continues it if this command is interrupted.
 async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result<()> {
     let mut line = Line::default();
     let is_cancelled = transfer["state"] == "stopping" || transfer["state"] == "cancelled";

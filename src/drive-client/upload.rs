@@ -1,5 +1,6 @@
 //! `onggi drive put`: uploads files and folders.
-//! Invariants: a file is stored as a consistent snapshot or not at all. The same command continues an interrupted
+//!
+//! A file is stored as a consistent snapshot or not at all. Running the same command again resumes an interrupted
 //! upload. Large files are not sent if the drive already has them or would refuse them.
 
 use std::ffi::OsString;

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::error::{DriveError, Result};
 
-/// Limit for repeating an unknown name in a message.
+/// The most characters of an unknown name that an error message repeats.
 const SHOWN_CHARS_MAX: usize = 60;
 
 #[derive(Deserialize)]
@@ -28,22 +28,22 @@ pub struct Arguments {
 #[serde(rename_all = "snake_case")]
 enum Treatment {
     Read,
-    /// Read, and itself of this argument type: one object, or a list of them.
+    /// The argument is read, and is an object, or a list of objects, of this argument type.
     Of(String),
     /// Accepted only with these values, which ask for what is done anyway.
     Only(Vec<Value>),
-    /// Ignored. The text says why nobody misses it.
+    /// The argument is ignored. The text says why that is harmless.
     Harmless(String),
     Refused,
 }
 
 impl Arguments {
-    /// Panics if the table is invalid: it is part of the source, and a test parses it.
+    /// Parses a table. Panics if it is invalid, because it is part of the source and a test parses it.
     pub fn new(table: &str) -> Self {
         toml::from_str(table).unwrap_or_else(|error| panic!("invalid table of arguments: {error}"))
     }
 
-    /// `T` has the fields that the table calls read.
+    /// Checks and deserializes the arguments of a route. `T` must have the fields that the table marks as `read`.
     pub fn of_route<T: DeserializeOwned>(&self, route: &str, given: Value) -> Result<T> {
         // A route that is not in the table takes no arguments.
         let kind = self.routes.get(route).map(String::as_str);

@@ -1,4 +1,4 @@
-//! APIs of other drives, on the same services as the native one.
+//! APIs that are compatible with other drives, built on the same services as the native API.
 
 pub mod dropbox;
 pub mod google;

@@ -1,5 +1,6 @@
-//! Cursors: a client's position in a listing or in the changes of a tree, as text that only this cluster can create.
-//! Owns: the encoding. Does not own: the meaning of a position (the tree's queries).
+//! Cursors encode a client's position in a listing or in the changes of a tree, as text that only this cluster can
+//! create. The tree's queries define what a position means.
+//!
 //! Invariant: a cursor reveals nothing about a tree that its holder may not read, and cannot be altered.
 
 use base64::Engine as _;
@@ -53,7 +54,7 @@ impl Record for Cursor {
     }
 }
 
-/// Cheap to clone.
+/// The key that seals cursors. It is cheap to clone.
 #[derive(Clone)]
 pub struct CursorKey(SealKey);
 
@@ -62,7 +63,8 @@ impl CursorKey {
         Self(SealKey::derive(master_key, "onggi drive cursor v1"))
     }
 
-    /// The key for folders shared with members. Their cursors are not valid where callers are not authenticated.
+    /// Derives the key for the cursors of shared folders. It is separate, so that these cursors are not valid on routes
+    /// that do not authenticate the caller.
     pub fn derive_shared(master_key: impl Into<MasterKeys>) -> Self {
         Self(SealKey::derive(master_key, "onggi shared cursor v1"))
     }
@@ -71,31 +73,33 @@ impl CursorKey {
         self.0.seal(&Cursor(user, position.clone()).to_bytes())
     }
 
-    /// `None` if the text is not ours or was altered.
+    /// Verifies and decodes a cursor. Returns `None` if this cluster did not issue it, or it was altered.
     pub fn open(&self, text: &str) -> Option<(UserId, Position)> {
         Cursor::from_bytes(&self.0.open(text)?).ok().map(|Cursor(user, position)| (user, position))
     }
 
-    /// Also `None` if the cursor was given to another user.
+    /// Like `open`, but also returns `None` if the cursor was given to another user.
     pub fn open_for(&self, user: UserId, text: &str) -> Option<Position> {
         self.open(text).filter(|(of, _)| *of == user).map(|(_, position)| position)
     }
 }
 
-// Seal: data that clients keep for us and cannot alter, with a tag that only this cluster can create.
+// Sealed data: data that clients keep for the server and cannot alter, because it has a tag that only this cluster can
+// create.
 
-/// 128 bits cannot be guessed.
+/// The length of the tag. 128 bits cannot be guessed.
 const TAG_BYTES: usize = 16;
 
-/// Enough for the longest path, twice.
+/// The longest sealed text, which is enough for the longest path twice.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// The same on all nodes of a cluster, so that each can open what another one sealed. Cheap to clone.
+/// The key that seals data. It is the same on all nodes of a cluster, so that each can open what another has sealed. It
+/// is cheap to clone.
 #[derive(Clone)]
 pub struct SealKey(MasterKeys);
 
 impl SealKey {
-    /// Data that is sealed for one `purpose` is not valid for another.
+    /// Derives the key for one purpose. Data that is sealed for one `purpose` is not valid for another.
     pub fn derive(master_key: impl Into<MasterKeys>, purpose: &'static str) -> Self {
         Self(master_key.into().derived(purpose).without_earlier())
     }
@@ -109,7 +113,7 @@ impl SealKey {
         URL_SAFE_NO_PAD.encode([&Self::tag(&self.0.current(), bytes)[..], bytes].concat())
     }
 
-    /// `None` if the text is not ours or was altered.
+    /// Verifies sealed data and returns it. Returns `None` if this cluster did not seal it, or it was altered.
     pub fn open(&self, text: &str) -> Option<Vec<u8>> {
         if text.len() > TEXT_BYTES_MAX {
             return None;

@@ -95,7 +95,7 @@ pub struct RevisionJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private: Option<bool>,
     pub author: String,
-    /// `true` if the author's account was deleted. Only owners and members of a space are told.
+    /// `true` if the author's account was deleted. Only owners and members of a space get this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author_deleted: Option<bool>,
     pub device: String,
@@ -213,7 +213,7 @@ impl TrashJson {
     }
 }
 
-/// `None` if the file was uploaded in parallel parts.
+/// Returns the file's MD5, or `None` if it was uploaded in parallel parts.
 pub fn md5(etag: &ETag) -> Option<[u8; 16]> {
     etag.parts.is_none().then_some(etag.md5)
 }

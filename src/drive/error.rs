@@ -1,6 +1,5 @@
-//! Errors of the drive API: a code for programs, and a message for people.
-//! Owns: the mapping of service errors to status and code. Data that is unavailable is never reported as "not found",
-//! but as 503 with `Retry-After`.
+//! Errors of the drive API, each with a code for programs and a message for people. This module maps service errors to
+//! a status and a code. Unavailable data is never reported as "not found", but as 503 with `Retry-After`.
 
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ pub struct DriveError {
     pub fields: Map<String, Value>,
     /// When to retry, if that is known.
     pub retry_after: Option<Duration>,
-    /// The token was valid, and has expired.
+    /// Whether the request's token was valid once, and has expired.
     pub is_expired_token: bool,
 }
 

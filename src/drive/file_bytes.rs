@@ -7,7 +7,7 @@ use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::{self, ContentBuilder, ObjectBuilder, Ref, RefOr, Schema, Type, response};
 use utoipa::{IntoParams, IntoResponses};
 
-/// For the description only: the bytes themselves are streamed.
+/// A marker type for the API description only. The bytes themselves are streamed.
 pub struct FileBytes;
 
 impl IntoParams for FileBytes {

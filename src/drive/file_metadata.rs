@@ -52,7 +52,8 @@ impl FileMetadata {
         }
     }
 
-    /// `media_type`: the type of the bytes, used if the metadata has none.
+    /// Validates the metadata and converts it to session details. `media_type` is the type of the bytes, which is used
+    /// if the metadata has none.
     pub fn details(&self, media_type: Option<&str>) -> Result<SessionDetails> {
         if let Some(path) = &self.path {
             file_path(path)?;
@@ -117,7 +118,7 @@ fn file_path(path: &str) -> Result<()> {
     Ok(())
 }
 
-/// In a query, `true` is text.
+/// Deserializes a boolean, which is text in a query.
 fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<bool, D::Error> {
     match Value::deserialize(deserializer)? {
         Value::Bool(flag) => Ok(flag),
@@ -127,7 +128,7 @@ fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<bool,
     }
 }
 
-/// In JSON, seconds and milliseconds since 1970 are numbers.
+/// Deserializes a time as text. In JSON, seconds and milliseconds since 1970 are numbers.
 fn time_text<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<String>, D::Error> {
     match Value::deserialize(deserializer)? {
         Value::Null => Ok(None),
@@ -137,7 +138,7 @@ fn time_text<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<
     }
 }
 
-/// Clients also send this if they do not know the type.
+/// The media type that clients also send if they do not know the type.
 const UNKNOWN_TYPE: &str = "application/octet-stream";
 
 /// Returns the given type, unless it is missing, unknown or too long for a response header. Then the extension decides,

@@ -1,6 +1,6 @@
-//! The drive API: files and folders over HTTP, for programs and the web page (docs/files/api.md).
-//! Owns: the formats of requests and responses, including those of compatible APIs for clients of other drives. Does
-//! not own: the operations themselves (`services`).
+//! The drive API: files and folders over HTTP, for programs and the web page (docs/files/api.md). This crate defines
+//! the formats of requests and responses, including those of the compatible APIs for clients of other drives. The
+//! operations themselves are in `services`.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]

@@ -1,5 +1,5 @@
-//! Long poll: a response that may take minutes. It sends a space at intervals, which JSON allows, so that clients,
-//! proxies and the node do not take the connection for dead.
+//! Long polling: a response that may take minutes. It sends a space at intervals, which JSON allows, so that clients,
+//! proxies and the node do not consider the connection dead.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-/// Proxies time out after a minute, some after half a minute.
+/// The interval between keep-alive spaces. Proxies time out after a minute, and some after half a minute.
 const BEAT: Duration = Duration::from_secs(20);
 
 #[derive(Serialize, ToSchema)]
@@ -24,7 +24,7 @@ pub struct Waited {
     changes: bool,
 }
 
-/// A result that is known before the first space has a status of its own.
+/// Responds with the result of `waiting`. An error that occurs before the first space is sent gets its own HTTP status.
 pub async fn answer<W>(waiting: W) -> Result<Response, Error>
 where
     W: Future<Output = Result<bool, Error>> + Send + 'static,
@@ -39,7 +39,7 @@ where
         let Ok(changes) = timeout(BEAT, &mut waiting).await else {
             return Some((Bytes::from_static(b" "), Some(waiting)));
         };
-        // Report a change: the client then asks for it and receives the error.
+        // After an error, report a change. The client then asks for the changes and receives the error.
         let waited = Waited { changes: changes.unwrap_or(true) };
         Some((serde_json::to_vec(&waited).unwrap_or_default().into(), None))
     });

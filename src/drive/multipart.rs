@@ -1,7 +1,8 @@
-//! Multipart bodies of two parts: a JSON document, then the contents of a file, as a stream.
-//! Supports `multipart/related` of Google's clients and `multipart/form-data` of browsers (RFC 2046 §5.1). Python ends
-//! lines with bare line feeds, which Google accepts, and so do we; but all line ends of a body must be of one kind.
-//! Owns: the limits on everything around the file.
+//! Parses multipart bodies of two parts: a JSON document, and then the contents of a file as a stream. It supports
+//! `multipart/related` from Google's clients and `multipart/form-data` from browsers (RFC 2046 §5.1), and limits the
+//! size of everything around the file. Python ends lines with bare line feeds, which Google accepts and so does Onggi;
+//! but all line ends of a body must be of one kind.
+//!
 //! Invariant: without the last boundary and the end of the body, the result is an error, never a shorter file.
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -146,7 +147,7 @@ impl Reader {
         }
     }
 
-    /// After a delimiter: two hyphens end the body, a line end begins the next part.
+    /// Advances to the next part. After a delimiter, two hyphens end the body, and a line end begins the next part.
     async fn next_part(&mut self) -> Result<(), BoxError> {
         while self.buffer.len() < 2 {
             self.fill(HEADERS_BYTES_MAX).await?;

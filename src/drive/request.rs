@@ -34,7 +34,8 @@ use crate::text_form;
 
 /// Limit for a JSON document of the API, which has at most a thousand names and numbers.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
-/// A request in progress counts against the limit on concurrent requests.
+/// The time limit for reading a document, because a request in progress counts against the limit on concurrent
+/// requests.
 const DOCUMENT_TIME_MAX: Duration = Duration::from_secs(30);
 const NO_APP_PASSWORD: &str = "an app password is not sufficient for this: sign in";
 
@@ -51,7 +52,7 @@ impl FromRequestParts<DriveApi> for OwnDrive {
     }
 }
 
-/// Ignoring `root` would change an entry of the same path in the wrong drive.
+/// Refuses the parameter `root`. Ignoring it would change an entry of the same path in the wrong drive.
 fn refuse_root(uri: &Uri) -> std::result::Result<(), AuthError> {
     match Query::<Root>::try_from_uri(uri) {
         Ok(Query(Root { root: None })) => Ok(()),
@@ -213,7 +214,8 @@ pub fn pieces(body: Body) -> Pieces {
     body.into_data_stream().map(|piece| piece.map_err(BoxError::from)).boxed()
 }
 
-/// Reads the body of a request whose response is already known: a client that is still sending would not read it.
+/// Reads and discards the body of a request whose response is already known, because a client that is still sending
+/// would not read the response.
 pub async fn discard(body: Body) {
     let mut pieces = pieces(body);
     while let Some(Ok(_)) = pieces.next().await {}

@@ -28,7 +28,7 @@ use crate::operations::{
     revisions, rewind, search, share, thumbnail, transfers, upload,
 };
 
-/// Cheap to clone.
+/// The state of the drive API. It is cheap to clone.
 #[derive(Clone)]
 pub struct DriveApi {
     services: Services,
@@ -43,7 +43,7 @@ pub struct DriveApi {
     _thumbnail_cleaner: Option<Arc<Jobs>>,
 }
 
-/// What an operator has set.
+/// The operator's settings for the drive API.
 #[derive(Clone, Default)]
 pub struct DriveOptions {
     pub thumbnails: Option<Thumbnails>,
@@ -111,7 +111,8 @@ impl DriveApi {
         &self.cursors
     }
 
-    /// Cursors of a user's own drive are not valid in shared folders, and vice versa.
+    /// Returns the cursor key for an actor. Cursors of a user's own drive are not valid in shared folders, and vice
+    /// versa.
     pub(crate) fn cursors_of(&self, actor: &Actor) -> &CursorKey {
         if actor.member.is_some() { &self.shared_cursors } else { &self.cursors }
     }
@@ -120,7 +121,7 @@ impl DriveApi {
         &self.services.accounts
     }
 
-    /// Seals presigned uploads.
+    /// Returns the key that seals presigned uploads.
     pub(crate) fn uploads(&self) -> &SealKey {
         &self.uploads
     }
@@ -129,7 +130,7 @@ impl DriveApi {
         &self.temporary_links
     }
 
-    /// Seals the cursors of searches.
+    /// Returns the key that seals the cursors of searches.
     pub(crate) fn searches(&self) -> &SealKey {
         &self.searches
     }

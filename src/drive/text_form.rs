@@ -16,14 +16,14 @@ const MILLISECONDS: &[BorrowedFormatItem<'_>] =
 
 const SECONDS: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 
-/// Dropbox's SDKs require at least nine digits. Fifteen are enough for any tree.
+/// The number of hex digits of a revision. Dropbox's SDKs require at least nine, and fifteen are enough for any tree.
 const REVISION_DIGITS: usize = 15;
 
 pub fn revision(rev: u64) -> String {
     format!("{rev:0REVISION_DIGITS$x}")
 }
 
-/// Leading zeros are optional.
+/// Parses a revision. Leading zeros are optional.
 pub fn parse_revision(text: &str) -> Option<u64> {
     let digits = (1..=16).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     digits.then(|| u64::from_str_radix(text, 16).ok()).flatten()
@@ -39,7 +39,7 @@ pub fn parse_entry_id(text: &str) -> Option<EntryId> {
     well_formed.then(|| u64::from_str_radix(digits, 16).ok()).flatten().map(EntryId)
 }
 
-/// `7-00000000000000ff`: the owner and the folder.
+/// Formats a shared root as its owner and folder, like `7-00000000000000ff`.
 pub fn shared_root(root: SharedRoot) -> String {
     format!("{}-{:016x}", root.owner.0, root.folder.0)
 }
@@ -50,12 +50,12 @@ pub fn parse_shared_root(text: &str) -> Option<SharedRoot> {
     Some(root).filter(|root| shared_root(*root) == text)
 }
 
-/// `2026-11-22T20:00:00.123Z`
+/// Formats a time like `2026-11-22T20:00:00.123Z`.
 pub fn time(unix_ms: u64) -> String {
     moment(unix_ms).format(MILLISECONDS).unwrap_or_default()
 }
 
-/// `2026-11-22T20:00:00Z`, because Dropbox's SDKs accept no fractions.
+/// Formats a time like `2026-11-22T20:00:00Z`, because Dropbox's SDKs accept no fractions.
 pub fn time_in_seconds(unix_ms: u64) -> String {
     moment(unix_ms).format(SECONDS).unwrap_or_default()
 }
@@ -72,7 +72,8 @@ pub fn parse_time(text: &str) -> Option<u64> {
     Some(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(0))
 }
 
-/// Returns `None` unless the text is a time in RFC 3339 that `parse_time` would cut.
+/// Returns how many seconds before 1970 an RFC 3339 time is, or `None` if it is not before 1970. `parse_time` clamps
+/// such times.
 pub fn seconds_before_1970(text: &str) -> Option<u64> {
     let seconds = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?.unix_timestamp();
     (seconds < 0).then(|| seconds.unsigned_abs())
@@ -87,7 +88,7 @@ pub fn client_time(revision: &RevisionRecord) -> Option<String> {
     }
 }
 
-/// Later times become the end of the year 9999, because a client may send any time.
+/// Converts a Unix time. Later times become the end of the year 9999, because a client may send any time.
 fn moment(unix_ms: u64) -> OffsetDateTime {
     const LATEST_MS: u64 = 253_402_300_799_999;
     OffsetDateTime::UNIX_EPOCH + Duration::from_millis(unix_ms.min(LATEST_MS))
@@ -106,7 +107,7 @@ pub enum UploadRange {
 }
 
 impl UploadRange {
-    /// `None` if it is not valid. Then no bytes of the body may be stored.
+    /// Parses the header. Returns `None` if it is not valid; then no bytes of the body may be stored.
     pub fn parse(header: &str) -> Option<Self> {
         let (unit, spec) = header.trim().split_once([' ', '='])?;
         let (range, total) = spec.trim().split_once('/')?;

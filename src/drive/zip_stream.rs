@@ -1,8 +1,9 @@
-//! ZIP stream: a folder as a ZIP archive, created while it is sent.
-//! Owns: how files and folders are stored: uncompressed, with their own times, below the folder's name. Does not own:
-//! what is in the folder (`services::drive::whole_folder`), the format (`rawzip`).
-//! Invariant: the length is known before the first byte is sent. An archive that breaks off is shorter, so nobody takes
-//! it for complete.
+//! Streams a folder as a ZIP archive, which is created while it is sent. Files and folders are stored uncompressed,
+//! with their own times, below the folder's name. `services::drive::whole_folder` lists the folder, and `rawzip` writes
+//! the format.
+//!
+//! Invariant: the length is known before the first byte is sent. An archive that breaks off is shorter, so nobody
+//! mistakes it for complete.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -30,7 +31,7 @@ const PIECE_BYTES: usize = 64 << 10;
 const PIECES_AHEAD_MAX: usize = 2;
 /// Files to open in advance, so that many small files do not wait for one look-up after the other.
 const FILES_AHEAD_MAX: usize = 8;
-/// A larger file is opened when it is its turn.
+/// The largest file that is opened in advance. A larger file is opened when it is its turn.
 const AHEAD_BYTES_MAX: u64 = 32 << 10;
 /// The usual modes of new files and folders. Without them, some programs take the names for those of DOS.
 const FILE_MODE: u32 = 0o100_644;
@@ -110,7 +111,7 @@ async fn write(
     outbox.send(&sender, 1).await
 }
 
-/// Opens the contents, too, if it is a small file.
+/// Returns the member, with its contents already opened if it is a small file.
 async fn open_ahead(drive: DriveService, actor: Actor, member: Member) -> Result<(Member, Option<Pieces>)> {
     let pieces = match member.file.filter(|file| file.bytes <= AHEAD_BYTES_MAX) {
         Some(file) => Some(drive.read_fixed(&actor, file).await?),
@@ -130,13 +131,13 @@ impl<W: Write> Archive<W> {
         Self { top: name.to_owned(), writer: ZipArchiveWriter::new(into) }
     }
 
-    /// Windows cannot unpack a name with a colon, and `rawzip` would drop all before it. It becomes the wide colon, as
-    /// with rclone.
+    /// Returns a member's path in the archive. A colon becomes the full-width colon, as with rclone, because Windows
+    /// cannot unpack a name with a colon and `rawzip` would drop everything before it.
     fn path(&self, below: &str) -> String {
         format!("{}/{below}", self.top).replace(':', "\u{ff1a}")
     }
 
-    /// `path`: empty for the top folder.
+    /// Adds a folder. `path` is empty for the top folder.
     fn add_folder(&mut self, path: &str, modified_ms: u64) -> Result<(), rawzip::Error> {
         let slash = if path.is_empty() { "" } else { "/" };
         let path = self.path(path) + slash;
@@ -204,8 +205,9 @@ impl<W: Write> Blocks<'_, W> {
     }
 }
 
-/// In seconds since 1970. The times of ZIP itself have no time zone, so every member also has this extended timestamp.
-/// `rawzip` adds it only to the directory at the end, but unzip reads it at the beginning of the member.
+/// A modification time in seconds since 1970. ZIP's own times have no time zone, so every member also gets this
+/// extended timestamp. `rawzip` adds it only to the directory at the end, but unzip reads it at the beginning of the
+/// member.
 struct Time(u32);
 
 impl Time {

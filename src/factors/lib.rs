@@ -1,5 +1,5 @@
-//! Second factors as their specifications define them: passkeys, and codes of an authenticator app.
-//! Does not own: what is stored, and that a code or a challenge works only once (`services::accounts::factors`).
+//! The protocols of second factors: passkeys, and the codes of authenticator apps. `services::accounts::factors`
+//! decides what is stored, and ensures that a code or a challenge works only once.
 
 pub mod passkey;
 pub mod totp;

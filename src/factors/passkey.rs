@@ -1,7 +1,9 @@
-//! Passkeys: the relying party of WebAuthn Level 3, §7.1 and §7.2. Options and answers are JSON, as browsers write it.
-//! Owns: the checks that `passki` leaves out: the algorithm, the length of the id, `topOrigin`, that an assertion is of
-//! the given passkey and user, and backup eligibility.
-//! Does not own: whether a challenge is ours and unused, and whether a passkey is known already.
+//! Passkeys: the relying party of WebAuthn Level 3, §7.1 and §7.2. Options and responses are JSON, as browsers write
+//! it.
+//!
+//! This module adds the checks that `passki` leaves out: the algorithm, the length of the id, `topOrigin`, that an
+//! assertion belongs to the given passkey and user, and backup eligibility. The caller checks that a challenge is ours
+//! and unused, and whether a passkey is already known.
 
 use std::net::Ipv4Addr;
 
@@ -11,15 +13,15 @@ use passki::{
     UserVerificationRequirement,
 };
 
-/// The text of an error may quote the answer.
+/// The result of a passkey operation. The text of an error may quote the browser's response.
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// WebAuthn §7.1.
+/// The longest credential id (WebAuthn §7.1).
 const ID_BYTES_MAX: usize = 1023;
 const TIMEOUT_MS: u64 = 5 * 60 * 1000;
 /// The password is the other factor, so nobody is asked for a PIN as well.
 const VERIFICATION: UserVerificationRequirement = UserVerificationRequirement::Discouraged;
-/// The authenticator data has its flags after the hash of the host name (WebAuthn §6.1).
+/// The offset of the flags in the authenticator data, after the hash of the host name (WebAuthn §6.1).
 const FLAGS_AT: usize = 32;
 const BACKUP_ELIGIBLE: u8 = 0x08;
 
@@ -28,7 +30,7 @@ pub struct Passkey {
     pub id: Vec<u8>,
     /// A COSE key.
     pub public_key: Vec<u8>,
-    /// The COSE number without its minus sign.
+    /// The COSE algorithm number, without its minus sign.
     pub algorithm: u16,
     pub counter: u32,
     pub is_backup_eligible: bool,
@@ -41,7 +43,7 @@ pub struct Assertion {
     credential: AuthenticationCredential,
 }
 
-/// The address at which a browser has the web page.
+/// The relying party: the origin at which a browser has loaded the web page.
 pub struct Site {
     origin: String,
     host: String,
@@ -56,7 +58,8 @@ impl Assertion {
 }
 
 impl Site {
-    /// Takes `https://host:port`. Returns `None` for an IP address, for which browsers make no passkeys.
+    /// Parses an origin like `https://host:port`. Returns `None` for an IP address, for which browsers create no
+    /// passkeys.
     pub fn of(origin: &str) -> Option<Self> {
         let origin = origin.strip_suffix(":443").unwrap_or(origin).to_ascii_lowercase();
         let host = origin.strip_prefix("https://")?.split(':').next()?.to_owned();
@@ -64,7 +67,7 @@ impl Site {
         is_name.then_some(Self { origin, host })
     }
 
-    /// As a browser writes it.
+    /// Returns the origin as a browser writes it.
     pub fn origin(&self) -> &str {
         &self.origin
     }
@@ -149,7 +152,8 @@ impl Site {
     }
 }
 
-/// Our pages are never in a frame. `passki` looks at `topOrigin` only beside `crossOrigin`.
+/// Parses the client data, and refuses it if the page was in a frame, which our pages never are. `passki` checks
+/// `topOrigin` only together with `crossOrigin`.
 fn client_data(encoded: &str) -> Result<ClientData> {
     let data = ClientData::from_base64(encoded)?;
     if data.top_origin.is_some() { Err("the page is in a frame".into()) } else { Ok(data) }

@@ -1,14 +1,16 @@
-//! Codes of authenticator apps (RFC 6238): SHA-1, six digits and 30 seconds, the only terms that every app supports.
+//! The codes of authenticator apps (RFC 6238), with SHA-1, six digits and 30 seconds, the only parameters that every
+//! app supports.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use totp_rs::{Builder, Secret};
 
-/// RFC 4226 §4 recommends 160 bits.
+/// The length of a secret. RFC 4226 §4 recommends 160 bits.
 pub const SECRET_BYTES: usize = 20;
 pub const DIGITS: usize = 6;
 pub const STEP_MS: u64 = 30_000;
 
-/// Returns the time step whose code this is. The steps before and after the current one count, too.
+/// Returns the time step for which `code` is correct, if any. The steps just before and after the current one are
+/// accepted too.
 pub fn step_of(secret: &[u8], code: &str, unix_ms: u64) -> Option<u64> {
     Builder::new().with_secret(secret).with_skew(1).build_noncompliant().check(code, unix_ms / 1000)
 }

@@ -21,13 +21,14 @@ use crate::connection::ConnectionInfo;
 use crate::front::OperationName;
 use crate::tracked_body::OnEnd;
 
-/// Those who learn of each request.
+/// Observers that are called after each request.
 pub struct Observers {
     pub metrics: Arc<Metrics>,
     pub recent: Arc<Recent>,
 }
 
-/// Lives from a request's headers to the end of its response, even if the client disconnects in between.
+/// Logs and counts a request when it is dropped. It lives from the request's headers to the end of its response, even
+/// if the client disconnects in between.
 pub struct RequestEnd {
     api: &'static str,
     id: RequestId,
@@ -39,7 +40,7 @@ pub struct RequestEnd {
     traced: Option<Traced>,
     note: Arc<Mutex<Note>>,
     bytes_received: Arc<AtomicU64>,
-    /// `None`: the client disconnected before there was a response.
+    /// The status and the operation of the response. `None` if the client disconnected before there was one.
     answer: Option<(u16, &'static str)>,
     until_answer: Option<Duration>,
     bytes_sent: u64,
@@ -77,12 +78,12 @@ impl RequestEnd {
         }
     }
 
-    /// The API records the user, access key and error code here.
+    /// Returns the note in which the API records the user, access key and error code.
     pub fn note(&self) -> Arc<Mutex<Note>> {
         self.note.clone()
     }
 
-    /// Counter of the request body's bytes.
+    /// Returns the counter of the request body's bytes.
     pub fn bytes_received(&self) -> Arc<AtomicU64> {
         self.bytes_received.clone()
     }
@@ -94,7 +95,7 @@ impl RequestEnd {
     }
 
     fn tell_others(&self, status: u16, operation: &'static str, elapsed: Duration, note: &Note) {
-        // Those who watch would see little but themselves.
+        // An operator who watches the live requests would otherwise see little but the requests of that watch.
         let is_watching = operation == "admin" && status == 200 && self.path == "/admin/v1/requests";
         if is_watching || matches!(operation, "healthz" | "readyz" | "metrics" | "console") {
             return;
@@ -186,7 +187,7 @@ fn loggable(path: &str) -> String {
     path.to_owned()
 }
 
-/// Never sent: in logs and metrics, the status of a request whose client disconnected first, as in nginx.
+/// The status, in logs and metrics, of a request whose client disconnected first, as in nginx. It is never sent.
 const CLIENT_CLOSED: u16 = 499;
 
 // Request ID: identifies a request in its response, log lines and errors.

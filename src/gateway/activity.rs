@@ -1,5 +1,6 @@
-//! Activity: when a connection last transferred bytes of a request or response, and how many requests are in progress.
-//! Owns: the rule by which an idle, slow or stalled connection is closed, and how much of a response may wait for it.
+//! Tracks when a connection last transferred bytes of a request or response, and how many requests are in progress.
+//! From that it decides when an idle, slow or stalled connection is closed, and how much of a response may be buffered
+//! for it.
 
 use std::io;
 use std::pin::Pin;
@@ -25,7 +26,7 @@ const STOP_STALL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// From the first byte of a request to the end of its headers.
+    /// The longest time from the first byte of a request to the end of its headers.
     pub headers: Duration,
     pub idle: Duration,
     pub stall: Duration,
@@ -33,7 +34,7 @@ pub struct Bounds {
 
 const NO_HEADERS: u64 = u64::MAX;
 
-/// Shared by a connection's socket, its requests and its `watch`.
+/// The activity of one connection, shared by its socket, its requests and its `watch`.
 #[derive(Debug)]
 pub struct Activity {
     opened: Instant,
@@ -46,7 +47,7 @@ pub struct Activity {
     waiting: AtomicUsize,
     /// Requests that wait for the client's next bytes.
     reading: AtomicUsize,
-    /// Whether the client does not accept what there is to send.
+    /// Whether a write is blocked because the client is not reading.
     is_blocked: AtomicBool,
     refused_a_body: AtomicBool,
     /// HTTP/1 only: bytes of a response that hyper has taken since its buffer was last empty.
@@ -54,7 +55,7 @@ pub struct Activity {
     /// Whether the response waits until that buffer is empty.
     awaits_flush: AtomicBool,
     share: ConnectionShare,
-    /// Whether admission has closed the connection, and the task that has to learn of it.
+    /// Whether admission has closed the connection, and the waker of the connection's task.
     closed: (AtomicBool, AtomicWaker),
 }
 
@@ -76,7 +77,7 @@ impl Activity {
         })
     }
 
-    /// The guard is held from a request's headers to the last byte of its response.
+    /// Counts a request as in progress. The guard is held from the request's headers to the last byte of its response.
     pub fn begin_request(self: &Arc<Self>) -> RequestGuard {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.headers_ms.store(NO_HEADERS, Ordering::Relaxed);
@@ -84,17 +85,17 @@ impl Activity {
         RequestGuard(self.clone())
     }
 
-    /// Whether no request is in progress.
+    /// Returns whether no request is in progress.
     pub fn is_idle(&self) -> bool {
         self.requests.load(Ordering::Relaxed) == 0
     }
 
-    /// Whether the connection counts towards somebody's share of the connections.
+    /// Returns whether the connection counts towards a party's share of the connections.
     pub fn has_share(&self) -> bool {
         self.share.is_held()
     }
 
-    /// Ready once the connection must be closed in favour of a lighter party.
+    /// Returns `Ready` once the connection must be closed in favour of a lighter party.
     pub fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
         self.closed.1.register(cx.waker());
         if self.closed.0.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
@@ -104,19 +105,20 @@ impl Activity {
         self.opened.elapsed()
     }
 
-    /// Records that a request was refused while its body may still be arriving: the close then lingers.
+    /// Records that a request was refused while its body may still be arriving, so that the connection lingers when it
+    /// closes.
     pub fn refused_a_body(&self) {
         self.refused_a_body.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the connection was idle or stalled for too long, or its request headers take too long.
+    /// Returns whether the connection was idle or stalled for too long, or its request headers take too long.
     pub fn expired(&self, bounds: Bounds, stopping: bool) -> bool {
         let since = |ms| self.opened.elapsed().saturating_sub(Duration::from_millis(ms));
         let quiet = since(self.last_ms.load(Ordering::Relaxed));
         let (requests, waiting) = (self.requests.load(Ordering::Relaxed), self.waiting.load(Ordering::Relaxed));
         match (requests, waiting) {
             (0, _) => {}
-            // Clients need not wait for changes on a node that stops: another node reports them, too.
+            // Clients need not wait for changes on a node that is stopping, because another node reports them, too.
             _ if stopping && waiting >= requests => return quiet > STOP_GRACE,
             _ if stopping && self.awaits_client(requests - waiting) && quiet > STOP_STALL => return true,
             (_, 0) => return quiet > bounds.stall,
@@ -131,7 +133,7 @@ impl Activity {
         self.is_blocked.load(Ordering::Relaxed) || self.reading.load(Ordering::Relaxed) >= requests
     }
 
-    /// The guard is held while a request waits for the client's next bytes.
+    /// Counts a request as waiting for the client's next bytes, for as long as the guard is held.
     pub fn begin_read(self: &Arc<Self>) -> ReadGuard {
         self.reading.fetch_add(1, Ordering::Relaxed);
         ReadGuard(self.clone())
@@ -218,7 +220,7 @@ impl Drop for RequestGuard {
 pub struct ActiveStream<S> {
     inner: S,
     activity: Arc<Activity>,
-    /// HTTP/2 only: received and sent frames.
+    /// For HTTP/2, the parsers of the received and of the sent frames.
     frames: Option<(Frames, Frames)>,
     linger: Option<Linger>,
 }
@@ -310,7 +312,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
     }
 }
 
-/// Bytes of a response from which on hyper gets no more until it has written them.
+/// Once hyper has buffered this many bytes of a response, it gets no more until it has written them.
 const BUFFERED_BYTES_MAX: usize = 32 * 1024;
 
 /// A response body that is not read further while its client is behind.
@@ -353,8 +355,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for PacedBody<B> {
     }
 }
 
-// Frames: tells which bytes of an HTTP/2 connection belong to requests and responses (RFC 9113 §4.1). Other frames do
-// not count as activity: programs answer pings by themselves, even when nobody uses the connection.
+// Finds out which bytes of an HTTP/2 connection belong to requests and responses (RFC 9113 §4.1). Other frames do not
+// count as activity, because programs answer pings by themselves, even when nobody uses the connection.
 
 /// Length of the client's connection preface, which precedes the first frame (§3.4).
 const PREFACE_BYTES: usize = 24;
@@ -381,7 +383,7 @@ impl Frames {
         Self { payload_left: PREFACE_BYTES, ..Self::default() }
     }
 
-    /// Whether the next bytes of the connection contain part of a request or response.
+    /// Parses the next bytes of the connection, and returns whether they contain part of a request or response.
     pub fn have_content(&mut self, mut bytes: &[u8]) -> bool {
         let mut has_content = false;
         while !bytes.is_empty() {

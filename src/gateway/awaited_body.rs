@@ -1,5 +1,5 @@
-//! Awaited body: a request's body that tells its ticket when it waits for the client, and fails once the request was
-//! ended in favour of a lighter party. It reads gathered pieces, so single bytes do not count as progress.
+//! A request body that tells its ticket when it waits for the client, and fails once the request was ended in favour of
+//! a lighter party. It reads gathered pieces, so single bytes do not count as progress.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -1,6 +1,6 @@
-//! Connection: one client connection, from the TLS handshake to the close.
-//! Owns: the HTTP version, protocol limits, timeouts of idle and stalled clients, the graceful shutdown.
-//! Invariant: every connection ends: by itself, by a timeout, or after a stop once its requests are answered.
+//! Serves one client connection, from the TLS handshake to the close: the HTTP version, protocol limits, timeouts of
+//! idle and stalled clients, and the graceful shutdown.
+//! Invariant: every connection ends, either by itself, by a timeout, or after a stop once its requests are answered.
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -33,7 +33,7 @@ const STREAMS_MAX: u32 = 128;
 /// Buffer limit of hyper for an HTTP/1 connection. Reads grow to this size while a client fills them, which saves system
 /// calls and ACKs. Responses have a lower limit (`PacedBody`), because a thousand slow readers would fill this one.
 const BUFFER_BYTES_MAX: usize = 128 * 1024;
-/// The same where memory is scarce. A connection keeps its buffer between requests.
+/// Replaces `BUFFER_BYTES_MAX` where memory is scarce. A connection keeps its buffer between requests.
 const SCARCE_BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// Where memory is scarce, what the kernel may hold of a response beyond the bytes in flight. Otherwise it takes megabytes
 /// for each slow reader, which count towards the limit of the cgroup.
@@ -57,7 +57,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub trait Service: Clone + Send + Sync + 'static {
     type Body: Body<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static;
 
-    /// The guard is held until the last byte of the response.
+    /// Answers a request. The guard is held until the last byte of the response.
     fn call(
         &self,
         request: Request<Incoming>,
@@ -65,7 +65,8 @@ pub trait Service: Clone + Send + Sync + 'static {
         guard: RequestGuard,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 
-    /// Called again and again while the listener is full. May close a connection.
+    /// Tries to free a connection by closing an idle or stalled one. It is called repeatedly while the listener is
+    /// full.
     fn relieve(&self);
 }
 
@@ -90,12 +91,12 @@ pub struct ConnectionOptions {
     pub bounds: Bounds,
     /// The proxies whose connections begin with a PROXY protocol header.
     pub announced_by: Option<Proxies>,
-    /// A client that does not begin a TLS handshake is served without.
+    /// Whether a client that does not begin a TLS handshake is served in plain HTTP.
     pub is_tls_optional: bool,
     pub is_memory_scarce: bool,
 }
 
-/// The open connections of a listener. Cheap to clone.
+/// The limit on the open connections of a listener. Cheap to clone.
 #[derive(Clone)]
 pub struct Crowd {
     /// One permit for each further connection.
@@ -104,8 +105,8 @@ pub struct Crowd {
 }
 
 impl Crowd {
-    /// Whether to close the connection so that others can be accepted: the listener is nearly full, and the connection
-    /// belongs to no known sender, or to one who has too many.
+    /// Returns whether to close the connection so that others can be accepted: the listener is nearly full, and the
+    /// connection belongs to no known sender, or to one who has too many.
     fn displaces(&self, activity: &Activity) -> bool {
         self.free.available_permits() <= self.connections_max / 16 && !activity.has_share()
     }
@@ -215,7 +216,8 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
     }
 }
 
-/// Runs a connection, and closes it when it was idle or stalled for too long, is displaced, or is taken back.
+/// Runs a connection, and closes it when it was idle or stalled for too long, is evicted from a full listener, or is
+/// reclaimed by admission.
 async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
     connection: C,
     graceful_shutdown: impl Fn(Pin<&mut C>),

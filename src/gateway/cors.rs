@@ -1,6 +1,5 @@
-//! CORS: access from pages of other origins to the web listener (Fetch standard, "CORS protocol").
-//! Owns: the allowed origins and paths, and the response headers. Does not own: the CORS rules of buckets
-//! (`s3::bucket::cors`).
+//! CORS for the web listener: which origins and paths pages of other origins may access, and the response headers
+//! (Fetch standard, "CORS protocol"). The CORS rules of buckets are in `s3::bucket::cors`.
 //! Invariant: such a page authenticates with a token, never with a cookie. No response allows credentials, so the
 //! browser hides responses to requests with cookies from the page, and sends no request that has both a cookie and our
 //! `X-Onggi-CSRF` header.
@@ -39,10 +38,10 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
      Tus-Checksum-Algorithm, Tus-Extension, Tus-Max-Size, Tus-Resumable, Tus-Version, Upload-Concat, Upload-Defer-Length, Upload-Expires, \
      Upload-Length, Upload-Metadata, Upload-Offset, WWW-Authenticate, X-Request-Id",
 );
-/// In seconds. Browsers cache a preflight response for two hours at most.
+/// How long a browser may cache a preflight response, in seconds. Browsers cache it for two hours at most.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
-/// Cheap to clone.
+/// The origins whose pages may call the web listener. Cheap to clone.
 #[derive(Clone)]
 pub struct Cors {
     origins: Arc<[Origin]>,
@@ -53,7 +52,8 @@ impl Cors {
         Self { origins: origins.into() }
     }
 
-    /// The response to a preflight request from an allowed page. It needs no authentication and reveals nothing else.
+    /// Returns the response to a preflight request from an allowed page. It needs no authentication and reveals nothing
+    /// else.
     pub fn preflight<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         let headers = request.headers();
         let is_asked = request.method() == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
@@ -72,7 +72,7 @@ impl Cors {
         Some(response)
     }
 
-    /// Headers for every response to the request, including errors.
+    /// Returns the CORS headers for every response to the request, including errors.
     pub fn headers<B>(&self, request: &Request<B>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         if self.origins.is_empty() || !is_for_programs(request.uri().path()) {
@@ -87,7 +87,7 @@ impl Cors {
         headers
     }
 
-    /// The request's origin, if it is allowed for this path.
+    /// Returns the request's origin, if it is allowed for this path.
     fn allowed<'r, B>(&self, request: &'r Request<B>) -> Option<&'r HeaderValue> {
         let origin = request.headers().get(ORIGIN)?;
         let is_known = self.origins.iter().any(|known| known.0.as_bytes() == origin.as_bytes());

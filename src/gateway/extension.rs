@@ -1,4 +1,4 @@
-//! Extension: what a layer at the edge adds to a node, such as the endpoints of another store.
+//! The hooks by which an outer layer extends a node, for example with the endpoints of another store.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -16,7 +16,7 @@ use onggi_services::{Secret, Services};
 
 use crate::unread_body::RequestBody;
 
-/// The parts of a running node.
+/// The parts of a running node that an extension may use.
 #[derive(Clone, Copy)]
 pub struct Inside<'a> {
     pub services: &'a Services,
@@ -24,7 +24,7 @@ pub struct Inside<'a> {
     pub metrics: &'a Metrics,
 }
 
-/// What a response needs that goes on after its request was handled.
+/// What an extension needs for a response that keeps streaming after its request was handled.
 pub struct Lasting<'a> {
     pub services: &'a Services,
     pub system: Arc<dyn System>,
@@ -32,40 +32,42 @@ pub struct Lasting<'a> {
     pub info: &'a RequestInfo,
 }
 
-/// A node that serves nobody but the import of its extension, in plain HTTP on loopback.
+/// A node that serves only the import of its extension, in plain HTTP on loopback.
 pub struct Private<'a> {
     pub s3: SocketAddr,
     pub admin: SocketAddr,
-    /// Empty if any is accepted.
+    /// The region that requests must be signed for. Empty if any is accepted.
     pub region: &'a str,
     pub system: &'a dyn System,
     pub safety: &'a dyn Fn() -> Safety,
 }
 
-/// Takes the place of `cluster.join` and its token.
+/// A member and a token with which to join a cluster, in place of `cluster.join` and its token.
 pub struct Invitation {
     pub member: HostPort,
     pub token: Secret,
 }
 
 pub trait Extension: Send + Sync + 'static {
-    /// For a process whose disks are all new, if the extension knows other hosts: the search for their cluster, during
-    /// which `health` answers. Without an invitation, `data_dir` founds a cluster.
+    /// Returns the search for an existing cluster, if the extension knows other hosts. It is called for a process whose
+    /// disks are all new, and `health` answers meanwhile. If the search returns no invitation, `data_dir` founds a
+    /// cluster.
     fn find_cluster<'a>(&'a self, data_dir: &'a Path) -> Option<BoxFuture<'a, anyhow::Result<Option<Invitation>>>>;
 
-    /// Returns what runs once requests are accepted.
+    /// Returns a background task to run once requests are accepted.
     fn watch<'a>(&'a self, system: &'a dyn System) -> Option<BoxFuture<'a, ()>>;
 
     /// Runs at each start before requests are accepted, and again if the cluster did not answer. It may create root.
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, anyhow::Result<()>>;
 
-    /// Returns how far `import` is, as long as it is needed. Anybody may read this, so it names no bucket.
+    /// Returns the progress of `import`, as long as an import is needed. Anybody may read this, so it names no bucket.
     fn import_progress(&self) -> Option<String>;
 
-    /// Runs after `prepare`, which runs again afterwards. Until then, the node is not ready. May be dropped at any time.
+    /// Imports the extension's data. It runs after `prepare`, which runs again afterwards, and the node is not ready
+    /// until then. The future may be dropped at any time.
     fn import<'a>(&'a self, node: Private<'a>) -> LocalBoxFuture<'a, anyhow::Result<()>>;
 
-    /// Returns whether a request names the key of `import`. The APIs verify its signature.
+    /// Returns whether a request names the access key of `import`. The APIs verify its signature.
     fn is_of_import(&self, headers: &HeaderMap) -> bool;
 
     /// Returns whether `answer` takes this path of the S3 port also while `import` runs.
@@ -77,7 +79,7 @@ pub trait Extension: Send + Sync + 'static {
     /// Answers a health check on the S3 port, also while the node starts or is overloaded.
     fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply>;
 
-    /// Returns whether `stream` takes this request, whose address is one of S3.
+    /// Returns whether `stream` handles this request, which has an S3 address.
     fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool;
 
     fn stream<'a>(&'a self, request: Request<RequestBody>, node: Lasting<'a>) -> BoxFuture<'a, Reply>;

@@ -1,5 +1,5 @@
-//! Front: the steps that every request takes before it reaches an API, and its response afterwards.
-//! Owns: their order: request ID, admission, tracing span, API, access log.
+//! The steps that every request takes before it reaches an API, and that its response takes afterwards. Their order is:
+//! request ID, admission, tracing span, API, access log.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -51,18 +51,18 @@ pub trait Api: Clone + Send + Sync + 'static {
         connection: ConnectionInfo,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 
-    /// Whether to answer the request even when the node is overloaded, so that monitoring still works.
+    /// Returns whether to answer the request even when the node is overloaded, so that monitoring still works.
     fn is_for_monitoring(_request: &Request<RequestBody>) -> bool {
         false
     }
 
-    /// Whether the request watches or manages the store. Repairs do not slow down for those.
+    /// Returns whether the request monitors or manages the store. Repairs do not slow down for such requests.
     fn is_for_operators(_uri: &Uri) -> bool {
         false
     }
 
-    /// The 503 response to a request that was not admitted: nothing was done, and the client should retry after a
-    /// pause.
+    /// Returns the 503 response to a request that was not admitted: nothing was done, and the client should retry after
+    /// a pause.
     fn slow_down(
         &self,
         request: &Request<RequestBody>,
@@ -135,7 +135,8 @@ impl<A: Api> Service for Front<A> {
             drop(request);
             response
         };
-        // The API blames the client for the broken body, which would keep it from trying again.
+        // Admission has ended the request. The API blames the client for the broken body, which would keep the client
+        // from trying again, so answer 503 instead.
         if response.status().is_client_error() && slot.as_ref().is_some_and(RequestSlot::was_ended) {
             let (request, operation) =
                 (Request::new(RequestBody::default()), response.extensions_mut().remove::<OperationName>());

@@ -1,5 +1,5 @@
-//! Gathered body: joins the small pieces of a request's body. Each piece keeps a whole read buffer of hyper in memory, so
-//! a client that sends byte by byte would take thousands of times what its request is charged for.
+//! A request body that joins small pieces. Each piece keeps a whole read buffer of hyper in memory, so a client that
+//! sends byte by byte would take thousands of times what its request is charged for.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,7 +11,7 @@ use crate::connection::BoxError;
 
 /// The size of hyper's smallest read buffer.
 const PIECE_BYTES_MIN: usize = 8 << 10;
-/// So many small pieces pass as they are, so that an API sees the beginning of a body at once.
+/// This many small pieces pass unchanged, so that an API sees the beginning of a body at once.
 const PASSED_MAX: usize = 16;
 
 type Polled = Option<Result<Frame<Bytes>, BoxError>>;

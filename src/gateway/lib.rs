@@ -1,6 +1,5 @@
-//! Gateway: sockets, TLS, limits and request IDs, in front of every API.
-//! Owns: admission of connections and requests, and how they end.
-//! Does not own: the meaning of a request (`s3`, `admin`).
+//! The gateway is in front of every API: sockets, TLS, limits and request IDs. It admits connections and requests, and
+//! decides how they end. The APIs (`s3`, `admin`) interpret the requests.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]

@@ -1,5 +1,5 @@
-//! Listener: one bound address, from accepting connections to draining them.
-//! Owns: the accept loop, the limit on open connections, the time limit of a shutdown.
+//! A listener on one bound address. It has the accept loop, the limit on open connections, and the time limit for
+//! draining them at a shutdown.
 
 use std::io;
 use std::net::SocketAddr;
@@ -35,7 +35,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Takes the socket that is the standard input if it listens on this address, and else makes one.
+    /// Binds the address. If standard input is a socket that already listens on it, that socket is used instead.
     pub async fn bind(name: &'static str, address: SocketAddr, config: &GatewayConfig) -> io::Result<Self> {
         let socket = match inherited(address) {
             Some(socket) => socket,
@@ -90,7 +90,7 @@ impl Listener {
         self
     }
 
-    /// The bound address, with the port that the system chose if the configuration says 0.
+    /// Returns the bound address, with the port that the system chose if the configuration says 0.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
@@ -130,7 +130,7 @@ impl Listener {
         }
     }
 
-    /// The next client, once fewer than the maximum are connected. `None` after a stop.
+    /// Accepts the next client, once fewer than the maximum are connected. Returns `None` after a stop.
     async fn accept(
         &self,
         permits: &Arc<Semaphore>,

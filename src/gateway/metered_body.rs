@@ -1,6 +1,5 @@
-//! Metered body: the body of a request or response, paced by the limits on bytes per second that the request counts for,
-//! and by its party's turns at the processor. It holds the request's ticket, so the request is charged for its memory until
-//! the body ends.
+//! A request or response body that is paced by the request's limits on bytes per second, and by its party's turns at
+//! the processor. It holds the request's ticket, so the request is charged for its memory until the body ends.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,7 +13,8 @@ use tokio::time::{Sleep, sleep};
 
 use crate::gathered_body::with_held;
 
-/// What passes in one turn at the processor: some tenths of a millisecond of copying, checksums and encryption.
+/// The bytes that pass in one turn at the processor, which take some tenths of a millisecond of copying, checksums and
+/// encryption.
 const TURN_BYTES: usize = 256 << 10;
 
 pub struct MeteredBody<B> {
@@ -24,9 +24,9 @@ pub struct MeteredBody<B> {
     /// to send for a long time.
     has_charged_pieces: bool,
     is_response: bool,
-    /// Taken from `inner`, and not passed on yet.
+    /// Bytes that were taken from `inner` and not passed on yet.
     rest: Bytes,
-    /// So many bytes of `rest` are counted, and pass after the pause.
+    /// How many bytes of `rest` are counted already, and the pause after which they pass.
     due: Option<(usize, Pin<Box<Sleep>>)>,
     /// Bytes that have passed since the last turn.
     passed: usize,
@@ -62,7 +62,7 @@ impl<B> MeteredBody<B> {
         }
     }
 
-    /// Ready when the next piece may be worked on.
+    /// Returns `Ready` when the next piece may be worked on.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.passed >= TURN_BYTES {
             (self.passed, self.turn) = (0, self.slot.as_ref().and_then(RequestSlot::next_turn));

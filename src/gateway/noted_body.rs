@@ -1,5 +1,5 @@
-//! Noted body: tells the host that a client is being served, when a request or its response begins and with each piece.
-//! So a long transfer holds repairs back, and a request that only waits for changes does not.
+//! A body that tells the host that a client is being served, when a request or its response begins and with each piece.
+//! So a long transfer slows repairs down, and a request that only waits for changes does not.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -9,7 +9,7 @@ use onggi_cluster::ThisHost;
 
 pub struct NotedBody<B> {
     inner: B,
-    /// `None`: the request is not a client's.
+    /// `None` for the requests of operators, which do not slow repairs down.
     host: Option<ThisHost>,
 }
 

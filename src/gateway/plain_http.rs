@@ -1,5 +1,5 @@
-//! The web port without TLS (`web.plain_http`).
-//! Owns: what is served that way, and the session's cookie, which browsers accept only under another name.
+//! The web port without TLS (`web.plain_http`): which paths are served that way, and the session's cookie, which
+//! browsers accept only under another name.
 //! Invariant: no drive, share link, app password or OAuth token is served over plain HTTP.
 
 use axum::Json;
@@ -15,7 +15,7 @@ use crate::front::OperationName;
 
 const SERVED: [&str; 8] = ["healthz", "readyz", "metrics", "admin", "account", "buckets", "console", "docs"];
 
-/// Stands before the cookie's name. The S3 port still finds that name, and removes the cookie.
+/// The prefix of the cookie's name over plain HTTP. The S3 port still finds the name behind it, and removes the cookie.
 const PREFIX: &str = "plain";
 
 pub fn refusal(operation: OperationName, method: &Method, path: &str) -> Option<Response> {

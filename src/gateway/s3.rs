@@ -55,9 +55,8 @@ pub fn info(id: RequestId, connection: ConnectionInfo) -> RequestInfo {
     RequestInfo { id: id.to_string().into(), tls, tls_version, source: client.known() }
 }
 
-// Misdirected: requests of S3 clients whose endpoint is the web port. They would get a web page, and fail to parse it
-// as XML.
-// Owns: how such requests are recognised, and the S3 error that answers them.
+// Recognises the requests of S3 clients whose endpoint is the web port, and answers them with an S3 error. Otherwise
+// they would get a web page, and fail to parse it as XML.
 
 /// Query parameters of presigned URLs and listings, which no path of the web port uses.
 const S3_PARAMETERS: [&str; 3] = ["x-amz-credential", "awsaccesskeyid", "list-type"];
@@ -70,7 +69,7 @@ pub fn is_for_s3(uri: &Uri, headers: &HeaderMap) -> bool {
     is_signed || names.map(str::to_ascii_lowercase).any(|name| S3_PARAMETERS.contains(&name.as_str()))
 }
 
-/// `address`: the S3 endpoint for this client.
+/// Returns the S3 error for a misdirected request. `address` is the S3 endpoint for this client.
 pub fn answer(request: &Request<RequestBody>, id: RequestId, address: &str) -> Reply {
     let message = format!("This port serves the web page and the drive, not S3. Set the endpoint to {address}");
     refusal(S3Error::invalid_request(message), request, &id.to_string())

@@ -1,6 +1,5 @@
-//! TLS: the server certificate of the listeners, and its reload.
-//! Owns: the current certificate. Open connections keep the one that they started with.
-//! Does not own: the authority that issues it when no files are configured (`local_authority`).
+//! The server certificate of the listeners, and its reload. Open connections keep the certificate that they started
+//! with. When no files are configured, `local_authority` issues it.
 
 mod local_authority;
 
@@ -78,7 +77,7 @@ impl Certificates {
         Ok(Arc::new(config))
     }
 
-    /// Expiry of the current certificate, in seconds since 1970.
+    /// Returns the expiry of the current certificate, in seconds since 1970.
     pub fn end_seconds(&self) -> i64 {
         self.current.read().end_seconds
     }
@@ -143,7 +142,7 @@ impl CertificateSource {
     }
 }
 
-/// Expiry of the server's own certificate, in seconds since 1970. The authorities in the chain live longer.
+/// Returns the expiry of the server's own certificate, in seconds since 1970. The authorities in the chain live longer.
 fn end_of(chain: &[CertificateDer<'_>]) -> Result<i64> {
     let own = chain.first().context("the certificate chain is empty")?;
     Ok(validity_of(own)?.end.unix_timestamp())
@@ -170,7 +169,7 @@ fn validity_of(certificate: &CertificateDer<'_>) -> Result<Range<OffsetDateTime>
     validity.context("the certificate cannot be parsed")
 }
 
-/// Dates until 2049 are stored as UTCTime, with two digits for the year.
+/// Reads a date of a certificate. Dates until 2049 are stored as UTCTime, with two digits for the year.
 fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<OffsetDateTime> {
     match reader.lookahead_tag()? {
         TAG_UTCTIME => Ok(*reader.read_utctime()?.datetime()),
@@ -231,7 +230,7 @@ impl Handshake {
         Self { regions: Some(regions), ..self }
     }
 
-    /// Also returns the calling region, if the client is one.
+    /// Performs the handshake. Returns the stream, and the calling region if the client is one.
     pub async fn accept(&self, stream: TcpStream) -> Result<(TlsStream<TcpStream>, Option<RegionCaller>), BoxError> {
         if is_spoken(&stream).await? {
             refuse(stream).await?;
@@ -256,8 +255,8 @@ impl Handshake {
 const ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
     This port accepts only HTTPS. Use an address that begins with https://.\n";
 
-/// TLS begins with the byte 22 (RFC 8446 §5.1), HTTP with the upper-case letters of its method. The byte stays in the
-/// stream.
+/// Returns whether the client speaks plain HTTP. TLS begins with the byte 22 (RFC 8446 §5.1), and HTTP with the
+/// upper-case letters of its method. The byte stays in the stream.
 pub async fn is_spoken(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     let received = stream.peek(&mut first).await?;

@@ -68,9 +68,9 @@ impl<B, E: OnEnd> Drop for TrackedBody<B, E> {
     }
 }
 
-// Incoming body: a request's body as it arrives over the connection.
-// Owns: the count of received bytes, and the stall timeout for readers. One request of an HTTP/2 connection may stall
-// while others go on, which the activity of the connection as a whole does not show.
+// A request body as it arrives over the connection. It counts the received bytes, and times out a reader that stalls.
+// One request of an HTTP/2 connection may stall while others continue, which the activity of the connection as a whole
+// does not show.
 
 pub struct IncomingBody<B> {
     inner: B,

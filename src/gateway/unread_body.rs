@@ -1,12 +1,14 @@
-//! Unread body: a request that is answered before its body was read, or before the client sent it (`Expect:
-//! 100-continue`), because it is refused or the body does not matter.
-//! Owns: whether the connection stays open. A small body that is on its way is read and discarded, and the connection
-//! is reused; otherwise the response announces that the connection closes. How long, and how much, is read and
-//! discarded before the close, or before the reset of a stream of HTTP/2.
-//! Does not own: the interim `100 Continue` (hyper sends it when the body is first read).
+//! Handles a request that is answered before its body was read, or before the client sent it (`Expect: 100-continue`),
+//! because it is refused or the body does not matter.
+//!
+//! A small body that is on its way is read and discarded, and the connection is reused. Otherwise the response
+//! announces that the connection closes. This module also limits how long, and how much, is read and discarded before
+//! the close, or before the reset of an HTTP/2 stream. hyper sends the interim `100 Continue` when the body is first
+//! read.
+//!
 //! Invariant: a connection is never reused if it is unknown whether a body follows. hyper would try one more read for a
 //! small body, could mistake the start of the client's next request for it, and closes silently if it finds only a
-//! part: the next request of a client that reuses connections would get no response.
+//! part. The next request of a client that reuses connections would then get no response.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -30,18 +32,18 @@ use crate::connection::BoxError;
 /// A request's body, as APIs receive it.
 pub type RequestBody = BoxBody<Bytes, BoxError>;
 
-/// Reading a longer body costs more than a new connection.
+/// The longest body that is drained. Reading a longer one costs more than a new connection.
 const DRAINED_BYTES_MAX: u64 = 64 * 1024;
-/// The response is delayed by this at most.
+/// The longest time for which draining delays the response.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The rest of a request's body, after its API has dropped it.
 pub struct UnreadBody<B> {
-    /// `None`: the rest does not matter.
+    /// Where the API's body returns to when it is dropped. `None` if the request has no body.
     left: Option<SharedBody<B>>,
-    /// The client sends the body only after `100 Continue`, which a refusal does not send.
+    /// Whether the client sends the body only after `100 Continue`, which a refusal does not send.
     is_held_back: bool,
-    /// HTTP/2 resets the stream of a refused request and keeps the connection.
+    /// Whether this is an HTTP/2 stream. HTTP/2 resets the stream of a refused request and keeps the connection.
     is_stream: bool,
     is_anonymous: bool,
 }
@@ -103,7 +105,7 @@ where
     }
 }
 
-/// Returns true if the end of the body was reached.
+/// Reads and discards a small body. Returns true if its end was reached.
 async fn drain<B: Body<Data = Bytes> + Unpin>(body: B) -> bool {
     if body.size_hint().lower() > DRAINED_BYTES_MAX {
         return false;
@@ -157,16 +159,19 @@ impl<B> Drop for ReturnedBody<B> {
 // After a refusal, the client may still be sending the body. Closing at once would reset the connection, and the reset
 // can overtake the response: the client would see a broken pipe instead of the error.
 
-/// Enough for a slow client to notice the response. A lingering connection takes no memory.
+/// The longest time for which a connection lingers. It is enough for a slow client to notice the response, and a
+/// lingering connection takes no memory.
 const LINGER_MAX: Duration = Duration::from_secs(10);
-/// More than clients have in flight when they receive the response. A longer body is cut off.
+/// The most bytes that are discarded while lingering, which is more than clients have in flight when they receive the
+/// response. A longer body is cut off.
 const LINGER_BYTES_MAX: usize = 16 << 20;
 
-/// Clients stop sending within a round trip, or never. Meanwhile the stream counts against the connection's limit.
+/// The longest time for which an HTTP/2 stream lingers. Clients stop sending within a round trip, or never. Meanwhile
+/// the stream counts against the connection's limit.
 const STREAM_LINGER_MAX: Duration = Duration::from_secs(2);
 
-/// Dropping the body resets its stream. RFC 9113 §8.1 allows that after the response, but curl before version 8 then
-/// reports an error in place of the response.
+/// Discards the rest of an HTTP/2 request's body for a while. Dropping the body at once would reset its stream. RFC
+/// 9113 §8.1 allows that after the response, but curl before version 8 then reports an error in place of the response.
 async fn linger_on_stream<B: Body<Data = Bytes> + Unpin>(mut body: B) {
     let all = async {
         let mut bytes = 0;
@@ -184,12 +189,12 @@ pub struct Linger {
 }
 
 impl Linger {
-    /// Call this when our side of the connection has been shut down.
+    /// Begins to linger. Call this when our side of the connection has been shut down.
     pub fn begin() -> Self {
         Self { end: Box::pin(sleep(LINGER_MAX)), bytes_left: LINGER_BYTES_MAX }
     }
 
-    /// Ready when the client has closed its side, too, or a limit is reached.
+    /// Discards incoming bytes. Returns `Ready` when the client has closed its side, too, or a limit is reached.
     pub fn poll<S: AsyncRead + Unpin>(&mut self, stream: &mut S, cx: &mut Context<'_>) -> Poll<()> {
         let mut space = [0; 16 << 10];
         while self.bytes_left > 0 && self.end.as_mut().poll(cx).is_pending() {

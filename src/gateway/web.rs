@@ -41,7 +41,7 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const METRICS_TYPE: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
-/// Cheap to clone.
+/// The API behind the web listener. Cheap to clone.
 #[derive(Clone)]
 pub struct Web {
     routes: TowerToHyperService<Router>,
@@ -50,7 +50,7 @@ pub struct Web {
     cors: Cors,
 }
 
-/// Health and metrics. They need no authentication, and work before the node has started.
+/// The endpoints for health and metrics. They need no authentication, and work before the node has started.
 #[derive(Clone)]
 pub struct Pages {
     pub system: Arc<dyn System>,
@@ -62,7 +62,7 @@ impl Pages {
         ["/healthz", "/readyz", "/metrics"].contains(&path)
     }
 
-    /// Answers during startup, when this port serves nothing else.
+    /// Answers a request during startup, when this port serves nothing else.
     pub async fn answer(&self, request: Request<RequestBody>, id: RequestId) -> Response<Body> {
         let name = operation_name(request.uri().path());
         let mut response = match TowerToHyperService::new(self.clone().router()).call(request.map(Body::new)).await {
@@ -101,12 +101,12 @@ impl Web {
     }
 }
 
-/// Liveness: the process answers.
+/// The liveness check, which succeeds whenever the process answers.
 async fn healthz() -> WebResponse {
     Json(json!({ "status": "ok" })).into_response()
 }
 
-/// Readiness: whether the node accepts requests, and why not.
+/// The readiness check, which reports whether the node accepts requests, and why not.
 async fn readyz(State(pages): State<Pages>) -> WebResponse {
     let problems = pages.system.problems();
     let status = if problems.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -192,7 +192,8 @@ pub fn stamped(mut response: Response<Body>, id: RequestId) -> Response<Body> {
     response
 }
 
-/// A fixed set of names, so that paths of clients never become metric labels.
+/// Returns the operation name of a path. The set of names is fixed, so that paths of clients never become metric
+/// labels.
 fn operation_name(path: &str) -> OperationName {
     OperationName(match path {
         "/healthz" => "healthz",

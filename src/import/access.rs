@@ -1,5 +1,8 @@
-//! Who else may use an imported bucket: its policy, its public access block, and access control lists (ACLs).
-//! Invariant: nothing is opened before what restricts it is here. So the block comes first, then the policy, then ACLs.
+//! Imports the settings that open a bucket to others: its policy, its public access block, and access control lists
+//! (ACLs).
+//!
+//! Invariant: nothing is opened before the settings that restrict it are in place. So the block comes first, then the
+//! policy, then the ACLs.
 
 use std::collections::BTreeSet;
 
@@ -16,14 +19,16 @@ use crate::source::Source;
 use crate::version::Version;
 use crate::{Bucket, Import};
 
-/// The first two take the effect from public grants. The others refuse new ones, so they are set last.
+/// The settings of a public access block. The first two make public grants ineffective. The other two refuse new public
+/// grants, so they are set last.
 const BLOCKS: [&str; 4] = ["IgnorePublicAcls", "RestrictPublicBuckets", "BlockPublicAcls", "BlockPublicPolicy"];
 
-/// The grants to others than the owner of the bucket: the permission, `ID` or `URI`, and its value.
+/// The grants to anyone but the owner of the bucket, each as the permission, `ID` or `URI`, and its value.
 type Grants = BTreeSet<(String, &'static str, String)>;
 
 impl Import<'_> {
-    /// `owner`: its id in the source, if that has ACLs.
+    /// Imports the access settings of a bucket. `owner` is the id of the bucket's owner in the source, if the source
+    /// has ACLs.
     pub(super) async fn access(&self, bucket: Bucket<'_>, owner: Option<&str>) -> Result<()> {
         let block = self.from.document(bucket.source, "publicAccessBlock").await?.unwrap_or_default();
         let blocks: Vec<_> = BLOCKS.into_iter().filter(|name| block.text(name) == Some("true")).collect();
@@ -64,7 +69,8 @@ impl Import<'_> {
         self.each_key(bucket, of_key).await
     }
 
-    /// Without `--delete`, a private list leaves the one here as it is.
+    /// Imports the ACL of a bucket or a version. Without `--delete`, a private ACL in the source leaves the ACL here
+    /// unchanged.
     async fn acl(
         &self,
         bucket: Bucket<'_>,
@@ -90,7 +96,7 @@ impl Import<'_> {
         if wanted.is_empty() && !self.arguments.delete {
             return Ok(());
         }
-        // The copy has failed, which was reported, or a program has replaced it.
+        // If the version is missing here, its copy has failed, which was reported, or a client has replaced it.
         let Some(list) = unless_missing(bucket.to.document(here(Method::GET).query("acl", "")).await)? else {
             return Ok(());
         };
@@ -112,7 +118,7 @@ async fn set_block(bucket: Bucket<'_>, blocks: &[&str]) -> Result<()> {
     bucket.to.bytes(put).await.map(drop).context("public access block")
 }
 
-/// `None` for the list of a store that only pretends to have ACLs.
+/// Returns the owner's id in an ACL, or `None` if the store only pretends to have ACLs.
 pub fn owner_in(list: &Element) -> Option<&str> {
     list.child("Owner")?.text("ID").filter(|id| !id.is_empty())
 }

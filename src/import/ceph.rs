@@ -1,7 +1,8 @@
-//! What Ceph's admin API tells: the buckets of all users, and the users with their keys. Each becomes a user here, who
-//! owns the same buckets.
-//! Invariant: no bucket, key or right goes to a user here who only has the same name. The same user has a key whose
-//! description says so.
+//! Reads from Ceph's admin API the buckets of all users, and the users with their keys. Each Ceph user becomes an Onggi
+//! user who owns the same buckets.
+//!
+//! Invariant: no bucket, key or right goes to an Onggi user who merely has the same name. The Onggi user that
+//! corresponds to a Ceph user has a key whose description says so.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,22 +24,22 @@ use tokio::sync::Mutex;
 
 use crate::report::Report;
 
-/// The description of the keys.
+/// The description of imported keys.
 const IMPORTED: &str = "imported from Ceph";
 
 pub struct Ceph<'a> {
     from: &'a Store,
     admin: &'a AdminClient,
-    /// `NAME` or `TENANT$NAME`.
+    /// The ids of Ceph's users, as `NAME` or `TENANT$NAME`.
     uids: BTreeSet<String>,
-    /// The users here by name, each with the user of Ceph that it is known to stand for.
+    /// Onggi's users by name, each with the Ceph user that it is known to correspond to.
     here: Mutex<BTreeMap<String, (User, Option<String>)>>,
 }
 
 #[derive(Deserialize)]
 struct CephUser {
     suspended: u8,
-    /// Like `read, write, delete`.
+    /// The allowed operations, like `read, write, delete`.
     op_mask: String,
     keys: Vec<CephKey>,
     subusers: Vec<Subuser>,
@@ -53,7 +54,7 @@ struct CephKey {
     user: String,
     access_key: String,
     secret_key: String,
-    /// Older releases cannot disable a key.
+    /// Whether the key is enabled. It is missing in older releases, which cannot disable a key.
     active: Option<bool>,
 }
 
@@ -66,17 +67,17 @@ struct Subuser {
 #[derive(Deserialize)]
 struct Quota {
     enabled: bool,
-    /// Negative for none.
+    /// The limit in bytes, or a negative number for none.
     max_size: i64,
 }
 
 impl<'a> Ceph<'a> {
-    /// `None`: it is another store, or the key may not ask.
+    /// Detects Ceph's admin API. Returns `None` if the source is another store, or the key may not use that API.
     pub async fn find(from: &'a Store, admin: &'a AdminClient) -> Result<Option<Self>> {
         let list = Call::new(Method::GET, "/admin/metadata/user");
         match from.headers(list.clone()).await {
             Err(error) if is_passing(&error) => return Err(error),
-            // With an ETag, it is an object that somebody has put into a bucket `admin`.
+            // A response with an ETag is just an object that somebody has put into a bucket named `admin`.
             Ok(head) if !head.contains_key("etag") => {}
             _ => return Ok(None),
         }
@@ -86,14 +87,14 @@ impl<'a> Ceph<'a> {
         Ok(Some(Self { from, admin, uids, here }))
     }
 
-    /// Returns those of all users, as `NAME` or `TENANT:NAME`.
+    /// Returns the buckets of all users, as `NAME` or `TENANT:NAME`.
     pub async fn buckets(&self) -> Result<Vec<String>> {
         let names: BTreeSet<String> = self.ask(Call::new(Method::GET, "/admin/metadata/bucket")).await?;
         Ok(names.iter().map(|name| name.replacen('/', ":", 1)).collect())
     }
 
     async fn ask<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
-        // The error could quote a secret.
+        // The parser's error is dropped, because it could quote a secret.
         serde_json::from_slice(&self.from.bytes(call).await?).map_err(|_| anyhow!("Ceph's answer has an unknown form"))
     }
 
@@ -101,7 +102,7 @@ impl<'a> Ceph<'a> {
         self.uids.contains(uid)
     }
 
-    /// Returns the user here that stands for one of Ceph, and makes it if there is none.
+    /// Returns the Onggi user that corresponds to a Ceph user, and creates it if there is none.
     pub async fn user(&self, uid: &str) -> Result<User> {
         ensure!(self.has_user(uid), "Ceph has no user {uid}");
         let (name, mark) = (uid.replacen('$', ".", 1), format!("Ceph user {uid}"));
@@ -127,7 +128,8 @@ impl<'a> Ceph<'a> {
         Ok(user)
     }
 
-    /// Returns a key with which the owner's bucket is written. Ceph's own keys must not work here before the switch.
+    /// Creates a temporary key with which to write the owner's bucket. Ceph's own keys must not work here before the
+    /// switch-over.
     pub async fn borrow_key(&self, owner: &User, bucket: &str) -> Result<KeyPair> {
         let description = format!("for the import of {bucket}");
         for left in self.keys_of(owner).await?.iter().filter(|key| key.description == description) {
@@ -153,14 +155,15 @@ impl<'a> Ceph<'a> {
         self.admin.post(&format!("/users/{}/keys", segment(&user.name)), &key).await
     }
 
-    /// Returns a bucket policy with the names that its users have here.
+    /// Rewrites a bucket policy with the names that its users have in Onggi.
     pub async fn policy(&self, document: Bytes) -> Result<Bytes> {
         let mut policy: Value = serde_json::from_slice(&document)?;
         for statement in one_or_many(policy.get_mut("Statement")) {
             for kind in ["Principal", "NotPrincipal"] {
                 for principal in one_or_many(statement.get_mut(kind).and_then(|named| named.get_mut("AWS"))) {
                     let Some(arn) = principal.as_str().filter(|arn| *arn != "*") else { continue };
-                    // Left as it is, the name of a tenant could be read as the number of an account here.
+                    // If the ARN were left unchanged, the name of a tenant could be read as the number of an Onggi
+                    // account.
                     let user = self.user(&uid_in(arn).with_context(|| format!("{arn} names no single user"))?).await?;
                     *principal = json!(format!("arn:aws:iam::{}:user/{}", account_id(UserId(user.id)), user.name));
                 }
@@ -169,7 +172,7 @@ impl<'a> Ceph<'a> {
         Ok(policy.to_string().into())
     }
 
-    /// Makes all users, with their keys and quotas.
+    /// Creates all users, with their keys and quotas.
     pub async fn import_users(&self, report: &Report) -> Result<()> {
         for uid in &self.uids {
             report.settle(&format!("user {uid}"), self.import_user(uid, report).await)?;
@@ -215,7 +218,7 @@ impl<'a> Ceph<'a> {
 }
 
 impl CephUser {
-    /// Fails where no limit here says the same.
+    /// Builds the request that imports a key with the same restrictions. Fails if Onggi has no equivalent restriction.
     fn limits_of(&self, key: &CephKey) -> Result<CreateKey> {
         let subuser = self.subusers.iter().find(|subuser| subuser.id == key.user);
         let of_user = if key.user.contains(':') { "<none>" } else { "full-control" };

@@ -1,5 +1,5 @@
-//! MinIO's directories as the source of an import (docs/internals/minio-data.md).
-//! Owns: the threads on which they are read, and what only they tell: quotas, the KMS key, versions that cannot be read.
+//! MinIO's directories as the source of an import (docs/internals/minio-data.md). This module reads them on blocking
+//! threads, and handles what only the directories reveal: quotas, the KMS key, and versions that cannot be read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::Bucket;
 use crate::listing::{Entry, NULL};
 use crate::report::Report;
 
-/// A thread reads ahead until it has so many versions.
+/// The number of versions that a thread reads ahead.
 const BATCH_VERSIONS: usize = 256;
 
 pub struct Directory {
@@ -23,9 +23,9 @@ pub struct Directory {
 }
 
 pub struct Walk {
-    /// `None`: all are read.
+    /// The remaining keys, or `None` if all keys have been read.
     keys: Option<Keys>,
-    /// An error is the last one.
+    /// The keys that were read ahead. An error is always the last element.
     batch: VecDeque<Result<Key>>,
 }
 
@@ -43,7 +43,7 @@ impl Directory {
         Walk { keys: Some(self.data.keys(bucket)), batch: VecDeque::new() }
     }
 
-    /// Objects that MinIO's KMS key encrypted get a new key of the same name.
+    /// Creates a named key with the name of MinIO's KMS key, for the objects that MinIO encrypted with that key.
     pub async fn create_named_key(&self, admin: &AdminClient) -> Result<()> {
         let Some(name) = self.data.secrets().kms_key_name() else { return Ok(()) };
         let known: EncryptionKeys = admin.get("/encryption-keys").await?;
@@ -113,7 +113,8 @@ impl Walk {
     }
 }
 
-/// Names and removes the versions that cannot be imported. Returns whether MinIO would have served none of those.
+/// Reports and removes the versions that cannot be imported. Returns true if MinIO would not have served any of them
+/// either.
 pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Report) -> Result<bool> {
     let mut is_complete = true;
     for entry in std::mem::take(entries) {
@@ -127,7 +128,7 @@ pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Repo
                 continue;
             }
             Some(State::Unreadable(why)) => why.clone(),
-            // Each version would replace the one before it.
+            // Without versioning, each version would replace the one before it.
             Some(_) if entry.id != NULL && !bucket.has_versions => "its bucket's versioning setting is lost".to_owned(),
             _ => {
                 entries.push(entry);

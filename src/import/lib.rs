@@ -3,7 +3,7 @@
 //! Owns: the order of the steps, the settings of buckets, and what is missing or too much in a key.
 //! Invariant: it keeps no state and only reads the source, so a run can end anywhere and be repeated.
 
-// Its `print!` and `println!` replace the standard ones.
+// The `print!` and `println!` macros of this crate replace the standard ones.
 #[macro_use]
 extern crate onggi_client;
 
@@ -43,9 +43,9 @@ pub use crate::report::{Counts, Observer};
 use crate::source::Source;
 use crate::version::Version;
 
-/// Settings whose documents are passed on as they are. The first is needed before the objects.
+/// Bucket settings whose documents are copied unchanged. The first must be set before any object is copied.
 const SETTINGS: [&str; 5] = ["encryption", "object-lock", "tagging", "cors", "website"];
-/// Ceph answers with this to the question for a setting that it does not know.
+/// The root element of Ceph's response to a request for a setting that it does not know.
 const LISTING: &str = "ListBucketResult";
 const JOBS: u16 = 16;
 
@@ -99,9 +99,9 @@ pub struct ImportArguments {
 struct Import<'a> {
     from: Source<'a>,
     admin: &'a AdminClient,
-    /// With the key of the admin who runs the command.
+    /// This cluster, accessed with the key of the admin who runs the command.
     to: &'a Store,
-    /// Set if the source tells the users of Ceph.
+    /// Set if the source is a Ceph that gives access to its users.
     ceph: Option<Ceph<'a>>,
     own_ca: Option<PathBuf>,
     arguments: ImportArguments,
@@ -111,7 +111,7 @@ struct Import<'a> {
 /// A bucket of the source.
 #[derive(Clone, Copy)]
 struct Bucket<'a> {
-    /// Its name there, which is `TENANT:NAME` for a tenant of Ceph.
+    /// The name in the source, which is `TENANT:NAME` for a tenant of Ceph.
     source: &'a str,
     name: &'a str,
     /// This cluster, with a key of the bucket's owner.
@@ -130,7 +130,7 @@ impl Bucket<'_> {
     }
 }
 
-/// `secrets` reads those of MinIO, for its directories.
+/// Runs the command. `secrets` reads MinIO's secrets, which are needed to import its directories.
 #[inline(never)]
 pub fn run<'a>(
     admin: &'a AdminClient,
@@ -141,10 +141,11 @@ pub fn run<'a>(
     Box::pin(execute(admin, connection, arguments, secrets))
 }
 
-/// Imports all that MinIO's directories hold, with users and lifecycle rules. What cannot be imported is told to the
-/// observer, and counted. Fails if this cluster is full or does not answer. After that or a kill, the same call goes on.
+/// Imports everything in MinIO's directories, including users and lifecycle rules. Whatever cannot be imported is
+/// reported to the observer and counted. Fails if this cluster is full or does not respond. After such a failure or a
+/// kill, the same call resumes the import.
 ///
-/// `to`: this cluster's S3 address, with the key of `admin`.
+/// `to` is this cluster's S3 address, with the key of `admin`.
 #[inline(never)]
 pub fn from_directories<'a>(
     admin: &'a AdminClient,
@@ -195,7 +196,7 @@ async fn execute(
 impl Import<'_> {
     async fn all(mut self) -> Result<Counts> {
         let (admin, to) = (self.admin, self.to);
-        // Another store would take the versions without their origin.
+        // Checks that `to` is this cluster: another store would accept the versions but drop their origin.
         let owner =
             users::Owner::of(to).await.with_context(|| format!("--to: cannot use {} as this cluster", to.endpoint))?;
         match self.from {
@@ -237,7 +238,8 @@ impl Import<'_> {
             Source::Directory(directory) => {
                 let failed_before = self.report.failed();
                 self.copy(source, source, self.to, None).await?;
-                // It might refuse what is still to come.
+                // The quota is only set after a complete copy, because it might refuse the objects that are still
+                // missing.
                 let is_complete = self.report.failed() == failed_before;
                 if !is_complete && directory.settings(source).await?.quota_bytes.is_some() {
                     self.report.note(source, "its quota waits for a run with no failure");
@@ -246,7 +248,7 @@ impl Import<'_> {
             }
         };
         let acl = match from.document(Call::bucket(Method::GET, source).query("acl", "")).await {
-            // A key that may only read the objects is enough for them.
+            // A key that may only read objects is enough to copy them.
             Err(error) if status_of(&error) == Some(403) && self.ceph.is_none() && !self.arguments.with_acls => None,
             acl => unless_missing(acl)?,
         };
@@ -260,7 +262,7 @@ impl Import<'_> {
         outcome.and(ceph.delete_key(&to.keys.access_key).await)
     }
 
-    /// `owner`: its id in the source, if that has ACLs.
+    /// Copies one bucket. `owner` is the id of its owner in the source, if the source has ACLs.
     async fn copy(&self, source: &str, name: &str, to: &Store, owner: Option<&str>) -> Result<()> {
         let versioning = self.from.versioning(source).await?;
         let status = versioning.text("Status").filter(|status| !status.is_empty());
@@ -283,7 +285,7 @@ impl Import<'_> {
         self.setting(bucket, encryption).await.context("its encryption")?;
         self.each_key(bucket, async |key, there, here| self.key(bucket, key, there, here).await).await?;
         let others = others.into_iter().filter(|setting| has_locks || *setting != "object-lock");
-        // They would delete an old version whose lock or tags are missing.
+        // Lifecycle rules would delete an old version whose lock or tags have not been copied.
         let takes_rules = self.arguments.with_lifecycle && self.report.failed() == failed_before;
         for setting in others.chain(takes_rules.then_some("lifecycle")) {
             self.report.settle(&format!("{source}: {setting}"), self.setting(bucket, setting).await)?;
@@ -303,7 +305,7 @@ impl Import<'_> {
                 continue;
             }
             let is_taken = match setting {
-                // A takeover has MinIO's webhooks, under their names.
+                // A takeover has configured MinIO's webhooks under their original names.
                 "notification" => self.report.is_observed() && self.setting(bucket, setting).await.is_ok(),
                 _ => setting == "lifecycle" && takes_rules,
             };
@@ -344,7 +346,8 @@ impl Import<'_> {
         }
     }
 
-    /// Goes through both listings side by side. `step` gets a key with its versions there and here.
+    /// Merges the listings of both stores. Calls `step` with each key, its versions in the source and its versions
+    /// here.
     async fn each_key(
         &self,
         bucket: Bucket<'_>,
@@ -366,18 +369,19 @@ impl Import<'_> {
         .await
     }
 
-    /// `there` and `here` are the versions of the key in the two stores, the oldest first. One that fails does not keep the
-    /// others back.
+    /// Imports one key. `there` and `here` are its versions in the two stores, oldest first. If one version fails, the
+    /// others are still copied.
     async fn key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
         let is_complete = keep_readable(&mut there, bucket, &self.report)?;
-        // An alias is the same in both stores on purpose.
+        // Detects that source and target are the same store. Aliases are skipped, since they are meant to be equal in
+        // both stores.
         let latest = there.iter().rfind(|entry| entry.id != NULL && entry.alias().is_none());
         ensure!(latest.is_none_or(|latest| !here.contains(latest)), "both addresses lead to the same store");
         if let Source::Store(from) = self.from
             && self.arguments.delete
             && !pair_up(&there, &here).1.is_empty()
         {
-            // Nothing is deleted because a listing was in an unusual order.
+            // Lists the key again, so that nothing is deleted just because a listing was in an unusual order.
             there = Listing::new(from, bucket.source, bucket.has_versions).only(key).await?;
         }
         let ((pairs, surplus), mut outcome) = (pair_up(&there, &here), Ok(()));
@@ -385,7 +389,7 @@ impl Import<'_> {
             let version = Version { import: self, bucket, entry, origin };
             outcome = outcome.and(if is_here { version.follow().await } else { version.copy(may_be_here).await });
         }
-        // Until its successor is here, an old version may be the only one.
+        // Nothing is deleted after a failure: until its successor is copied, an old version may be the only one.
         outcome?;
         for entry in surplus {
             if self.arguments.delete && is_complete {

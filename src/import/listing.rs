@@ -1,6 +1,7 @@
-//! The versions of a bucket, key by key, and which of them are the same in two stores.
-//! Owns: the id of an imported version. Its first half is its time, and its second a hash of the id in the source. A
-//! UUID also stays as its alias.
+//! Lists the versions of a bucket key by key, and matches the versions of two stores.
+//!
+//! This module also defines the id of an imported version: the first half is its time, and the second a hash of its id
+//! in the source. If the source id is a UUID, it is also kept as an alias.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -25,10 +26,10 @@ pub struct Entry {
     pub id: String,
     pub modified_ms: u64,
     pub bytes: u64,
-    /// Without quotes. `None`: a delete marker.
+    /// The ETag without quotes. `None` for a delete marker.
     pub etag: Option<String>,
     pub is_latest: bool,
-    /// Set if it is in a directory.
+    /// Set if the source is a directory.
     pub stored: Option<Arc<onggi_minio_data::Version>>,
 }
 
@@ -36,13 +37,14 @@ pub struct Listing<'a> {
     store: &'a Store,
     first: Call,
     has_versions: bool,
-    /// The markers of the next page. `None`: there is none.
+    /// The markers for the next page. `None` after the last page.
     next: Option<Vec<(&'static str, String)>>,
     entries: VecDeque<Entry>,
 }
 
 impl<'a> Listing<'a> {
-    /// Not every store can list the versions of a bucket that has none.
+    /// Lists objects instead of versions unless `has_versions` is set, because not every store can list the versions of
+    /// an unversioned bucket.
     pub fn new(store: &'a Store, bucket: &str, has_versions: bool) -> Self {
         let (name, value) = if has_versions { ("versions", "") } else { ("list-type", "2") };
         let first = Call::bucket(Method::GET, bucket).query(name, value).query("encoding-type", "url");
@@ -127,20 +129,20 @@ impl<'a> Listing<'a> {
     }
 }
 
-/// A version of the source, and its place here.
+/// A version in the source, and the id and state that it has in this cluster.
 #[derive(Debug)]
 pub struct Pair<'a> {
     pub entry: &'a Entry,
     pub origin: Origin,
     pub is_here: bool,
-    /// A null version of the same second is here.
+    /// Whether this cluster has a null version that was modified in the same second.
     pub may_be_here: bool,
 }
 
-/// Returns a pair for each version of a key in the source, and the versions here that have none.
+/// Returns a pair for each version of a key in the source, and the versions here that match none of them.
 pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec<&'a Entry>) {
     let id_of = |entry: &Entry| VersionId::parse(&entry.id);
-    // Null versions are under `None`.
+    // Null versions have the map key `None`.
     let hash_of = |entry: &Entry| entry.alias().map(|_| entry.hash()).or_else(|| id_of(entry).map(VersionId::random));
     let mut unpaired: HashMap<_, _> = here.iter().map(|entry| (hash_of(entry), entry)).collect();
     let (mut pairs, mut next_clock) = (Vec::new(), 0);
@@ -150,10 +152,10 @@ pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec
         let new_id = VersionId::new(next_clock.max(entry.modified_ms << 16), hash);
         let version = found.and_then(id_of).unwrap_or(new_id);
         next_clock = version.clock().saturating_add(1);
-        // Listings of this store have whole seconds.
+        // Onggi's listings have a resolution of whole seconds.
         let alike = found.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
         let is_here = if is_null { alike.is_some_and(|alike| alike.etag == entry.etag) } else { found.is_some() };
-        // What an earlier release has imported has no alias.
+        // Versions that an earlier release imported have no alias.
         let id = match found.unwrap_or(entry).alias() {
             Some(alias) => OriginId::Alias(alias),
             None if is_null => OriginId::Null,
@@ -170,7 +172,7 @@ impl Entry {
         VersionAlias::parse(&self.id)
     }
 
-    /// All null versions have the same id, so theirs includes what else is known.
+    /// Hashes the version id. All null versions have the same id, so their hash also includes the time and the ETag.
     fn hash(&self) -> u64 {
         let more = if self.id == NULL { format!(" {} {:?}", self.modified_ms, self.etag) } else { String::new() };
         let [a, b, c, d, e, f, g, h, ..] = <[u8; 32]>::from(Sha256::digest(format!("{}{more}", self.id)));

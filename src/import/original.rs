@@ -31,7 +31,7 @@ use crate::{Bucket, xml_in};
 
 const FRAME_BYTES: u64 = 1 << 20;
 
-/// The bytes do not give the ETag of the source. Not every store makes it from them.
+/// The MD5 of the bytes does not match the source's ETag. Not every store derives the ETag from the bytes.
 #[derive(Debug, thiserror::Error)]
 #[error("the bytes do not have the ETag of the source")]
 pub struct Unproven;
@@ -45,7 +45,7 @@ pub struct Original<'a> {
 
 pub enum Span {
     Whole,
-    /// From 1.
+    /// Part numbers start at 1.
     Part(u32),
     Range(Range<u64>),
 }
@@ -53,12 +53,12 @@ pub enum Span {
 pub struct Opened {
     pub bytes: u64,
     pub body: AnyBody,
-    /// Why a directory could not be read. Whoever gets the body only sees that it ends early.
+    /// Why a directory could not be read. The reader of the body only sees that it ends early.
     pub failure: Arc<OnceLock<String>>,
 }
 
 pub struct Lock {
-    /// The end and the mode of one that still holds.
+    /// The end and the mode of the retention, unless it has expired.
     pub retention: Option<(u64, String)>,
     pub is_held: bool,
 }
@@ -70,7 +70,7 @@ impl Original<'_> {
         if self.bucket.has_versions { call.query("versionId", &self.entry.id) } else { call }
     }
 
-    /// A null version may be replaced at any time.
+    /// Returns a read request. For a null version it has `If-Match`, because the version may be replaced at any time.
     fn read(&self, method: Method) -> Call {
         let (call, etag) = (self.call(method), self.entry.etag.as_deref().unwrap_or(""));
         if self.entry.id == NULL { call.header("if-match", format!("\"{etag}\"")) } else { call }
@@ -85,7 +85,7 @@ impl Original<'_> {
         Ok(self.object()?.headers.get(name).map(|value| str::from_utf8(value)).transpose()?)
     }
 
-    /// `None`: the source does not tell them.
+    /// Returns the byte ranges of the parts, or `None` if the source does not report them.
     pub fn parts(&self) -> Option<Vec<Range<u64>>> {
         Some(self.object().ok()?.parts().collect())
     }
@@ -100,13 +100,13 @@ impl Original<'_> {
         }
     }
 
-    /// Returns them sorted. `None`: the source does not tell them.
+    /// Returns the sorted tags, or `None` if the source does not report them.
     pub async fn tags(&self, report: &Report) -> Result<Option<Pairs>> {
         let Source::Store(store) = self.from else {
             return Ok(Some(tags_in_header(self.stored_header("x-amz-tagging")?.unwrap_or(""))));
         };
         match unless_missing(store.bytes(self.call(Method::GET).query("tagging", "")).await)? {
-            // Ceph 16 cannot read the tags that it took at the beginning of an upload in parts.
+            // Ceph 16 cannot read tags that were set at the start of a multipart upload.
             Some(document) if document.is_empty() => {
                 let what = format!("{}/{}", self.bucket.source, self.entry.key);
                 report.note(&what, "the source cannot read its tags, which are left out");
@@ -157,7 +157,7 @@ impl Original<'_> {
         Ok(Opened { bytes, body: body.map_err(BoxError::from).boxed_unsync(), failure: Arc::default() })
     }
 
-    /// SHA-256.
+    /// Returns the SHA-256 of the version's bytes.
     pub async fn digest(&self) -> Result<[u8; 32]> {
         if let Source::Store(store) = self.from {
             return digest(store, self.read(Method::GET)).await;
@@ -180,7 +180,8 @@ impl Lock {
         Ok(Self { retention: until_s.zip(mode.map(str::to_ascii_uppercase)), is_held })
     }
 
-    /// Not from the headers of the object, which leave out what the key may not see.
+    /// Reads the retention and the legal hold with requests of their own, because the object's headers omit what the
+    /// key may not see.
     pub async fn of(store: &Store, version: Call) -> Result<Self> {
         let read = async |part| match store.document(version.clone().query(part, "")).await {
             Err(error) if has_code(&error, "NoSuchObjectLockConfiguration") => Ok(None),
@@ -192,7 +193,7 @@ impl Lock {
     }
 }
 
-/// Returns them as MinIO would answer a HEAD.
+/// Returns the headers with which MinIO would answer a HEAD request.
 fn headers_of(object: &Object) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (name, value) in object.headers.iter().filter(|(name, _)| !name.starts_with("x-amz-server-side-encryption")) {
@@ -237,7 +238,7 @@ pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Returns them sorted.
+/// Returns the sorted tags of a `Tagging` document.
 pub fn tags_in(document: &Element) -> Pairs {
     let tags = document.children("TagSet").flat_map(|set| set.children("Tag"));
     let mut tags: Pairs = tags
@@ -249,7 +250,7 @@ pub fn tags_in(document: &Element) -> Pairs {
     tags
 }
 
-/// Returns them sorted.
+/// Returns the sorted tags of an `x-amz-tagging` header.
 fn tags_in_header(header: &str) -> Pairs {
     let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let pairs =
@@ -259,7 +260,7 @@ fn tags_in_header(header: &str) -> Pairs {
     tags
 }
 
-/// SHA-256 of what `read` returns.
+/// Returns the SHA-256 of the response body to the request `read`.
 pub async fn digest(store: &Store, read: Call) -> Result<[u8; 32]> {
     let (mut body, mut digest) = (store.send(read, None).await?.into_body(), Sha256::new());
     while let Some(frame) = store.in_time(body.frame()).await? {

@@ -1,6 +1,7 @@
-//! MinIO's policies as managed policies, stored as `mc admin policy create` stores them.
-//! Invariant: a policy that has the name here is used only if it allows no more and denies no less. A built-in one that
-//! nobody has changed here gives way to MinIO's redefinition.
+//! Imports MinIO's policies as managed policies, stored in the same way as by `mc admin policy create`.
+//!
+//! An existing policy of the same name is used only if it allows no more and denies no less. A built-in policy that
+//! nobody has changed here is replaced by MinIO's redefinition.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +13,17 @@ use serde_json::{Value, json};
 
 use crate::users::found;
 
-/// How the policy that has the name here compares with MinIO's.
+/// How the existing policy of the same name compares with MinIO's.
 #[derive(Debug, PartialEq)]
 enum Standing {
     Same,
-    /// An earlier release has imported it, without the statements about administration, and with narrower denials. Or it
-    /// is a built-in one that MinIO has redefined.
+    /// An earlier release imported the policy without its admin statements and with narrower denials, or it is a
+    /// built-in policy that MinIO has redefined.
     Outdated,
     Other,
 }
 
-/// `document` is in the stored form. Fails if another policy has the name.
+/// Creates or updates a policy. `document` is in the stored form. Fails if a different policy has the name.
 pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result<()> {
     match to.bytes(Call::iam("CreatePolicy", &[("PolicyName", name), ("PolicyDocument", document)])).await {
         Err(error) if has_code(&error, "EntityAlreadyExists") => {}
@@ -42,11 +43,11 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
     }
 }
 
-/// Returns whether `document` says something else than the built-in policy of this name, or there is none.
+/// Returns whether `document` differs from the built-in policy of this name, or there is no such built-in policy.
 pub fn is_own(name: &str, document: &str) -> Result<bool> {
     let Some(built_in) = stored_built_in(name) else { return Ok(true) };
     let (usual, wanted) = (rules_in(&built_in)?, rules_in(document)?);
-    // The actions of administration differ between MinIO's releases. Storing adds some to every policy.
+    // The admin actions differ between MinIO's releases. Converting to the stored form adds some to every policy.
     let varies = rules(&shown(&built_in)).iter().any(|rule| rule.is_of_admin);
     Ok(if varies { compare(&built_in, document)? != Standing::Same } else { usual != wanted })
 }
@@ -71,7 +72,7 @@ fn compare(here: &str, wanted: &str) -> Result<Standing> {
     let mark = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
     let is_of_earlier_release = list(&standing["Statement"]).any(|statement| *statement == mark);
     if is_of_earlier_release {
-        // Storing also changes statements, like those with `NotAction`.
+        // Converting to the stored form also changes statements, such as those with `NotAction`.
         standing = shown(&stored(&standing).unwrap_or_default());
     }
     let written = shown(wanted);
@@ -88,16 +89,17 @@ fn compare(here: &str, wanted: &str) -> Result<Standing> {
     })
 }
 
-/// A statement for one of its actions.
+/// A statement, reduced to one of its actions.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rule {
     text: String,
     is_allow: bool,
-    /// The action is not one of S3.
+    /// Whether the action is an `admin:`, `kms:` or `sts:` action, not an S3 action.
     is_of_admin: bool,
 }
 
-/// MinIO writes lists in another order each time, and its releases group actions differently.
+/// Normalizes a policy for comparison. MinIO writes lists in a different order each time, and its releases group
+/// actions differently.
 fn rules(policy: &Value) -> BTreeSet<Rule> {
     let mut rules = BTreeSet::new();
     for statement in list(&policy["Statement"]) {

@@ -1,4 +1,4 @@
-//! What an import has done and what it has left, for the terminal or as JSON.
+//! The report of what an import has copied and what it has left out, for the terminal or as JSON.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use onggi_client::output;
 use onggi_client::progress::Line;
 use onggi_client::store::{is_passing, status_of};
 
-/// After so many failures in a row that trying again did not help, a store counts as away.
+/// A store counts as unreachable after this many consecutive failures that retries did not resolve.
 const UNREACHED_MAX: u32 = 20;
-/// Of the failures, and of the notes, in the JSON. All are printed.
+/// The maximum number of failures, and of notes, in the JSON output. All of them are printed.
 const LISTED_MAX: usize = 1000;
 
-/// Versions, with delete markers.
+/// The counters of an import. Delete markers count as versions.
 #[derive(Default, Serialize)]
 pub struct Counts {
     pub copied: u64,
@@ -37,13 +37,13 @@ pub struct Counts {
     unreached: u32,
 }
 
-/// Follows an import in place of the terminal, and keeps what a later run can skip.
+/// Receives the progress of an import in place of the terminal, and records what a later run can skip.
 pub trait Observer: Send + Sync {
     /// Is called after each version.
     fn counted(&self, counts: &Counts);
-    /// The line may hold any character.
+    /// Receives a note or a failure. The line may contain any character.
     fn told(&self, line: &str, is_failure: bool);
-    /// Is asked for each bucket, in the order of their names.
+    /// Returns whether the bucket still has to be imported. Is called for each bucket, in the order of their names.
     fn needs_bucket(&self, name: &str) -> bool;
     fn ended_bucket(&self, name: &str, counts: &Counts) -> Result<()>;
 }
@@ -90,7 +90,7 @@ impl Report {
         self.tell(&mut self.counts.lock().notes, format!("{what}: {note}"), false);
     }
 
-    /// Takes note of a failure, so that the rest goes on. Fails if that is of no use.
+    /// Records a failure, so that the import can continue. Returns an error if there is no point in continuing.
     pub fn settle(&self, what: &str, outcome: Result<()>) -> Result<()> {
         let mut counts = self.counts.lock();
         ensure!(counts.unreached < UNREACHED_MAX, "a store does not answer; the same command goes on from here");
@@ -107,7 +107,8 @@ impl Report {
         Ok(())
     }
 
-    /// Keys and messages come from another store, and must not steer the terminal.
+    /// Prints a line or passes it to the observer. Keys and messages come from another store, and must not be able to
+    /// control the terminal.
     fn tell(&self, list: &mut Vec<String>, line: String, is_failure: bool) {
         match &self.observer {
             Some(observer) => observer.told(&line, is_failure),
@@ -124,7 +125,7 @@ impl Report {
 }
 
 impl Counts {
-    /// Fails if anything could not be imported.
+    /// Prints the counts. Fails if anything could not be imported.
     pub fn print(&self, json: bool) -> Result<()> {
         match json {
             true => output::print_json(self)?,
@@ -149,7 +150,8 @@ impl Counts {
     }
 }
 
-/// Returns whether this cluster is full or does not answer. A 500 that comes at each attempt is about its object.
+/// Returns whether this cluster is full or does not respond. A 500 that is returned on every attempt concerns only its
+/// object.
 fn is_of_the_moment(error: &anyhow::Error) -> bool {
     let status = status_of(error).or_else(|| error.downcast_ref::<Refused>().map(|refused| refused.status.as_u16()));
     status == Some(507) || (status != Some(500) && is_passing(error))

@@ -16,7 +16,7 @@ pub enum Source<'a> {
     Directory(&'a Directory),
 }
 
-/// The keys of a bucket, in their order.
+/// The keys of a bucket, in sorted order.
 pub enum Keys<'a> {
     Store(Box<Listing<'a>>),
     Directory(Walk),
@@ -34,7 +34,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Fails if there is no such bucket.
+    /// Returns the versioning configuration. Fails if there is no such bucket.
     pub async fn versioning(self, bucket: &str) -> Result<Element> {
         match self {
             Self::Store(store) => store.document(get(bucket, "versioning")).await,
@@ -42,7 +42,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// `None`: the bucket has no such setting.
+    /// Returns the document of a setting, or `None` if the bucket does not have the setting.
     pub async fn setting(self, bucket: &str, name: &str) -> Result<Option<Bytes>> {
         match self {
             Self::Store(store) => unless_missing(store.bytes(get(bucket, name)).await),
@@ -50,16 +50,17 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Asks for the policy of `bucket`, which must have one, because the key may be allowed little else.
+    /// Detects MinIO from the response headers. Requests the policy of `bucket`, which must have one, because the key
+    /// may be allowed little else.
     pub async fn is_minio(self, bucket: &str) -> Result<bool> {
         let Self::Store(store) = self else { return Ok(true) };
         let headers = store.headers(get(bucket, "policy")).await?;
         let is_named = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
-        // A proxy may have replaced the name.
+        // A proxy may have replaced the `Server` header.
         Ok(is_named || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining")))
     }
 
-    /// For a setting in XML.
+    /// Returns a setting that is in XML, parsed.
     pub async fn document(self, bucket: &str, name: &str) -> Result<Option<Element>> {
         match self {
             Self::Store(store) => unless_missing(store.document(get(bucket, name)).await),

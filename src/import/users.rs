@@ -1,5 +1,6 @@
-//! MinIO's users, groups, policies and access keys, as IAM users of the account that owns the imported buckets.
-//! Invariant: no key is made before all its policies are there, because a missing one might have denied something.
+//! Imports MinIO's users, groups, policies and access keys as IAM users of the account that owns the imported buckets.
+//!
+//! No key is created before all its policies exist, because a missing policy might have denied something.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ use crate::source::Source;
 use crate::{Import, policies};
 
 const FILE_BYTES_MAX: usize = 64 << 20;
-/// The description of the keys.
+/// The description that imported keys get.
 const IMPORTED: &str = "imported from MinIO";
 
 #[derive(Deserialize)]
@@ -37,7 +38,7 @@ struct Group {
     members: Option<Vec<String>>,
 }
 
-/// Names of policies, with commas.
+/// A comma-separated list of policy names.
 #[derive(Deserialize)]
 struct Mapping {
     policy: String,
@@ -57,7 +58,7 @@ struct ServiceAccount {
     status: String,
     #[serde(default)]
     session_policy: Value,
-    /// 1970 means never.
+    /// A date in 1970 means that the key never expires.
     expiration: Option<String>,
 }
 
@@ -71,7 +72,7 @@ struct Export {
     of_groups: BTreeMap<String, Mapping>,
 }
 
-/// By name: the ARN, or why the policy was not imported.
+/// Maps the name of a policy to its ARN, or to the reason why it was not imported.
 type Policies<'a> = BTreeMap<&'a str, Result<String, String>>;
 
 struct Users<'a> {
@@ -85,10 +86,10 @@ struct Users<'a> {
     known: BTreeMap<String, Key>,
 }
 
-/// The user who imports.
+/// The user who runs the import.
 pub struct Owner {
     name: String,
-    /// Of its account, up to the kind of a resource.
+    /// The ARN prefix of the user's account, up to the resource type.
     arn: String,
 }
 
@@ -154,14 +155,14 @@ impl Export {
         })
     }
 
-    /// Returns those that are enabled.
+    /// Returns the enabled groups of a user.
     fn groups_of(&self, user: &str) -> Vec<&str> {
         let is_member =
             |group: &Group| group.status == "enabled" && group.members.iter().flatten().any(|member| member == user);
         self.groups.iter().filter(|(_, group)| is_member(group)).map(|(name, _)| name.as_str()).collect()
     }
 
-    /// With those of its groups.
+    /// Returns the policies of a user, including those of the user's groups.
     fn policies_of(&self, user: &str) -> Vec<&str> {
         let of_groups = self.groups_of(user).into_iter().filter_map(|group| self.of_groups.get(group));
         self.of_users.get(user).into_iter().chain(of_groups).flat_map(Mapping::names).collect()
@@ -197,7 +198,7 @@ fn read<T: DeserializeOwned + Default>(zip: &[u8], name: &str) -> Result<T> {
             let packed = archive.get_entry(entry.wayfinder())?.data();
             let text = miniz_oxide::inflate::decompress_to_vec_with_limit(packed, FILE_BYTES_MAX);
             let text = text.map_err(|error| anyhow!("cannot unpack {path}: {error}"))?;
-            // The error could quote a secret.
+            // The parser's error is dropped, because it could quote a secret.
             return serde_json::from_slice(&text).map_err(|_| anyhow!("{path} has an unknown form"));
         }
     }
@@ -212,7 +213,7 @@ impl Users<'_> {
             && user.is_none_or(|user| user.status == "enabled")
     }
 
-    /// Disables what an earlier run has made, and MinIO has disabled or deleted since.
+    /// Disables the keys that an earlier run created and that have since been disabled or deleted in MinIO.
     async fn disable_keys(&self) -> Result<()> {
         for key in self.known.values().filter(|key| key.enabled && key.description == IMPORTED) {
             let name = &key.access_key;
@@ -225,7 +226,7 @@ impl Users<'_> {
         Ok(())
     }
 
-    /// Also those of no user, which a claim of OpenID may name.
+    /// Imports the policies, including those that no user has, because an OpenID claim may name them.
     async fn policies(&self) -> Result<Policies<'_>> {
         let used: BTreeSet<&str> = self.export.users.keys().flat_map(|user| self.export.policies_of(user)).collect();
         let mut imported = Policies::new();
@@ -248,7 +249,7 @@ impl Users<'_> {
     }
 
     async fn user(&self, name: &str, user: &User, policies: &Policies<'_>) -> Result<()> {
-        // Before any is attached, because the user may have a key from an earlier run.
+        // All policies are checked before any is attached, because the user may have a key from an earlier run.
         for policy in self.export.policies_of(name) {
             if let Some(Err(why)) = policies.get(policy) {
                 bail!("policy {policy}: {why}");
@@ -265,19 +266,19 @@ impl Users<'_> {
         self.key(name, &user.secret_key, key).await
     }
 
-    /// Makes a `User` or a `Group` with its policies.
+    /// Creates a `User` or a `Group` and attaches its policies.
     async fn identity(&self, kind: &str, name: &str, mapping: Option<&Mapping>, policies: &Policies<'_>) -> Result<()> {
         let named = (&*format!("{kind}Name"), name);
         self.iam(&format!("Create{kind}"), &[named]).await?;
         for policy in mapping.into_iter().flat_map(Mapping::names) {
-            // MinIO ignores a name without a policy, too.
+            // MinIO also ignores a name for which there is no policy.
             let Some(Ok(arn)) = policies.get(policy) else { continue };
             self.iam(&format!("Attach{kind}Policy"), &[named, ("PolicyArn", arn.as_str())]).await?;
         }
         Ok(())
     }
 
-    /// What exists is left as it is.
+    /// Sends an IAM request. An entity that already exists is left as it is.
     async fn iam(&self, action: &str, fields: &[(&str, &str)]) -> Result<()> {
         match self.import.to.bytes(Call::iam(action, fields)).await {
             Err(error) if !has_code(&error, "EntityAlreadyExists") => Err(error),
@@ -304,7 +305,7 @@ impl Users<'_> {
                     self.root
                 )
             }
-            // As root's, it has what its policy allows.
+            // A service account of the root user may do whatever its own policy allows.
             None => {
                 let all = json!({ "Statement": [{ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["*"] }] });
                 key.policy = key.policy.take().or_else(|| stored(&all));

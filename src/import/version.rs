@@ -1,6 +1,7 @@
-//! One version of an import: its bytes, headers, tags and lock.
-//! Invariant: bytes are stored only if their MD5s give the ETag of the source, or else are read again from both stores, and
-//! removed if they differ.
+//! Imports one version: its bytes, headers, tags and lock.
+//!
+//! Bytes are kept if their MD5s match the source's ETag. Otherwise they are read again from both stores, and the copy
+//! is removed if they differ.
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
@@ -21,7 +22,7 @@ use crate::listing::{Entry, NULL};
 use crate::original::{Lock, Opened, Original, Span, Unproven, digest, tags_in, text};
 use crate::{Bucket, Import};
 
-/// Besides the user's metadata.
+/// The headers that are copied in addition to the user metadata.
 const KEPT_HEADERS: [&str; 9] = [
     "cache-control",
     "content-disposition",
@@ -34,7 +35,7 @@ const KEPT_HEADERS: [&str; 9] = [
     "x-amz-website-redirect-location",
 ];
 
-/// Of an object whose parts are not known, unless it would have more than `PARTS_MAX`.
+/// The part size for an object whose parts are not known, unless that would give more than `PARTS_MAX` parts.
 const RANGE_BYTES: u64 = 256 << 20;
 const PARTS_MAX: u64 = 10_000;
 const PUT_BYTES_MAX: u64 = 5 << 30;
@@ -58,7 +59,8 @@ impl Version<'_> {
         }
     }
 
-    /// Unlike `here`, it never means a null version that a program has written since.
+    /// Returns a request for the imported version. Unlike `here`, it never addresses a null version that a program has
+    /// written since.
     pub fn imported(&self, method: Method) -> Call {
         self.key(method).query("versionId", &id_text(self.origin.version, false, self.origin.alias()))
     }
@@ -67,7 +69,7 @@ impl Version<'_> {
         Call::object(method, self.bucket.name, &self.entry.key)
     }
 
-    /// `may_be_here`: with another ETag.
+    /// Copies the version. `may_be_here` means that it may have been imported already, with another ETag.
     pub async fn copy(&self, may_be_here: bool) -> Result<()> {
         let (report, to) = (&self.import.report, self.bucket.to);
         if may_be_here && to.headers(self.imported(Method::HEAD)).await.is_ok() {
@@ -84,14 +86,14 @@ impl Version<'_> {
                 counts.copied += 1;
                 counts.copied_bytes += self.entry.bytes;
             }),
-            // An answer was lost, or a program has written the key here since.
+            // A response was lost, or a program has written the key here since the listing.
             Err(error) if to.has_refused(&error, "PreconditionFailed") => report.count(|counts| counts.unchanged += 1),
             Err(error) => return Err(error),
         }
         self.follow_lock().await
     }
 
-    /// For a version that is here already.
+    /// Brings a version that was imported earlier up to date with the source.
     pub async fn follow(&self) -> Result<()> {
         let (arguments, is_object) = (&self.import.arguments, self.entry.etag.is_some());
         if is_object && arguments.check {
@@ -101,7 +103,7 @@ impl Version<'_> {
                 self.entry.id
             );
         }
-        // Rules delete by tags.
+        // Lifecycle rules can delete by tag, so the tags must be current.
         if is_object && (arguments.check || arguments.with_lifecycle) {
             self.follow_tags().await?;
         }
@@ -155,7 +157,7 @@ impl Version<'_> {
                 .context("cannot remove a copy that was not verified")?;
         }
         ensure!(compared?, "the source returns other bytes each time");
-        // For a plain file, this is the only sign of damage.
+        // For an unencrypted file, a mismatched ETag is the only sign of damage.
         if is_in_directory && !etag.is_empty() && !head.contains_key("x-amz-server-side-encryption") {
             let what = format!("{}/{}", self.bucket.source, self.entry.key);
             self.import.report.note(&what, "it is copied, but its ETag could not be verified, and changes");
@@ -182,7 +184,7 @@ impl Version<'_> {
         call.header(origin::HEADER, origin::to_text(self.origin))
     }
 
-    /// Writes the bytes of a span. Returns their size, and the ETag that they have here.
+    /// Streams a span from the source into the request `write`. Returns its size, and the ETag that it has here.
     async fn pass_on(&self, span: Span, write: Call) -> Result<(u64, String)> {
         let expected_bytes = match &span {
             Span::Whole => Some(self.entry.bytes),
@@ -205,7 +207,8 @@ impl Version<'_> {
         .await
     }
 
-    /// `spans`: one for each part. `proof`: the MD5 of their MD5s.
+    /// Copies the version as a multipart upload, with one part for each of `spans`. `proof` is the expected MD5 of the
+    /// parts' MD5s.
     async fn in_parts(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
         let to = self.bucket.to;
         self.abort_earlier_uploads().await?;
@@ -233,13 +236,13 @@ impl Version<'_> {
         };
         let outcome = upload.await;
         if outcome.is_err() {
-            // Otherwise the next run does it.
+            // If the abort fails, the next run aborts the upload.
             let _ = to.bytes(of_upload(Method::DELETE)).await;
         }
         outcome
     }
 
-    /// A run that was ended has left its parts, which count for the quota.
+    /// Aborts the uploads that an interrupted run left behind, because their parts count towards the quota.
     async fn abort_earlier_uploads(&self) -> Result<()> {
         let (to, key) = (self.bucket.to, &self.entry.key);
         let uploads =
@@ -278,7 +281,8 @@ impl Version<'_> {
         Ok(())
     }
 
-    /// Each run compares the locks, because backup programs keep extending them. Only `--delete` weakens one.
+    /// Copies the retention and the legal hold. Each run compares them, because backup programs keep extending locks.
+    /// Only `--delete` weakens a lock.
     async fn follow_lock(&self) -> Result<()> {
         if !self.bucket.has_locks || self.entry.etag.is_none() {
             return Ok(());
@@ -312,7 +316,8 @@ fn has_other_way(error: &anyhow::Error) -> bool {
         || matches!(status_of(error), Some(416 | 501))
 }
 
-/// Guesses the size of the parts, which Ceph 16 does not tell. Clients take whole MiB, most of them the defaults here.
+/// Guesses the part size, which Ceph 16 does not report. Clients use whole MiB, and most use one of the defaults listed
+/// here.
 fn likely_part_bytes(bytes: u64, parts: u32) -> Option<u64> {
     let parts = Some(u64::from(parts)).filter(|parts| (2..=PARTS_MAX).contains(parts))?;
     let sizes = [8, 5, 16, 15, 64, 100, bytes.div_ceil(parts << 20).max(5)].map(|mib| mib << 20);

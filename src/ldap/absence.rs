@@ -1,6 +1,7 @@
-//! Searches that tell people who have left from people whom wrong settings or permissions hide.
-//! Invariant: access control hides entries silently (RFC 4511 §4.5.1), so an empty answer proves something only while a
-//! like entry is visible.
+//! Searches that distinguish people who have left from people who are hidden by wrong settings or permissions.
+//!
+//! Invariant: access control hides entries silently (RFC 4511 §4.5.1), so an empty result proves something only while a
+//! similar entry is visible.
 
 use futures::future::BoxFuture;
 use onggi_base::config::ldap::LdapConfig;
@@ -12,7 +13,7 @@ use crate::{Connection, Error, Result, dn, filter};
 pub const HAS_MEMBERS: &str = "(|(member=*)(uniqueMember=*)(memberUid=*))";
 const IS_GROUP: &str = "(|(objectClass=group)(objectClass=posixGroup)(objectClass=groupOfMembers)\
                         (objectClass=groupOfNames)(objectClass=groupOfUniqueNames))";
-/// Entries among which a visible person is looked for.
+/// The number of entries that are sampled to find a visible person.
 const SAMPLE: usize = 100;
 
 impl Connection {
@@ -22,7 +23,7 @@ impl Connection {
             let directory = self.directory.clone();
             let config = directory.config();
             let (attribute, value) = parts_of(id)?;
-            // A base has an id too, so an empty one passes.
+            // A base has an id too, so a base without people passes this check.
             for base in config.user_bases() {
                 if !self.finds(vec![base.clone()], format!("({attribute}=*)")).await? {
                     return Err(Error::Unusable(format!("no entry in {base} shows its {attribute}")));
@@ -33,7 +34,7 @@ impl Connection {
             if found.is_empty() {
                 let domains: Vec<String> = config.user_bases().iter().map(|base| dn::domain(base).to_owned()).collect();
                 found = match self.search(domains, wanted, person_attributes(config), 1).await {
-                    // The account that searches may be confined to the bases.
+                    // The search account may be confined to the bases.
                     Err(Error::Unusable(_)) => Vec::new(),
                     elsewhere => elsewhere?,
                 };
@@ -42,8 +43,9 @@ impl Connection {
         })
     }
 
-    /// Returns whether people are visible: one with these ids, or anybody whom the filter of users finds. The account
-    /// that searches may always see itself, and strangers in its container may be other service accounts.
+    /// Returns whether people are visible: somebody with one of these ids, or anybody whom the user filter finds. The
+    /// search account itself does not count, because it may always see itself. Nor do unknown entries in its container,
+    /// which may be other service accounts.
     pub fn shows_people<'a>(&'a mut self, ids: &'a [String]) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let own_dn = self.own_dn().await?;
@@ -114,8 +116,8 @@ impl Connection {
     }
 }
 
-/// Does not match a group whose members are hidden, because a test of a hidden attribute is undefined, and so is its
-/// negation (RFC 4511 §4.5.1.7).
+/// Returns the filter for an empty group. It does not match a group whose members are hidden, because a test of a
+/// hidden attribute is undefined, and so is its negation (RFC 4511 §4.5.1.7).
 fn empty_group() -> String {
     format!("(&{IS_GROUP}(!{HAS_MEMBERS}))")
 }

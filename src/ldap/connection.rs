@@ -1,5 +1,6 @@
-//! Connections: the choice of a server, binds, and the limit of time on each step.
-//! Invariant: no answer of a server makes a caller panic.
+//! Connections to the directory: the choice of a server, binds, and the timeout of each step.
+//!
+//! Invariant: no response from a server can make a caller panic.
 
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
@@ -29,16 +30,16 @@ const UNAVAILABLE: u32 = 52;
 
 const PASSWORD_BYTES_MAX: usize = 1024;
 
-/// Cheap to clone.
+/// The client for the configured directory servers. It is cheap to clone.
 #[derive(Clone)]
 pub struct Directory {
     config: Arc<LdapConfig>,
     tls: Arc<ClientConfig>,
-    /// The server to ask first, so that one that hangs does not delay every sign-in.
+    /// The server to try first, so that a server that hangs does not delay every sign-in.
     preferred: Arc<AtomicUsize>,
 }
 
-/// Bound as the account that searches.
+/// A connection that is bound as the search account.
 pub struct Connection {
     pub(crate) directory: Directory,
     server: usize,
@@ -55,7 +56,7 @@ pub(crate) struct Lookup {
 }
 
 impl Directory {
-    /// Makes no connection yet.
+    /// Validates the settings. It does not connect yet.
     pub fn new(config: &LdapConfig) -> anyhow::Result<Self> {
         let of_users = filter::anybody(config.filter_of_users());
         ensure!(parse_filter(of_users).is_ok(), "`ldap.user_filter` must be a filter like `(uid=%s)`");
@@ -89,7 +90,7 @@ impl Directory {
         })
     }
 
-    /// `server` is an index into the servers of the settings.
+    /// Connects to one server. `server` is an index into the servers of the settings.
     pub fn connect_to(&self, server: usize) -> BoxFuture<'_, Result<Connection>> {
         Box::pin(async move {
             let opening = transport::open(&self.config.servers[server].0, self.config.start_tls, self.tls.clone());
@@ -102,7 +103,7 @@ impl Directory {
 }
 
 impl Connection {
-    /// Asks the server by binding as the person.
+    /// Returns whether the password is correct, by binding as the person.
     pub fn is_password<'a>(&'a mut self, person: &'a Person, password: &'a str) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             if !can_prove(password) || person.dn.is_empty() {
@@ -136,7 +137,7 @@ impl Connection {
         }
     }
 
-    /// Returns all entries below the bases that match, or else at least `enough` of them.
+    /// Returns the entries below the bases that match the filter, up to `enough` for each base.
     pub(crate) async fn search(
         &mut self,
         bases: Vec<String>,
@@ -183,7 +184,7 @@ impl Connection {
         Ok(Lookup { entry: found.into_iter().find_map(Entry::parse), code: result.rc, matched_dn: result.matched })
     }
 
-    /// Makes the next connection begin with another server.
+    /// Makes the next connection try another server first, and returns `error`.
     fn give_up(&self, error: Error) -> Error {
         self.directory.preferred.store(self.server + 1, Ordering::Relaxed);
         error
@@ -196,13 +197,14 @@ impl Drop for Connection {
     }
 }
 
-/// A bind without a password succeeds, as nobody (RFC 4513 §5.1.2). A server in C may end the password at a NUL.
+/// Returns whether a bind with this password proves anything. A bind without a password succeeds anonymously (RFC 4513
+/// §5.1.2), and a server written in C may cut the password at a NUL.
 fn can_prove(password: &str) -> bool {
     !password.is_empty() && !password.contains('\0') && password.len() <= PASSWORD_BYTES_MAX
 }
 
-/// Every call of `ldap3` goes through here. `transport` checks the form of each answer, but the library also panics if an
-/// answer is of another kind than its request.
+/// Awaits an `ldap3` call with a timeout, and catches its panics. Every call goes through here. `transport` checks the
+/// form of each response, but the library also panics if a response is of another kind than its request.
 async fn answer<T>(time_max: Duration, request: impl Future<Output = ldap3::result::Result<T>>) -> Result<T> {
     let why = match timeout(time_max, AssertUnwindSafe(request).catch_unwind()).await {
         Ok(Ok(Ok(answer))) => return Ok(answer),

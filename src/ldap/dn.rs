@@ -1,10 +1,10 @@
-//! Distinguished names (RFC 4514), in which case and the spaces around separators do not count.
+//! Distinguished names (RFC 4514), which are compared ignoring case and the spaces around separators.
 
 pub fn is_same(one: &str, other: &str) -> bool {
     key(one) == key(other)
 }
 
-/// Returns what all spellings of a DN have in common.
+/// Returns the normalized form that all spellings of a DN share.
 pub fn key(dn: &str) -> String {
     let folded = |part: &str| part.split('=').map(str::trim).collect::<Vec<_>>().join("=").to_lowercase();
     dn.split(',').map(folded).collect::<Vec<_>>().join(",")

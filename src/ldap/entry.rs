@@ -22,13 +22,14 @@ pub struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
-    /// The same after a rename or a move, and another for a later namesake: an attribute, `:` and its value in hex.
+    /// The person's id: an attribute, `:` and its value in hex. It stays the same after a rename or a move, and differs
+    /// for a later person of the same name.
     pub id: String,
     /// Every id that the entry has. An existing user may be known by any of them.
     pub ids: Vec<String>,
     pub dn: String,
     pub name: String,
-    /// All values of the attribute that has `name`. A group may list any of them.
+    /// All values of the attribute that `name` comes from. A group may list any of them.
     pub(crate) names: Vec<String>,
     pub mail_addresses: Vec<String>,
     validity: Validity,
@@ -37,7 +38,7 @@ pub struct Person {
 }
 
 impl Person {
-    /// Returns whether the account is disabled, has ended or has not begun.
+    /// Returns whether the account is disabled, has expired, or is not valid yet.
     pub fn is_locked(&self, now_ms: u64) -> bool {
         !self.validity.includes(now_ms)
     }
@@ -51,7 +52,8 @@ pub fn person_attributes(config: &LdapConfig) -> Vec<String> {
 }
 
 impl Entry {
-    /// The parser of `ldap3` panics if an entry is malformed, and takes a GUID for text if it happens to be UTF-8.
+    /// Parses an entry. The parser of `ldap3` is not used, because it panics on a malformed entry and treats a GUID as
+    /// text if it happens to be UTF-8.
     pub fn parse(entry: ResultEntry) -> Option<Self> {
         let mut parts = entry.0.expect_constructed()?.into_iter();
         let dn = String::from_utf8(parts.next()?.expect_primitive()?).ok()?;
@@ -66,7 +68,7 @@ impl Entry {
         Some(entry)
     }
 
-    /// `pairs` is like `uid=ann mail=ann@example.com`.
+    /// Builds an entry for tests. `pairs` is like `uid=ann mail=ann@example.com`.
     #[cfg(test)]
     pub fn from_pairs(dn: &str, pairs: &str) -> Self {
         let mut entry = Self { dn: dn.to_owned(), values: BTreeMap::new() };
@@ -112,7 +114,7 @@ impl Entry {
         let id = ids.first().cloned().ok_or_else(|| lacks("`ldap.id_attributes`"))?;
         let names = self.names(config);
         let name = names.first().cloned().ok_or_else(|| lacks("`ldap.name_attributes`"))?;
-        // In Active Directory, the person would otherwise never count as disabled.
+        // Without this attribute, a person in Active Directory would never count as disabled.
         let is_of_domain = ["objectGUID", "objectSid", "sAMAccountName"].iter().all(|name| self.has(name));
         if is_of_domain && self.numbers("userAccountControl").next().is_none() {
             let dn = quoted(&self.dn);
@@ -133,7 +135,7 @@ impl Entry {
         ids
     }
 
-    /// Of several names, the one in the DN comes first.
+    /// Returns the person's names. If there are several, the name in the DN comes first.
     fn names(&self, config: &LdapConfig) -> Vec<String> {
         let Some(attribute) = config.name_attributes.iter().find(|name| self.texts(name).next().is_some()) else {
             return Vec::new();
@@ -144,7 +146,7 @@ impl Entry {
         names
     }
 
-    /// It is the person's SID with another last number.
+    /// Returns the SID of the primary group, which is the person's SID with `primaryGroupID` as its last number.
     fn primary_group(&self) -> Option<Vec<u8>> {
         let number = u32::try_from(self.numbers("primaryGroupID").next()?).ok()?;
         let (domain, _) = self.values("objectSid").next()?.split_last_chunk::<4>()?;

@@ -3,12 +3,12 @@
 
 use ldap3::ldap_escape;
 
-/// Replaces `%s` by the name and `%d` by the DN.
+/// Returns the filter with `%s` replaced by the escaped name and `%d` by the escaped DN.
 pub fn filled(template: &str, name: &str, dn: &str) -> String {
     replaced(template, &ldap_escape(name), &ldap_escape(dn))
 }
 
-/// Matches whom the template finds under any name.
+/// Returns the filter that matches everybody whom the template finds under any name.
 pub fn anybody(template: &str) -> String {
     replaced(template, "*", "*")
 }
@@ -18,7 +18,7 @@ pub fn equal(attribute: &str, value: &[u8]) -> String {
     format!("({attribute}={})", escaped.concat())
 }
 
-/// A `%s` or `%d` inside a value stays as it is.
+/// Substitutes the placeholders. A `%s` or `%d` inside a substituted value stays as it is.
 fn replaced(template: &str, name: &str, dn: &str) -> String {
     let parts: Vec<String> = template.trim().split("%s").map(|part| part.replace("%d", dn)).collect();
     let filter = parts.join(name);

@@ -1,7 +1,7 @@
-//! A client of LDAP and Active Directory (RFC 4511).
-//! Owns: connections, searches, and what the attributes of a person mean.
-//! Does not own: whom the answers admit (services).
-//! Invariant: a search that fails or is cut short is an error, never a shorter answer.
+//! A client for LDAP and Active Directory (RFC 4511). It handles connections and searches, and interprets a person's
+//! attributes. The services decide who is admitted.
+//!
+//! Invariant: a search that fails or is cut short is an error, never a shorter result.
 
 mod absence;
 mod connection;
@@ -20,10 +20,10 @@ pub use searches::Group;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// The texts are for operators.
+/// An error of the directory. The messages are meant for operators.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The connection is of no more use.
+    /// The connection failed and cannot be used any more.
     #[error("{0}")]
     Unreachable(String),
     /// The server has refused one request, or its answer cannot be used.

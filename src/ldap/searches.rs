@@ -11,11 +11,11 @@ use crate::entry::{Person, person_attributes};
 use crate::{Connection, Error, Result, dn, filter};
 
 const NAME_BYTES_MAX: usize = 256;
-/// A token of Active Directory holds about as many.
+/// The most groups of one person. An access token of Active Directory holds about as many.
 const GROUPS_MAX: usize = 1000;
-/// OpenLDAP's default limit for one answer.
+/// The most groups that are listed, which is OpenLDAP's default limit for one search.
 const LISTED_MAX: usize = 500;
-/// The groups of so many groups are found by one search.
+/// The number of members whose groups are found by one search.
 const MEMBERS_AT_ONCE: usize = 50;
 pub const GROUP_NAME: &str = "cn";
 /// Asks for no attributes (RFC 4511 §4.5.1.8).
@@ -32,7 +32,7 @@ pub struct Group {
 pub type Groups = BTreeMap<String, Group>;
 
 impl Connection {
-    /// Takes the name as people type it.
+    /// Finds a person by the name as people type it.
     pub fn by_name<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
             let Some(wanted) = named_person(self.directory.config(), name) else { return Ok(None) };
@@ -40,7 +40,7 @@ impl Connection {
         })
     }
 
-    /// Finds a person only as long as the filter of users matches them.
+    /// Finds a person by id, but only as long as the user filter matches them.
     pub fn by_id<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
             let anybody = filter::anybody(self.directory.config().filter_of_users());
@@ -48,8 +48,9 @@ impl Connection {
         })
     }
 
-    /// Finds whom a typed name means. `id` is of the person whose user has this name. After a rename in the directory,
-    /// the old name means them only until somebody else gets it: a namesake's password would lock them out.
+    /// Finds the person that a typed name refers to. `id` identifies the person whose user has this name. After a
+    /// rename in the directory, the old name refers to that person only until somebody else gets it, because the
+    /// namesake's password would otherwise lock them out.
     pub fn by_name_of_user<'a>(&'a mut self, name: &'a str, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
             if let Some(wanted) = named_person(self.directory.config(), name) {
@@ -67,7 +68,7 @@ impl Connection {
     async fn with_id(&mut self, id: &str, condition: String) -> Result<Option<Person>> {
         let (attribute, value) = parts_of(id)?;
         let found = self.only_person(format!("(&{}{condition})", filter::equal(attribute, &value))).await?;
-        // The settings may prefer another attribute by now.
+        // Keep the id that was asked for, because the settings may prefer another attribute by now.
         Ok(found.map(|mut person| {
             id.clone_into(&mut person.id);
             person
@@ -100,7 +101,8 @@ impl Connection {
             if let Some(sid) = &person.primary_group {
                 waiting.push(filter::equal("objectSid", sid));
             }
-            // With its name, a group would get the groups of a person who has the same name.
+            // Use the group's DN as its name too. With its real name, a group would get the groups of a person who has
+            // the same name.
             let containing = |dn: &str| config.nested_groups.then(|| filter::filled(template, dn, dn));
             waiting.extend(assumed.values().filter_map(|group| containing(&group.dn)));
             let mut groups = assumed;
@@ -166,7 +168,7 @@ pub fn names(groups: &Groups) -> Vec<String> {
     names.into_iter().cloned().collect()
 }
 
-/// Returns `None` if nobody can have the name.
+/// Returns the filter for the person with this name, or `None` if nobody can have the name.
 fn named_person(config: &LdapConfig, name: &str) -> Option<String> {
     let name = name.trim();
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
@@ -182,7 +184,7 @@ pub fn with_members(template: &str) -> String {
     if parse_filter(&members).is_ok() { members } else { "(member=*)".to_owned() }
 }
 
-/// Returns the filter for a group's name in the settings, where a `*` at the end stands for any ending.
+/// Returns the filter for a group name from the settings. A name that ends in `*` is a prefix.
 pub fn named_group(name: &str) -> String {
     match name.strip_suffix('*') {
         Some(beginning) => filter::filled(&format!("({GROUP_NAME}=%s*)"), beginning, ""),

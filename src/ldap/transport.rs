@@ -1,7 +1,8 @@
-//! The socket to a server, with TLS, and the check of each answer before `ldap3` reads it.
-//! The library panics on a result whose texts are not UTF-8, or that lacks a field. It has no hook for its input, so it
-//! gets one end of a pair of local sockets, and the answers are passed on from here.
-//! Invariant: a connection that should have TLS never goes on without it. Referrals are not followed.
+//! The socket to a server, with TLS, and the validation of each response before `ldap3` reads it. The library panics on
+//! a result whose texts are not UTF-8, or that lacks a field. It has no hook for its input, so it gets one end of a
+//! local socket pair, and this module relays the responses to it.
+//!
+//! Invariants: a connection that should have TLS never continues without it. Referrals are not followed.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-// Kinds of answers (RFC 4511, appendix B).
+// Kinds of responses (RFC 4511, appendix B).
 const BIND_RESPONSE: u64 = 1;
 const SEARCH_ENTRY: u64 = 4;
 const SEARCH_DONE: u64 = 5;
@@ -25,7 +26,7 @@ const EXTENDED_RESPONSE: u64 = 24;
 
 /// The message that asks for TLS (RFC 4511 §4.14).
 const START_TLS: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037";
-/// An entry has only the few attributes that were asked for.
+/// The largest message. An entry has only the few attributes that were asked for.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Connects to an `ldap://` or `ldaps://` URL. The connection lasts until the task is aborted or the server ends it.
@@ -50,7 +51,8 @@ fn host_and_port(url: &str, default_port: u16) -> (&str, u16) {
     (host.trim_matches(['[', ']']), port)
 }
 
-/// Reads without a buffer, so nothing that came before the handshake can count as protected by it.
+/// Sends the StartTLS request. The response is read without a buffer, so no bytes from before the handshake can be
+/// mistaken for protected ones.
 async fn ask_for_tls(server: &mut TcpStream) -> io::Result<()> {
     server.write_all(START_TLS).await?;
     let (_, answer) = read_message(server).await?;
@@ -68,7 +70,7 @@ async fn attach(server: impl AsyncRead + AsyncWrite + Send + 'static) -> ldap3::
     let (ours, theirs) = UnixStream::pair()?;
     let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(theirs.into_std()?));
     let (connection, ldap) = LdapConnAsync::with_settings(settings, "ldapi:///").await?;
-    // If a part fails, so do the requests.
+    // If the driver or the relay fails, the pending requests fail too.
     let task = tokio::spawn(async move { futures::join!(connection.drive(), relay(server, ours)) });
     Ok((ldap, task.abort_handle()))
 }
@@ -126,7 +128,7 @@ fn parse_message(bytes: &[u8]) -> Option<(Vec<u8>, StructureTag)> {
     Some((parts.next()?.expect_primitive()?, parts.next()?.match_class(TagClass::Application)?))
 }
 
-/// Returns the result with its code, and with its matched DN and its message in UTF-8.
+/// Rebuilds a result from its code, its matched DN and its message, with both texts made valid UTF-8.
 fn repaired(result: StructureTag) -> Option<StructureTag> {
     let id = result.id;
     let [code, matched, text] = result_fields(result)?;

@@ -1,12 +1,13 @@
-//! When an account is valid, as each kind of directory says it.
-//! Invariant: neither a lockout after wrong passwords nor an expired password ends an account. Anybody could cause the
-//! first, and the person can mend the second.
+//! Reads when an account is valid from the attributes that each kind of directory uses.
+//!
+//! Invariant: neither a lockout after wrong passwords nor an expired password ends an account. Anybody could cause a
+//! lockout, and the person can renew the password.
 
 use time::{Date, Month};
 
 use crate::entry::Entry;
 
-/// The attributes that disable an account, each with the value that does.
+/// The attributes that disable an account, each with the value that means disabled.
 const SWITCHES: [(&str, &str); 4] = [
     // 389 Directory Server and FreeIPA.
     ("nsAccountLock", "true"),
@@ -45,7 +46,7 @@ const FROM_1601_TO_1970_MS: i64 = 11_644_473_600_000;
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
-/// The time of a lock that only an administrator ends (draft-behera-ldap-password-policy).
+/// The `pwdAccountLockedTime` of a lock that only an administrator can end (draft-behera-ldap-password-policy).
 const LOCKED_FOR_GOOD: &str = "00000101";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,14 +83,15 @@ fn is_disabled(entry: &Entry) -> bool {
         || entry.texts("pwdAccountLockedTime").any(|time| is_locked_by_hand(entry, time))
 }
 
-/// A lockout has the time of the last wrong password.
+/// Returns whether an administrator set the lock at `time`. A lockout after wrong passwords instead has the time of the
+/// last wrong password.
 fn is_locked_by_hand(entry: &Entry, time: &str) -> bool {
     let locked_ms = generalized_time_ms(time).unwrap_or(0);
     let is_lockout = times(entry, "pwdFailureTime").any(|failed_ms| failed_ms >= locked_ms - MINUTE_MS);
     time.starts_with(LOCKED_FOR_GOOD) || !is_lockout
 }
 
-/// In the attributes with numbers, 0 and -1 mean never.
+/// Returns the earliest time at which the account expires. In the numeric attributes, 0 and -1 mean never.
 fn ends_ms(entry: &Entry) -> Option<i64> {
     let positive = |attribute: &'static str| entry.numbers(attribute).filter(|number| *number > 0);
     let of_domain = positive("accountExpires").map(|ticks| ticks / TICKS_PER_MS - FROM_1601_TO_1970_MS);
@@ -99,7 +101,8 @@ fn ends_ms(entry: &Entry) -> Option<i64> {
     of_domain.chain(of_samba).chain(of_unix).chain(of_others).min()
 }
 
-/// So long after its password has expired, only an administrator can reopen an account (shadow(5)).
+/// Returns the day on which the grace period after the password's expiry ends. From then on, only an administrator can
+/// reopen the account (shadow(5)).
 fn inactive_from_day(entry: &Entry) -> Option<i64> {
     let changed = entry.numbers("shadowLastChange").find(|day| *day > 0)?;
     let valid = entry.numbers("shadowMax").find(|days| *days > 0)?;

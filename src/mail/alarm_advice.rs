@@ -1,5 +1,5 @@
-//! What each alarm means and what to do about it, in Korean (translated by a language model).
-//! Does not own: when an alarm fires, and its English text with names and figures (node).
+//! What each alarm means and what to do about it, in Korean (translated by a language model). The `node` crate decides
+//! when an alarm fires, and writes its English text with names and figures.
 
 const KOREAN: &[(&str, &str)] = &[
     (
@@ -62,7 +62,8 @@ const KOREAN: &[(&str, &str)] = &[
     ("OnggiNodeDown", "이 장비가 응답하지 않습니다. 전원과 네트워크를 확인하고, Onggi가 멈췄다면 다시 시작하세요."),
 ];
 
-/// The name of a disk may follow that of the alarm, after a comma. `None`: only a later release knows the alarm.
+/// Returns the Korean advice for an alarm, or `None` if only a later release knows the alarm. In `name`, the name of a
+/// disk may follow after a comma.
 pub fn korean(name: &str) -> Option<&'static str> {
     let kind = name.split_once(',').map_or(name, |(kind, _)| kind);
     KOREAN.iter().find(|(known, _)| *known == kind).map(|(_, advice)| *advice)

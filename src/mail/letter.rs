@@ -1,19 +1,20 @@
-//! The words of each mail, in English and in Korean (translated by a language model).
-//! Invariant: whatever a name contains, it adds no line and reorders no text.
+//! The text of each mail, in English and in Korean (translated by a language model).
+//!
+//! Invariant: whatever a name contains, it cannot add a line or reorder text.
 
 use onggi_metadata::mail::{MailKind, MailLanguage};
 use serde::{Deserialize, Serialize};
 
 use crate::alarm_advice;
 
-/// The page that opens links. The token is in the fragment, which browsers send to nobody.
+/// The page that opens mailed links. The token is in the URL's fragment, which browsers do not send to any server.
 pub const LINK_PAGE: &str = "/mail#";
 
 const SUBJECT_CHARS_MAX: usize = 150;
 const LINE_CHARS_MAX: usize = 2000;
 
-/// What a mail tells of. It waits in the outbox as sealed JSON, so names never change. Each `link` is a path on the web
-/// port.
+/// An event that a mail reports. It waits in the outbox as encrypted JSON, so the names of variants and fields must
+/// never change. Each `link` is a path on the web port.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Note {
     Invitation { link: String },
@@ -29,7 +30,7 @@ pub enum Note {
     Test,
 }
 
-/// Plain text.
+/// The subject and the plain-text body of a mail.
 pub struct Letter {
     pub subject: String,
     pub body: String,
@@ -38,7 +39,7 @@ pub struct Letter {
 pub struct Reader<'a> {
     pub user: &'a str,
     pub language: MailLanguage,
-    /// Where their browser reaches the web page.
+    /// The origin at which the recipient's browser reaches the web page.
     pub origin: &'a str,
 }
 
@@ -55,7 +56,7 @@ pub fn line(text: &str, chars_max: usize) -> String {
 }
 
 impl Reader<'_> {
-    /// `unlisted`: the kind and number of events that are only counted.
+    /// Composes the mail for these notes. `unlisted` is the kind and number of further events, which are only counted.
     pub fn letter(&self, notes: &[Note], unlisted: Option<(MailKind, u64)>) -> Letter {
         let origin = self.origin;
         let mut paragraphs: Vec<Vec<String>> = notes.iter().map(|note| self.paragraph(note)).collect();
@@ -89,7 +90,8 @@ impl Reader<'_> {
         }
     }
 
-    /// A mail may have nothing else, so it names the kind, and where to look.
+    /// Returns the paragraph about events that are only counted. A mail may contain nothing else, so it names their
+    /// kind and links to a page that shows them.
     fn count(&self, kind: MailKind, count: u64) -> Vec<String> {
         let (english, korean, page) = match kind {
             MailKind::Shares => ("shares", "공유", "/with-me"),
@@ -104,7 +106,7 @@ impl Reader<'_> {
         ]
     }
 
-    /// The first line serves as a subject.
+    /// Returns the lines for one note. The first line also serves as the subject.
     fn paragraph(&self, note: &Note) -> Vec<String> {
         let (user, origin) = (self.user, self.origin);
         let unasked =

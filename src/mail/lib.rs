@@ -10,10 +10,10 @@ mod alarm_advice;
 
 use lettre::Address;
 
-/// RFC 5321 §4.5.3.1.3, without the angle brackets.
+/// The longest address by RFC 5321 §4.5.3.1.3, without the angle brackets.
 const ADDRESS_BYTES_MAX: usize = 254;
 
-/// One address that every mail server takes: in ASCII, without a name, quotes or an IP address in brackets.
+/// An address that every mail server accepts: in ASCII, without a display name, quotes or an IP address in brackets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailAddress(Address);
 

@@ -2,7 +2,7 @@
 //! Invariant: a mail is dropped only if the answer blames its recipient or its content. Many servers refuse the client
 //! or the sender only in their answer to the recipient or to the content, and each in words of its own.
 
-/// What servers say about this client or its sender, whatever status code they choose.
+/// Phrases by which servers blame this client or its sender, whatever status code they choose.
 const ABOUT_US: [&str; 25] = [
     "relaying",
     "relay not permitted",
@@ -51,10 +51,10 @@ const ABOUT_CONTENT: [&str; 7] = ["spam", "virus", "content", "too large", "too 
 const OF_SENDER: [&str; 4] = ["4.1.7", "4.1.8", "5.1.7", "5.1.8"];
 /// Enhanced status codes (RFC 3463, RFC 7505) for a bad address or mailbox of the recipient.
 const OF_RECIPIENT: [&str; 8] = ["5.1.1", "5.1.2", "5.1.3", "5.1.4", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
-/// Those for a message that is too large. All of 5.6 are about the content, too.
+/// Enhanced status codes for a message that is too large. All codes in 5.6 also concern the content.
 const OF_SIZE: [&str; 2] = ["5.2.3", "5.3.4"];
 
-/// What the server has answered to.
+/// The SMTP step that the server has replied to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     Recipient,

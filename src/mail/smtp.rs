@@ -1,5 +1,6 @@
-//! Hands one mail to the server of `[mail]`, on a connection of its own (RFC 5321, 3207 and 4954).
-//! Owns: the limits of time. Does not own: whether a refusal is final (`refusal`).
+//! Sends one mail to the server in `[mail]`, on its own connection (RFC 5321, 3207 and 4954). This module sets the
+//! timeouts; `refusal` decides whether a refusal is final.
+//!
 //! Invariant: where TLS is required, neither the password nor a mail is sent without it.
 
 use std::net::IpAddr;
@@ -26,18 +27,21 @@ use crate::refusal::{Cause, Refusal, Stage};
 
 // The library has a time limit only for connecting.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
-/// For the steps before the recipient, until a server has been slower. Operators hear early of one that hangs.
+/// The timeout for the steps before the recipient, until a server has exceeded it once. It is short so that operators
+/// learn early of a server that hangs.
 const OPEN_TIME_FIRST: Duration = Duration::from_secs(45);
-/// A server may delay its greeting so long, under load or to put off spammers (RFC 5321 §4.5.3.2).
+/// The timeout for those steps after that. A server may delay its greeting this long, under load or to deter spammers
+/// (RFC 5321 §4.5.3.2).
 const OPEN_TIME_MAX: Duration = Duration::from_secs(5 * 60);
-/// Long, because a server that scans the mail may have taken it already (RFC 5321 §4.5.3.2.6).
+/// The timeout for the recipient and the content. It is long, because a server that scans the mail may already have
+/// accepted it (RFC 5321 §4.5.3.2.6).
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(10 * 60);
 const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Each has a line for the operator.
+/// Why a mail was not sent. Each variant has a message for the operator.
 #[derive(Debug)]
 pub enum Failure {
-    /// The server takes no mail at all: it is down, or refuses TLS, the password or the sender.
+    /// The server accepts no mail at all: it is down, or refuses TLS, the password or the sender.
     Server(String),
     /// This mail may be taken once an operator has mended the settings.
     Held(String),
@@ -49,7 +53,7 @@ pub enum Failure {
 pub struct Smtp {
     /// `HOST:PORT`
     server: String,
-    /// Takes effect at once, unless `starts_plain`.
+    /// The TLS settings. TLS begins with the connection, unless `starts_plain` is set (STARTTLS).
     tls: Option<TlsParameters>,
     starts_plain: bool,
     /// The user, and the file with the password.
@@ -60,7 +64,7 @@ pub struct Smtp {
 }
 
 impl Smtp {
-    /// Returns `None` if no server is set.
+    /// Creates the client. Returns `None` if no server is configured.
     pub fn new(config: &MailConfig) -> Result<Option<Self>, String> {
         let (Some(server), Some(origin)) = (&config.server, &config.web_origin) else { return Ok(None) };
         let from = config.from.parse::<Mailbox>().ok().filter(|from| from.email.to_string().is_ascii());
@@ -78,7 +82,8 @@ impl Smtp {
         &self.server
     }
 
-    /// `id` is the same for each attempt with the same content, so that mail programs show a duplicate once.
+    /// Sends one mail. `id` must be the same for each attempt with the same content, so that mail programs show a
+    /// duplicate only once.
     pub async fn send(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<(), Failure> {
         let message = self.message(to, letter, id).map_err(Failure::Refused)?;
         let mut connection = self.open_in_time().await.map_err(|why| Failure::Server(about(&self.server, &why)))?;
@@ -89,7 +94,7 @@ impl Smtp {
             Ok(Err(failed)) => failed,
             Err(_) => return Err(Failure::Deferred(about(&to.text(), &silent(TRANSFER_TIME_MAX)))),
         };
-        // Any answer from here on may be about this mail alone, which must not hold up the others.
+        // Any reply from here on may concern only this mail, which must not hold up the others.
         let text = error.to_string();
         let refusal = error.status().map(|code| Refusal { stage, code: u16::from(code), text: &text });
         let cause = refusal.map(|refusal| refusal.cause(self.from.email.as_ref(), &to.text()));
@@ -124,7 +129,7 @@ impl Smtp {
         opened
     }
 
-    /// Takes all steps that are the same for each mail.
+    /// Connects, and takes all steps that are the same for every mail, up to `MAIL FROM`.
     async fn open(&self) -> Result<AsyncSmtpConnection, String> {
         let at_once = self.tls.clone().filter(|_| !self.starts_plain);
         let connecting = AsyncSmtpConnection::connect_tokio1(
@@ -168,7 +173,8 @@ fn tls_parameters(host: &str, config: &MailConfig) -> Result<TlsParameters, Stri
     builder.build().map_err(reason)
 }
 
-/// Returns the host of the web page. Relays refuse `localhost`, and the names that containers have.
+/// Returns the name for `EHLO`, which is the host of the web page. Relays refuse `localhost` and the host names of
+/// containers.
 fn hello(origin: &str) -> ClientId {
     let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
     let host = match authority.strip_prefix('[') {
@@ -191,7 +197,8 @@ fn silent(time: Duration) -> String {
     format!("no response within {} s", time.as_secs())
 }
 
-/// A spam filter may quote the link that it dislikes, which is a secret.
+/// Formats an error about a server or a recipient. It removes mailed links, which are secrets and which a spam filter
+/// may quote in its reply.
 fn about(whom: &str, why: &str) -> String {
     let words: Vec<&str> = why.split_whitespace().filter(|word| !word.contains(LINK_PAGE)).collect();
     format!("{whom}: {}", quoted(&words.join(" ")))

@@ -1,16 +1,16 @@
-//! How a bucket policy of MinIO's is stored so that it means the same here.
-//! Unlike in MinIO's policies of users, resources have their meaning in S3: `BUCKET/*` does not cover the bucket.
+//! Translates a MinIO bucket policy so that it means the same in Onggi. Unlike in MinIO's user policies, resources
+//! already have their S3 meaning: `BUCKET/*` does not cover the bucket.
 
 use onggi_services::access::policy::Action;
 use serde_json::{Value, json};
 
 use crate::policy::{DENIED_TOO, implied, list};
 
-/// In a bucket policy, MinIO allows and denies the second action with the first.
+/// Pairs of actions. In a bucket policy, MinIO allows or denies the second action along with the first.
 const COVERED: [(Action, Action); 2] =
     [(Action::GetObjectVersion, Action::GetObject), (Action::DeleteObject, Action::DeleteObjectVersion)];
 
-/// Returns `None` if the document needs no change, or is no JSON.
+/// Translates a bucket policy. Returns `None` if the document needs no change, or is not JSON.
 pub fn translated(document: &[u8]) -> Option<String> {
     let mut policy: Value = serde_json::from_slice(document).ok()?;
     let before: Vec<Value> = list(&policy["Statement"]).cloned().collect();
@@ -38,7 +38,8 @@ fn translate(mut statement: Value, has_deny: bool) -> Value {
             *actions = list(actions).cloned().chain(more).collect::<Value>();
         }
     }
-    // MinIO applies the policy only to anonymous requests. An Allow is limited too, or signing would get round the Deny.
+    // MinIO applies a bucket policy only to anonymous requests. An Allow is limited to them too, because otherwise
+    // signing a request would bypass the Deny.
     if has_deny {
         let conditions = elements.entry("Condition").or_insert(json!({})).as_object_mut();
         let equal = conditions.and_then(|all| all.entry("StringEquals").or_insert(json!({})).as_object_mut());
@@ -49,7 +50,8 @@ fn translate(mut statement: Value, has_deny: bool) -> Value {
     statement
 }
 
-/// A running MinIO writes its lists in another order each time. The parser has limited the depth.
+/// Sorts all lists of strings, because a running MinIO writes them in a different order each time. The parser has
+/// limited the depth.
 fn sort_texts(value: &mut Value) {
     match value {
         Value::Array(items) if items.iter().all(Value::is_string) => items.sort_by_key(Value::to_string),

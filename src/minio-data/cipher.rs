@@ -35,7 +35,7 @@ impl Key {
         bytes.try_into().map(Self).map_err(|_| anyhow!("a key does not have 32 bytes"))
     }
 
-    /// HMAC-SHA256 of the pieces in a row.
+    /// Derives a key as the HMAC-SHA256 of the concatenated pieces.
     pub fn derive(self, pieces: &[&[u8]]) -> Self {
         let mut key = [0; 32];
         key.copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), &pieces.concat()).as_ref());
@@ -58,7 +58,8 @@ impl Key {
         Ok(sealed)
     }
 
-    /// A package has the version, the cipher, its length less one, and the nonce of the stream, then payload and tag.
+    /// Decrypts a DARE stream. A package consists of the version, the cipher, its length minus one, the nonce of the
+    /// stream, the payload and the tag.
     pub fn open_dare(self, mut stream: Stream) -> Stream {
         let (mut count, mut has_ended) = (0_u32, false);
         blocks(move || {
@@ -101,7 +102,7 @@ impl Key {
         Ok(sealed)
     }
 
-    /// Each fragment authenticates whether it is the last one, and the tag of an empty fragment 0.
+    /// Returns the associated data of a fragment: whether it is the last fragment, and the tag of an empty fragment 0.
     fn sio_associated(self, cipher: Cipher, nonce: &[u8], is_last: bool) -> Result<Vec<u8>> {
         let mut associated = vec![if is_last { LAST } else { 0 }];
         associated.extend(self.seal(cipher, &sio_nonce(nonce, 0)?, &[], Vec::new())?);
@@ -116,12 +117,12 @@ impl Key {
     }
 }
 
-/// Fragments with a payload count from 1.
+/// Returns the nonce of a fragment. Fragments with a payload are numbered from 1.
 fn sio_nonce(of_stream: &[u8], count: usize) -> Result<Vec<u8>> {
     Ok([of_stream, u32::try_from(count)?.to_le_bytes().as_slice()].concat())
 }
 
-/// Returns the size of what a DARE stream of this size contains.
+/// Returns the size of the plaintext in a DARE stream of this size.
 pub fn dare_payload_bytes(stored_bytes: u64) -> u64 {
     let overhead = (DARE_HEADER_BYTES + TAG_BYTES) as u64;
     stored_bytes.saturating_sub(stored_bytes.div_ceil(DARE_PAYLOAD_BYTES + overhead) * overhead)

@@ -1,4 +1,5 @@
-//! Which directories are disks of MinIO's, and how they form erasure sets. Each says so in its `format.json`.
+//! Finds out which directories are MinIO disks, and how they form erasure sets. Each disk records that in its
+//! `format.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
@@ -15,24 +16,24 @@ const BUCKETS_MAX: usize = 1_000_000;
 const JSON_BYTES_MAX: u64 = 8 << 20;
 
 pub struct Layout {
-    /// Objects are plain files, on the one disk of the one set.
+    /// Whether objects are plain files. There is then one set with one disk.
     pub is_plain: bool,
     pub pools: usize,
-    /// Of all pools.
+    /// The erasure sets of all pools.
     pub sets: Vec<Set>,
     pub buckets: Vec<String>,
     pub warnings: Vec<String>,
 }
 
 pub struct Set {
-    /// With the missing disks.
+    /// The number of disks in the set, including missing ones.
     pub width: usize,
     pub disks: Vec<Disk>,
 }
 
 pub struct Disk {
     pub root: DiskPath,
-    /// It has replaced another one and is not filled yet, so what it lacks may exist.
+    /// Whether the disk has replaced another disk and is not filled yet, so that something it lacks may still exist.
     pub is_healing: bool,
 }
 
@@ -104,12 +105,14 @@ impl Set {
         self.width - self.disks.len()
     }
 
-    /// Every acknowledged write has reached more than half of the disks, so one of the others knows of it.
+    /// Returns whether the set can be read if `failed` more disks fail. Every acknowledged write has reached more than
+    /// half of the disks, so one of the remaining disks then knows of it.
     pub fn can_do_without(&self, failed: usize) -> bool {
         self.missing() + failed <= self.width / 2
     }
 
-    /// Returns each folder with whether it is a bucket. A disk that was away may still have a deleted one.
+    /// Returns each top-level folder, and whether it is a bucket. A disk that was absent may still have the folder of a
+    /// deleted bucket.
     fn folders(&self) -> Result<Vec<(String, bool)>> {
         let (mut holders, mut failed) = (BTreeMap::<String, usize>::new(), 0);
         for disk in &self.disks {
@@ -152,7 +155,7 @@ fn format_of(directory: &DiskPath) -> Result<Format> {
     }
 }
 
-/// `None`: there is no such file, or it is empty.
+/// Reads a JSON file. Returns `None` if it is missing or empty.
 pub fn read_json(path: &DiskPath) -> Result<Option<Value>> {
     let Some(file) = unless_absent(path.open())? else { return Ok(None) };
     let mut text = Vec::new();

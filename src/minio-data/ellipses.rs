@@ -2,10 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 
-/// More disks than one machine has.
+/// The most names that a pattern may expand to, which is more disks than one machine has.
 const NAMES_MAX: usize = 1024;
 
-/// A range keeps the zeros in front of its first number: `{01...12}`.
+/// Expands the ranges in a pattern. A range keeps the leading zeros of its first number, as in `{01...12}`.
 pub fn expand(pattern: &str) -> Result<Vec<String>> {
     let Some((before, (range, after))) =
         pattern.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?)))

@@ -1,6 +1,8 @@
-//! The stored bytes of a part, from its shards on the disks of a set.
-//! Each block is cut into data shards, and parity shards are added. A file has one shard of each block, after its checksum.
-//! Before 2019, it had one checksum, which is in the metadata.
+//! Reads the stored bytes of a part from its shards on the disks of an erasure set.
+//!
+//! Each block is cut into data shards, and parity shards are added. A file has one shard of each block, each preceded
+//! by its checksum. Before 2019, a file had a single checksum, which is in the metadata.
+//!
 //! Invariant: no shard is used before its checksum is verified.
 
 use std::collections::BTreeMap;
@@ -16,10 +18,10 @@ use crate::files::DiskPath;
 use crate::stream::{Stream, blocks};
 use crate::version::Part;
 
-/// MinIO's blocks have 1 MiB, and had 10 MiB.
+/// The largest block size that is accepted. MinIO's blocks have 1 MiB, and used to have 10 MiB.
 const BLOCK_BYTES_MAX: u64 = 16 << 20;
 const CHECKSUM_BYTES: usize = 32;
-/// The same for every MinIO.
+/// The HighwayHash key, which is the same for every MinIO.
 const CHECKSUM_KEY: Key =
     Key([0xcd8a_238e_fa34_e74b, 0x5285_96bb_e683_3e26, 0x1444_9fa3_5d93_0f04, 0xa036_de22_139d_e097]);
 
@@ -32,11 +34,11 @@ pub struct Code {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Place {
-    /// At this offset of an `xl.meta`.
+    /// The shard is at this offset of an `xl.meta`.
     Inline(DiskPath, u64),
-    /// In a folder with a file for each part.
+    /// The shards are in a folder with a file for each part.
     Parts(DiskPath),
-    /// The same, with the checksums of the parts that have one for the whole file.
+    /// Like `Parts`, with the checksums of those parts that have a single checksum for the whole file.
     Legacy(DiskPath, Arc<BTreeMap<u64, (Algorithm, Vec<u8>)>>),
 }
 
@@ -50,7 +52,7 @@ pub enum Algorithm {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shards {
     code: Code,
-    /// By the number of the shard, so that data shards are tried first.
+    /// The shards' locations, sorted by shard number, so that data shards are tried first.
     places: Vec<(u8, Place)>,
 }
 
@@ -70,7 +72,7 @@ impl Shards {
         Self { code, places }
     }
 
-    /// Leaves out the first `skipped` bytes.
+    /// Returns a stream of a part's stored bytes, without the first `skipped` bytes.
     pub fn read(&self, part: Part, skipped: u64) -> Stream {
         let (Code { data, block_bytes, .. }, mut at) = (self.code, skipped);
         let mut places: Vec<_> =
@@ -103,9 +105,11 @@ impl Shards {
     }
 }
 
-/// `None`: it is missing or damaged. The file is opened for each block, so that many readers need few descriptors.
+/// Reads and verifies one shard. Returns `None` if it is missing or damaged. The file is opened for each block, so that
+/// many readers need few descriptors.
 ///
-/// `step`: the bytes of a full block's shard. `is_intact` remembers whether a file with one checksum was verified.
+/// `step` is the size of a full block's shard. `is_intact` caches whether a file with a single checksum has been
+/// verified.
 fn read_shard(
     place: &Place,
     part: u64,
@@ -158,10 +162,10 @@ fn checksum_of(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {
     })
 }
 
-/// Returns the data shards in a row, from as many different shards of any kind.
+/// Returns the concatenated data shards, reconstructed from the same number of distinct data or parity shards.
 ///
-/// Byte for byte, shard `n` is the value at `n` of one polynomial over GF(2⁸): that is what a systematic Vandermonde matrix
-/// computes. So Lagrange's interpolation gives a missing shard.
+/// Byte for byte, shard `n` is the value at `n` of one polynomial over GF(2⁸): that is what a systematic Vandermonde
+/// matrix computes. So Lagrange interpolation gives a missing shard.
 fn join(shards: &[(u8, Vec<u8>)]) -> Vec<u8> {
     let bytes = shards.first().map_or(0, |(_, shard)| shard.len());
     let mut joined = vec![0; bytes * shards.len()];
@@ -180,12 +184,12 @@ fn join(shards: &[(u8, Vec<u8>)]) -> Vec<u8> {
     joined
 }
 
-/// Modulo x⁸ + x⁴ + x³ + x² + 1.
+/// Multiplies in GF(2⁸), modulo x⁸ + x⁴ + x³ + x² + 1.
 fn times(a: u8, b: u8) -> u8 {
     (0..8).rev().fold(0, |sum: u8, bit| (sum << 1) ^ ((sum >> 7) * 0x1d) ^ (((b >> bit) & 1) * a))
 }
 
-/// `a` to the power of 254.
+/// Returns the inverse in GF(2⁸), which is `a` to the power of 254.
 fn inverse(a: u8) -> u8 {
     let to_127 = (0..6).fold(a, |power, _| times(times(power, power), a));
     times(to_127, to_127)

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 /// The disks of another machine. Each call waits until that machine answers, because an error counts as a failed disk.
 pub trait Remote: Send + Sync {
-    /// For messages, before a path.
+    /// Returns the machine's name, which precedes a path in messages.
     fn name(&self) -> &str;
 
     fn kind(&self, path: &Path) -> io::Result<FileKind>;
 
-    /// Returns up to `bytes`, and nothing only at the end.
+    /// Reads up to `bytes` bytes. The result is empty only at the end of the file.
     fn read(&self, path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>>;
 
     /// Returns some of the entries after the first `skipped`, and whether more follow.
@@ -26,7 +26,7 @@ pub trait Remote: Send + Sync {
 pub enum FileKind {
     File,
     Folder,
-    /// Only in a listing.
+    /// A symbolic link to a folder. This kind occurs only in a listing.
     LinkToFolder,
     Other,
 }
@@ -34,7 +34,7 @@ pub enum FileKind {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Entry {
     pub name: String,
-    /// Otherwise the name is not UTF-8, and has replacement characters here.
+    /// Whether the name is valid UTF-8. If not, `name` has replacement characters.
     pub is_text: bool,
     pub kind: FileKind,
 }
@@ -67,7 +67,7 @@ impl DiskPath {
         Self { remote: Some(remote), path }
     }
 
-    /// On its own machine.
+    /// Returns the path on the file's own machine.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -84,7 +84,7 @@ impl DiskPath {
         format!("{}{}", self.remote.as_ref().map_or("", |remote| remote.name()), self.path.display())
     }
 
-    /// Follows links.
+    /// Returns the kind of the file, following links.
     pub fn kind(&self) -> io::Result<FileKind> {
         match &self.remote {
             Some(remote) => remote.kind(&self.path),
@@ -96,7 +96,7 @@ impl DiskPath {
         self.kind().is_ok_and(|kind| kind == FileKind::File)
     }
 
-    /// That a remote file is missing shows only when it is read.
+    /// Opens the file. A missing remote file is only noticed when it is read.
     pub(crate) fn open(&self) -> io::Result<DiskFile> {
         match &self.remote {
             Some(remote) => Ok(Box::new(RemoteFile { remote: remote.clone(), path: self.path.clone(), offset: 0 })),
@@ -110,7 +110,7 @@ impl DiskPath {
         file.read_exact(into)
     }
 
-    /// In the order of the file system.
+    /// Returns the entries of a folder, in the order of the file system.
     pub fn entries(&self) -> io::Result<Entries> {
         let Some(remote) = self.remote.clone() else {
             return Ok(Box::new(fs::read_dir(&self.path)?.map(|entry| Entry::of(&entry?))));

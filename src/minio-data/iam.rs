@@ -1,5 +1,6 @@
-//! MinIO's users, groups, policies and service accounts. Temporary credentials are not read.
-//! Invariant: all of them or none, because a missing file might have denied something.
+//! Reads MinIO's users, groups, policies and service accounts. Temporary credentials are not read.
+//!
+//! Invariant: either all of them are read or none, because a missing file might have denied something.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ pub struct Iam {
     pub users: BTreeMap<String, User>,
     pub groups: BTreeMap<String, Group>,
     pub service_accounts: BTreeMap<String, ServiceAccount>,
-    /// Names of policies, with commas.
+    /// The names of each user's policies, separated by commas.
     pub policies_of_users: BTreeMap<String, String>,
     pub policies_of_groups: BTreeMap<String, String>,
 }
@@ -40,16 +41,16 @@ pub struct ServiceAccount {
     pub parent: String,
     pub secret_key: String,
     pub is_enabled: bool,
-    /// Null if it has the rights of its parent.
+    /// The account's own policy, or null if it has the rights of its parent.
     pub policy: Value,
-    /// RFC 3339. 1970 or earlier means never.
+    /// The expiry in RFC 3339 format. 1970 or earlier means never.
     pub expiration: Option<String>,
 }
 
 impl Data {
     pub fn iam(&self) -> Result<Iam> {
         let (mut iam, mut bytes) = (Iam::default(), 0);
-        // MinIO has them without a file.
+        // The built-in policies have no file in MinIO.
         iam.policies.extend(BUILT_IN.into_iter().filter_map(|name| Some((name.to_owned(), built_in(name)?))));
         for kind in ["policies", "users", "groups", "service-accounts", "policydb/users", "policydb/groups"] {
             for found in Walk::new(self.layout.clone(), &format!("{SYSTEM}/config/iam/{kind}")) {
@@ -77,7 +78,7 @@ impl Iam {
     fn add(&mut self, kind: &str, path: &str, json: &Value) -> Result<()> {
         let text = |value: &Value| value.as_str().map(str::to_owned).context("it has an unknown form");
         let (name, file) = path.rsplit_once('/').unwrap_or_default();
-        // Older releases have nothing around the credentials or the policy.
+        // Older releases do not wrap the credentials or the policy in an outer object.
         let keys = json.get("credentials").unwrap_or(json);
         let is_enabled = !matches!(keys["status"].as_str(), Some("off" | "disabled"));
         let (name, mapped) = (name.to_owned(), path.strip_suffix(".json").unwrap_or(path).to_owned());
@@ -108,7 +109,7 @@ impl Iam {
     }
 }
 
-/// The policy of a service account is a claim of its JSON Web Token.
+/// Extracts the policy of a service account, which is a claim of its JSON Web Token.
 fn policy_in(token: &str) -> Option<Value> {
     let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
     match claims.get("sessionPolicy") {

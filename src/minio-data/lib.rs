@@ -51,10 +51,10 @@ pub use crate::stream::Stream;
 pub use crate::version::{Encryption, Object, State, Version};
 use crate::walk::Walk;
 
-/// Of a file with settings, a user or a policy.
+/// The largest file with settings, a user or a policy.
 const DOCUMENT_BYTES_MAX: u64 = 32 << 20;
 
-/// All disks of one MinIO.
+/// The data on all disks of one MinIO deployment.
 #[derive(Clone)]
 pub struct Data {
     layout: Arc<Layout>,
@@ -68,26 +68,28 @@ pub struct Key {
     pub versions: Result<Vec<Version>>,
 }
 
-/// The keys of a bucket, in the order of S3. After an error, keys are missing.
+/// An iterator over the keys of a bucket, in the order of S3. If it returns an error, some keys are missing.
 pub struct Keys {
     data: Data,
     bucket: String,
     walk: Walk,
 }
 
-/// What an import will write.
+/// The amount of data that an import will write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub buckets: u64,
-    /// With delete markers.
+    /// The number of versions, including delete markers.
     pub versions: u64,
-    /// As clients read them: decompressed, and without parity.
+    /// The size as clients read it: decompressed, and without parity.
     pub bytes: u64,
-    /// At `n`: those of them in versions of `64 * n` KiB up to 64 KiB more.
+    /// Element `n` holds the part of `bytes` that is in versions of at least `64 * n` KiB and less than `64 * (n + 1)`
+    /// KiB.
     pub small_bytes: [u64; 8],
 }
 
-/// Returns `None` if no directory is a disk of MinIO's. Reads the metadata of every key, but no data.
+/// Measures the data in these directories. Returns `None` if none of them is a MinIO disk. It reads the metadata of
+/// every key, but no data.
 pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
     if !directories.iter().any(|directory| holds_data(directory)) {
         return Ok(None);
@@ -96,14 +98,14 @@ pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
 }
 
 impl Data {
-    /// The order of the directories does not matter.
+    /// Opens MinIO's data in local directories, which may be given in any order.
     pub fn open(directories: &[PathBuf], secrets: Secrets) -> Result<Self> {
         Self::of_disks(&directories.iter().map(DiskPath::local).collect::<Vec<_>>(), secrets)
     }
 
     pub fn of_disks(disks: &[DiskPath], secrets: Secrets) -> Result<Self> {
         let data = Self { layout: Arc::new(Layout::open(disks)?), secrets: Arc::new(secrets) };
-        // The file is only a second opinion, so its damage stops nothing.
+        // `pool.bin` is only a cross-check, so damage in it is ignored.
         let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));
         let (pools, found) = (pools.unwrap_or_default(), data.layout.pools);
         ensure!(
@@ -115,12 +117,12 @@ impl Data {
         Ok(data)
     }
 
-    /// Reads the metadata of every key, but no data.
+    /// Measures the data. It reads the metadata of every key, but no data.
     pub fn size(&self) -> Size {
         let (data, mut size) = (Self { layout: self.layout.clone(), secrets: Arc::default() }, Size::default());
         for bucket in data.buckets() {
             size.buckets += 1;
-            // The import names what cannot be read.
+            // Errors are ignored here, because the import reports what cannot be read.
             let versions = data.keys(bucket).flatten().flat_map(|key| key.versions.unwrap_or_default());
             for version in versions.filter(|version| !matches!(version.state, State::Leftover(_))) {
                 size.versions += 1;
@@ -144,7 +146,7 @@ impl Data {
         &self.layout.warnings
     }
 
-    /// Returns them sorted.
+    /// Returns the names of all buckets, sorted.
     pub fn buckets(&self) -> &[String] {
         &self.layout.buckets
     }
@@ -164,7 +166,8 @@ impl Data {
             };
             versions.extend(found?.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)));
         }
-        // While a pool is emptied, two have the same version. And a null version may have been replaced.
+        // Only the newest version of each id is kept. While a pool is being drained, two pools have the same version,
+        // and a null version may have been replaced.
         versions.sort_by_key(|version| std::cmp::Reverse(version.modified_ns));
         let mut ids = BTreeSet::new();
         versions.retain(|version| matches!(version.state, State::Leftover(_)) || ids.insert(version.id.clone()));

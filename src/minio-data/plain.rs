@@ -21,7 +21,8 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     };
     ensure!(is_folder || file.is_file(), "it is no regular file");
     if path.is_symlink() {
-        // Outside of MinIO's container, it may lead to any file of the machine.
+        // A link must stay inside MinIO's directory, because outside of MinIO's container it may lead to any file of
+        // the machine.
         let target = path.canonicalize()?;
         let is_inside =
             target.starts_with(root.canonicalize()?) || target.starts_with(root.join(bucket).canonicalize()?);
@@ -49,7 +50,7 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
         })
     };
     let mut parts: Vec<_> = notes["parts"].as_array().into_iter().flatten().filter_map(part).collect();
-    // Another program may have written the file since.
+    // If the recorded parts do not match the file, another program has written the file since.
     if stored_bytes(&parts) != Some(bytes) {
         parts = vec![Part { number: 1, stored_bytes: bytes, bytes: None }];
     }

@@ -1,4 +1,4 @@
-//! MinIO's policies: the built-in ones, and how one is stored so that it means the same here.
+//! MinIO's policies: the built-in policies, and the translation that makes a policy mean the same in Onggi.
 
 use onggi_services::access::policy::Action;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ pub const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "rea
 /// The `Sid` of statements that `stored` adds.
 const ADDED: &str = "AddedByOnggi";
 
-/// Where a request is about versions, MinIO asks for the first action, and S3 for the second.
+/// Pairs of actions. For a request about versions, MinIO requires the first action, and S3 the second.
 const OF_VERSIONS: [(Action, Action); 5] = [
     (Action::ListBucket, Action::ListBucketVersions),
     (Action::GetObject, Action::GetObjectVersion),
@@ -16,7 +16,8 @@ const OF_VERSIONS: [(Action, Action); 5] = [
     (Action::PutObjectTagging, Action::PutObjectVersionTagging),
     (Action::DeleteObjectTagging, Action::DeleteObjectVersionTagging),
 ];
-/// The second action would get round a Deny of the first. In MinIO, only its policy makes a bucket public.
+/// Pairs of actions in which the second action would bypass a Deny of the first. In MinIO, only a bucket's policy can
+/// make it public.
 pub(crate) const DENIED_TOO: [(Action, Action); 3] = [
     (Action::DeleteObject, Action::DeleteObjectVersion),
     (Action::PutBucketPolicy, Action::PutBucketAcl),
@@ -36,7 +37,7 @@ pub fn built_in(name: &str) -> Option<Value> {
     Some(json!({"Version": "2012-10-17", "Statement": [statement]}))
 }
 
-/// Returns the document to store for one of MinIO, or `None` if that has no statement.
+/// Translates a MinIO policy to the document to store. Returns `None` if the policy has no statement.
 pub fn stored(policy: &Value) -> Option<String> {
     let mut statements: Vec<Value> = list(&policy["Statement"]).cloned().collect();
     if statements.is_empty() {
@@ -44,9 +45,9 @@ pub fn stored(policy: &Value) -> Option<String> {
     }
     let mut added = Vec::new();
     for statement in statements.iter_mut().filter_map(Value::as_object_mut) {
-        // MinIO reads a policy of a bucket as that of a user, too.
+        // MinIO also accepts a bucket policy as a user's policy.
         statement.remove("Principal");
-        // Its console writes the elements that a statement does not use, too.
+        // MinIO's console also writes the elements that a statement does not use.
         let is_unused = |name: &str, value: &Value| match name {
             "Sid" => value == "",
             "NotAction" | "NotResource" => value.as_array().is_some_and(Vec::is_empty),
@@ -91,7 +92,7 @@ pub fn stored(policy: &Value) -> Option<String> {
             added.push(Value::Object(copy));
         }
     }
-    // MinIO asks for no permission to use a named key.
+    // MinIO requires no permission to use a named key.
     added.push(
         json!({"Sid": ADDED, "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*"}),
     );
@@ -103,7 +104,7 @@ fn named(patterns: &Value) -> Vec<Action> {
     list(patterns).filter_map(Value::as_str).flat_map(Action::matching).collect()
 }
 
-/// Returns the actions that the patterns do not name, and stand for in MinIO.
+/// Returns the actions that the patterns imply in MinIO but do not name.
 pub(crate) fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
     let named = named(patterns);
     let pairs = OF_VERSIONS.iter().chain(besides_versions);
@@ -111,8 +112,8 @@ pub(crate) fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -
     missing.map(|(_, second)| Value::String(format!("s3:{}", second.name()))).collect()
 }
 
-/// In MinIO, `BUCKET/*` also covers the bucket itself. Returns those buckets that are not among the resources.
-/// `is_withheld`: the resources are those of a Deny, or the exceptions of an Allow.
+/// Returns the buckets that `resources` cover in MinIO without naming them, because there `BUCKET/*` also covers the
+/// bucket itself. `is_withheld` says that the resources belong to a Deny, or are the exceptions of an Allow.
 fn buckets_of(resources: &Value, is_withheld: bool) -> Vec<String> {
     let all: Vec<&str> = list(resources).filter_map(Value::as_str).collect();
     // With a wildcard before its end, the pattern would also match other objects.
@@ -122,14 +123,14 @@ fn buckets_of(resources: &Value, is_withheld: bool) -> Vec<String> {
     buckets.filter(|bucket| is_safe(bucket) && !all.contains(bucket)).map(str::to_owned).collect()
 }
 
-/// Returns a stored document as its author wrote it.
+/// Returns a stored document without the statements that `stored` has added.
 pub fn shown(stored: &str) -> Value {
     let policy: Value = serde_json::from_str(stored).unwrap_or_default();
     let statements: Vec<_> = list(&policy["Statement"]).filter(|statement| statement["Sid"] != ADDED).collect();
     json!({"Version": "2012-10-17", "Statement": statements})
 }
 
-/// Policies write a list of one as its item.
+/// Iterates over a policy element, which may be a list or a single item.
 pub fn list(value: &Value) -> impl Iterator<Item = &Value> {
     match value {
         Value::Array(items) => items.iter(),

@@ -1,6 +1,7 @@
-//! Which versions of a key exist, when the disks of a set disagree.
-//! A version exists if as many disks have it as it has data shards, and a delete marker if half do. The majority decides
-//! tags and locks, and in a tie the later lock.
+//! Decides which versions of a key exist when the disks of a set disagree.
+//!
+//! A version exists if at least as many disks have it as it has data shards. A delete marker exists if half of the
+//! disks have it. The majority decides tags and locks, and in a tie the later lock wins.
 
 use std::collections::BTreeMap;
 
@@ -38,11 +39,12 @@ pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
     Ok(writes.into_iter().filter_map(|(write, votes)| decide(write, votes, set.width, unknown + failed)).collect())
 }
 
-/// `unknown`: the disks that may have had the write.
+/// Decides the state of one version from the disks' votes. `unknown` is the number of missing, failed or healing disks,
+/// which may have had the write.
 fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, unknown: usize) -> Option<Stored> {
     let holders: usize = votes.fields.values().sum();
     let (fields, _) = votes.fields.into_iter().max_by_key(|(fields, count)| (*count, last_change(fields)))?;
-    // Only a reminder to delete something on a remote tier.
+    // Such an entry is only MinIO's reminder to delete something on a remote tier.
     if fields.contains_key("x-minio-internal-free-version") {
         return None;
     }
@@ -62,7 +64,8 @@ fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, un
     Some(Stored { id, modified_ns, fields, parts, verdict })
 }
 
-/// MinIO notes when a retention or a legal hold was set, in RFC 3339 and UTC. Without the `Z`, such texts sort by time.
+/// Returns when a retention or a legal hold was last set. MinIO records these times in RFC 3339 and UTC, and without
+/// the `Z` such strings sort by time.
 fn last_change(fields: &Fields) -> Option<Vec<u8>> {
     let is_time = |name: &str| name.starts_with("x-minio-internal-") && name.ends_with("-timestamp");
     let times = fields.iter().filter(|(name, _)| is_time(name));

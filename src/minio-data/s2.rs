@@ -23,7 +23,7 @@ pub fn decompress(mut stream: Stream) -> Stream {
                 ensure!(masked == u32::from_le_bytes(*checksum), "a compressed block has a wrong checksum");
                 Ok(Some(block))
             }
-            // The name of the format, padding, or an index.
+            // Skippable chunks hold the name of the format, padding, or an index.
             0x80.. => {
                 io::copy(&mut stream.by_ref().take(length as u64), &mut io::sink())?;
                 Ok(Some(Vec::new()))

@@ -1,5 +1,7 @@
-//! Texts that are sealed with a password: bodies of MinIO's admin API, and until 2021 its own files.
-//! Format: salt (32 bytes), algorithm (1), nonce (8), then a `sio` stream. Deriving the key takes 64 MiB.
+//! Data that is encrypted with a password: the bodies of MinIO's admin API, and until 2021 its own files.
+//!
+//! The format is a salt (32 bytes), the algorithm (1 byte), a nonce (8 bytes), and then a `sio` stream. Deriving the
+//! key takes 64 MiB.
 
 use std::num::NonZeroU32;
 
@@ -17,7 +19,7 @@ const ARGON2_CHACHA: u8 = 1;
 const PBKDF2_AES: u8 = 2;
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(8191);
 
-/// `random` gives the salt and the nonce.
+/// Encrypts `text`. `random` provides the salt and the nonce.
 pub fn seal(password: &str, random: [u8; HEAD_BYTES], text: &[u8]) -> Result<Vec<u8>> {
     let mut head = random;
     head[SALT_BYTES] = ARGON2_AES;
@@ -27,7 +29,7 @@ pub fn seal(password: &str, random: [u8; HEAD_BYTES], text: &[u8]) -> Result<Vec
     Ok(sealed)
 }
 
-/// Fails if it was sealed with another password, changed or cut short.
+/// Decrypts data. Fails if it was encrypted with another password, changed or truncated.
 pub fn open(password: &str, sealed: &[u8]) -> Result<Vec<u8>> {
     let (head, stream) = sealed.split_first_chunk::<HEAD_BYTES>().context("it is too short")?;
     let (key, cipher) = derive(password, head)?;

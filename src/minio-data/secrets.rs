@@ -1,4 +1,5 @@
-//! MinIO's root credentials and its built-in KMS key, and the keys and files that it sealed with them.
+//! MinIO's root credentials and its built-in KMS key, and the decryption of the keys and files that MinIO encrypted
+//! with them.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::disks::SYSTEM;
 
 const DEFAULT_ROOT: &str = "minioadmin";
 
-/// What MinIO was started with.
+/// The secrets that MinIO was started with.
 #[derive(Clone)]
 pub struct Secrets {
     root_user: String,
@@ -27,7 +28,7 @@ impl Default for Secrets {
 }
 
 impl Secrets {
-    /// `kms_key`: `NAME:BASE64`, as in `MINIO_KMS_SECRET_KEY`.
+    /// Collects the secrets. `kms_key` has the form `NAME:BASE64`, as in `MINIO_KMS_SECRET_KEY`.
     pub fn new(root_user: &str, root_password: &str, kms_key: Option<&str>) -> Result<Self> {
         let parse = |text: &str| {
             let parsed = text.split_once(':').and_then(|(name, key)| Some((name, STANDARD.decode(key).ok()?)));
@@ -46,7 +47,7 @@ impl Secrets {
         self.kms_key.as_ref().map(|(name, _)| name.as_str())
     }
 
-    /// Opens a data key that the KMS key `name` has sealed for a context.
+    /// Decrypts a data key that the KMS key `name` has encrypted for a context.
     pub(crate) fn unseal(&self, name: &str, sealed: &[u8], context: &BTreeMap<String, String>) -> Result<Key> {
         let Some((_, master)) = self.kms_key.as_ref().filter(|(own, _)| own == name) else {
             bail!("it is encrypted with the KMS key `{name}`: set MINIO_KMS_SECRET_KEY, or import it over S3");
@@ -75,7 +76,7 @@ impl Secrets {
         self.kms_key.is_none() && kms_envelope(file).is_some()
     }
 
-    /// Returns the JSON in one of MinIO's own files, however it is encrypted. Errors never quote it.
+    /// Returns the JSON in one of MinIO's own files, however it is encrypted. Errors never quote the content.
     pub(crate) fn open_json(&self, path: &str, file: &[u8]) -> Result<Value> {
         if let Ok(json) = serde_json::from_slice(file) {
             return Ok(json);
@@ -90,7 +91,7 @@ impl Secrets {
                 let cipher = if envelope["algorithm"] == "AES-256-GCM" { Cipher::Aes } else { Cipher::ChaCha };
                 key.open_sio(cipher, &base64_in(&envelope["nonce"])?, sealed)?
             }
-            // Until 2021.
+            // Until 2021, MinIO encrypted its files with the root credentials.
             None => crate::sealed::open(&format!("{}:{}", self.root_user, self.root_password), file)
                 .context("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD do not open it")?,
         };
@@ -98,7 +99,8 @@ impl Secrets {
     }
 }
 
-/// A version, the length of a JSON object with the data key, that object, and the stream.
+/// Splits a KMS-encrypted file into its envelope and its stream. The file has a version, the length of a JSON object
+/// with the data key, that object, and the stream.
 fn kms_envelope(file: &[u8]) -> Option<(Value, &[u8])> {
     let (length, rest) = file.strip_prefix(&[1])?.split_first_chunk()?;
     let (envelope, sealed) = rest.split_at_checked(u32::from_le_bytes(*length).try_into().ok()?)?;
@@ -109,7 +111,8 @@ fn base64_in(value: &Value) -> Result<Vec<u8>> {
     value.as_str().and_then(|text| STANDARD.decode(text).ok()).context("its sealed key is damaged")
 }
 
-/// The context is authenticated as text, so every escape must be the same as MinIO's.
+/// Serializes the context as Go's JSON encoder does. The context is authenticated as text, so every escape must be the
+/// same as MinIO's.
 fn as_go_writes(context: &BTreeMap<String, String>) -> Result<String> {
     let (json, mut text) = (serde_json::to_string(context)?, String::new());
     let mut characters = json.chars();

@@ -1,5 +1,5 @@
-//! The server's settings, which are JSON. Those of a bucket and the list of pools are two format numbers and a
-//! MessagePack map each.
+//! Reads MinIO's settings. The server's settings are JSON. A bucket's settings and the list of pools each consist of
+//! two format numbers and a MessagePack map.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const DOCUMENTS: [(&str, &str, &str); 8] = [
     ("versioning", "VersioningConfigXML", "versioning.xml"),
 ];
 const CONFIG: &str = "config/config.json";
-/// What the flag `LockEnabled` of older releases stands for.
+/// The settings that the flag `LockEnabled` of older releases implies.
 const OF_LOCKS: [(&str, &str); 2] = [
     (
         "object-lock",
@@ -31,7 +31,7 @@ const OF_LOCKS: [(&str, &str); 2] = [
 
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// As MinIO answers `GET /BUCKET?NAME`, by that name.
+    /// The documents by the name of their setting, as MinIO returns them for `GET /BUCKET?NAME`.
     pub documents: BTreeMap<&'static str, String>,
     pub quota_bytes: Option<u64>,
 }
@@ -43,7 +43,8 @@ impl Data {
         Ok(json.transpose()?.unwrap_or_default())
     }
 
-    /// Fails if the settings show that the root password or the KMS key is not MinIO's. No KMS key is not a wrong one.
+    /// Fails if the settings show that the root password or the KMS key is not MinIO's. A missing KMS key does not
+    /// count as a wrong key.
     pub fn check_secrets(&self) -> Result<()> {
         match self.document(CONFIG) {
             Ok(Some(file)) if !self.secrets.lacks_key_for(&file) => self.secrets.open_json(CONFIG, &file).map(drop),
@@ -64,7 +65,7 @@ impl Data {
                 documents.insert(name, String::from_utf8(document).with_context(|| format!("its {name}"))?);
             }
         }
-        // MinIO's own note among the rules.
+        // MinIO adds an element of its own to the rules, which is removed here.
         if let Some(rules) = documents.get_mut("lifecycle")
             && let Some((before, rest)) = rules.split_once("<ExpiryUpdatedAt>")
             && let Some((_, after)) = rest.split_once("</ExpiryUpdatedAt>")
@@ -77,7 +78,7 @@ impl Data {
         }
         let quota: serde_json::Value =
             serde_json::from_slice(all["QuotaConfigJSON"].as_slice().unwrap_or_default()).unwrap_or_default();
-        // A FIFO quota deleted old objects, and refused nothing.
+        // A FIFO quota is ignored, because it deleted old objects and refused nothing.
         let mut sizes = ["size", "quota"].into_iter().filter_map(|name| quota[name].as_u64());
         Ok(Settings { documents, quota_bytes: sizes.find(|bytes| *bytes > 0 && quota["quotatype"] != "fifo") })
     }

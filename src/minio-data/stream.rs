@@ -1,4 +1,4 @@
-//! Streams that are made block by block, so that stages of decoding can be chained.
+//! Streams that are produced block by block, so that stages of decoding can be chained.
 
 use std::io::{self, Cursor, Read};
 
@@ -11,7 +11,7 @@ struct Blocks<F> {
     block: Cursor<Vec<u8>>,
 }
 
-/// `next` returns `None` at the end, and from then on.
+/// Creates a stream from the blocks that `next` returns. `next` must return `None` at the end, and from then on.
 pub fn blocks(next: impl FnMut() -> Result<Option<Vec<u8>>> + Send + 'static) -> Stream {
     Box::new(Blocks { next, block: Cursor::default() })
 }
@@ -36,7 +36,7 @@ pub fn exactly(stream: &mut Stream, bytes: usize) -> Result<Vec<u8>> {
     Ok(read)
 }
 
-/// Reads a header. `None`: the stream has ended before it.
+/// Reads a header. Returns `None` if the stream ends before it.
 pub fn header<const BYTES: usize>(stream: &mut Stream) -> Result<Option<[u8; BYTES]>> {
     let mut header = [0; BYTES];
     if stream.read(&mut header[..1])? == 0 {

@@ -21,7 +21,7 @@ const INTERNAL: &str = "x-minio-internal-";
 const SEALING: &str = "DAREv2-HMAC-SHA256";
 const STEP_BYTES: u64 = 256 << 10;
 
-/// Headers and MinIO's own notes, with names in lower case.
+/// Headers and MinIO's internal metadata, with names in lower case.
 pub type Fields = BTreeMap<String, Vec<u8>>;
 
 /// A version as the disks have it.
@@ -44,11 +44,11 @@ pub enum Verdict {
 pub struct Part {
     pub number: u64,
     pub stored_bytes: u64,
-    /// Before compression, if that is known.
+    /// The size before compression, if it is known.
     pub bytes: Option<u64>,
 }
 
-/// `None`: more than a number holds.
+/// Returns the total stored size of the parts, or `None` if it overflows.
 pub fn stored_bytes(parts: &[Part]) -> Option<u64> {
     parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.stored_bytes))
 }
@@ -56,13 +56,13 @@ pub fn stored_bytes(parts: &[Part]) -> Option<u64> {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Location {
     Shards(Shards),
-    /// All parts in a row.
+    /// A plain file with all parts, one after the other.
     File(PathBuf),
 }
 
 #[derive(Debug, PartialEq)]
 pub struct Version {
-    /// A UUID, or `null`.
+    /// The version id: a UUID, or `null`.
     pub id: String,
     pub modified_ns: u64,
     pub bytes: u64,
@@ -73,24 +73,24 @@ pub struct Version {
 pub enum State {
     Object(Box<Object>),
     Marker,
-    /// With the reason.
+    /// The version cannot be read, for this reason.
     Unreadable(String),
-    /// MinIO would not serve it either, for this reason.
+    /// MinIO would not serve the version either, for this reason.
     Leftover(String),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Encryption {
     S3,
-    /// With the name of the key.
+    /// SSE-KMS, with the name of the key.
     Kms(String),
 }
 
 #[derive(Debug, PartialEq)]
 pub struct Object {
-    /// Without quotes. Empty for a plain file that MinIO did not write.
+    /// The ETag without quotes. It is empty for a plain file that MinIO did not write.
     pub etag: String,
-    /// With names in lower case. Tags and locks are here as in a PUT.
+    /// The headers, with names in lower case. Tags and locks are included, as in a PUT.
     pub headers: BTreeMap<String, Vec<u8>>,
     pub encryption: Option<Encryption>,
     location: Location,
@@ -102,15 +102,15 @@ pub struct Object {
 #[derive(Clone, Debug, PartialEq)]
 struct Piece {
     part: Part,
-    /// Among the stored bytes of all parts.
+    /// The part's offset in the stored bytes of all parts.
     stored_start: u64,
-    /// Among the bytes that clients read.
+    /// The part's range in the bytes that clients read.
     range: Range<u64>,
     key: Option<Key>,
 }
 
 impl Version {
-    /// `name`: the bucket and the key.
+    /// Decodes a stored version. `name` is the bucket and the key.
     pub(crate) fn new(stored: Stored, name: (&str, &str), secrets: &Secrets) -> Self {
         let Stored { id, modified_ns, fields, parts, verdict } = stored;
         let ranges = ranges(&fields, &parts);
@@ -134,7 +134,7 @@ impl Version {
         Self { id, modified_ns, bytes, state }
     }
 
-    /// Fails with the reason why there are no bytes to read.
+    /// Returns the version's object, or fails with the reason why there is no data to read.
     pub fn object(&self) -> Result<&Object> {
         match &self.state {
             State::Object(object) => Ok(object),
@@ -179,12 +179,13 @@ impl Object {
         Ok(Self { etag, headers: fields, encryption, location, pieces, is_compressed })
     }
 
-    /// Returns where each part is.
+    /// Returns the byte range of each part.
     pub fn parts(&self) -> impl ExactSizeIterator<Item = Range<u64>> {
         self.pieces.iter().map(|piece| piece.range.clone())
     }
 
-    /// The stream fails before it returns a byte whose checksum is wrong, and if the data ends too early.
+    /// Returns a stream of the bytes in `range`. The stream fails rather than return a byte whose checksum is wrong,
+    /// and it fails if the data ends too early.
     pub fn read(&self, range: Range<u64>) -> Stream {
         let first = self.pieces.partition_point(|piece| piece.range.end <= range.start);
         let pieces: Vec<_> =
@@ -252,7 +253,8 @@ fn ranges(fields: &Fields, parts: &[Part]) -> Result<Vec<Range<u64>>> {
     parts.iter().map(range).collect()
 }
 
-/// The KMS key seals a data key. From that, the key is derived that seals the key of the object.
+/// Returns the encryption and the key of an object, if it is encrypted. The KMS key encrypts a data key, and a key that
+/// is derived from the data key encrypts the object's key.
 fn unseal(fields: &Fields, (bucket, key): (&str, &str), secrets: &Secrets) -> Result<Option<(Encryption, Key)>> {
     let text = |name: &str| internal(fields, &format!("server-side-encryption-{name}"));
     let bytes = |name| text(name).and_then(|text| STANDARD.decode(text).ok()).context("its sealed key is damaged");

@@ -1,4 +1,5 @@
-//! The names below a folder on all disks, in the order of S3 keys. Whether a name is a key, its metadata tells.
+//! Walks the names below a folder on all disks, in the order of S3 keys. Only its metadata reveals whether a name
+//! really is a key.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,27 +10,27 @@ use anyhow::{Context, Result, anyhow};
 use crate::disks::{Layout, unless_absent};
 use crate::files::{DiskPath, Entry, FileKind};
 
-/// Ends the name of the folder of a key that ends with a slash.
+/// The suffix of the folder of a key that ends with a slash.
 pub const SLASH: &str = "__XLDIR__";
-/// A folder with more names is read several times.
+/// The most names of one folder that are held in memory. A folder with more names is read several times.
 const BATCH_MAX: usize = 200_000;
 
-/// With the path below the bucket.
+/// A name that the walk has found, with its path below the bucket.
 pub enum Found {
     Key(String),
     /// A file that belongs to no `xl.meta`.
     Stray(String),
-    /// With the reason why it is not read.
+    /// A name that is not read, with the reason.
     Refused(String, &'static str),
 }
 
-/// The key `a/` comes before the contents of the folder `a/`.
+/// The kind of a name. The variants are ordered so that the key `a/` comes before the contents of the folder `a/`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Key,
     Stray,
     NoText,
-    /// To a folder, which may be anywhere, also above the link.
+    /// A link to a folder, which may be anywhere, even above the link.
     Link,
     Folder,
 }
@@ -39,19 +40,19 @@ type Name = (String, Kind);
 pub struct Walk {
     layout: Arc<Layout>,
     top: String,
-    /// From the top to the current one. The longest path of the system limits them.
+    /// The open folders, from the top to the current one. The system's longest path limits their number.
     folders: Vec<Folder>,
     pub batch_max: usize,
 }
 
 #[derive(Default)]
 struct Folder {
-    /// Empty, or ends with a slash.
+    /// The folder's path, which is empty or ends with a slash.
     prefix: String,
     batch: BTreeSet<Name>,
-    /// The last name that was taken.
+    /// The last name that was taken from the batch.
     taken: Option<Name>,
-    /// No names follow the batch.
+    /// Whether the batch holds the last names of the folder.
     is_read: bool,
 }
 
@@ -66,7 +67,7 @@ impl Walk {
                 self.read(&mut folder).with_context(|| format!("cannot list {}/{}", self.top, folder.prefix))?;
             }
             let Some((name, kind)) = folder.batch.pop_first() else {
-                // Among plain files, an empty folder is an object.
+                // In the plain-file layout, an empty folder is an object.
                 if self.layout.is_plain && folder.taken.is_none() && !folder.prefix.is_empty() {
                     return Ok(Some(Found::Key(folder.prefix)));
                 }

@@ -1,5 +1,5 @@
-//! `xl.json`: what one disk knew of an object before 2020, when there were no versions. Later releases rename the file to
-//! `xl.meta`, and take it over into MessagePack when the key gets a version.
+//! `xl.json`: one disk's metadata of an object before 2020, when there were no versions. Later releases rename the file
+//! to `xl.meta`, and convert it to MessagePack when the key gets a version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::xl_meta::{Kind, Record, Write};
 const CODE: &str = "klauspost/reedsolomon/vandermonde";
 /// The parts may have been moved into this folder.
 const MOVED: &str = "legacy";
-/// By their numbers in MessagePack, from 1. `None`: each block has its checksum, as today.
+/// The checksum algorithms, in the order of their numbers in MessagePack, which start at 1. `None` means that each
+/// block has its own checksum, as today.
 const ALGORITHMS: [(&str, Option<Algorithm>); 4] = [
     ("sha256", Some(Algorithm::Sha256)),
     ("highwayhash256", Some(Algorithm::Highway)),
@@ -25,26 +26,26 @@ const ALGORITHMS: [(&str, Option<Algorithm>); 4] = [
     ("blake2b", Some(Algorithm::Blake2b)),
 ];
 
-/// What both forms say.
+/// The content that the JSON form and the MessagePack form have in common.
 struct Legacy {
     modified_ns: u64,
     bytes: u64,
-    /// As for `Code::with_shard`.
+    /// The parameters of the erasure code, in the order that `Code::with_shard` takes.
     code: [u64; 4],
     fields: Fields,
     parts: Vec<Part>,
-    /// By the number of the part.
+    /// The checksums, each with the number of its part.
     checksums: Vec<(u64, Option<Algorithm>, Vec<u8>)>,
 }
 
-/// `folder` is that of the key.
+/// Reads an `xl.json` file. `folder` is the folder of its key.
 pub fn read(path: &DiskPath, folder: &DiskPath) -> Result<Record> {
     let json = read_json(path)?.context("it is empty")?;
     ensure!(json["erasure"]["algorithm"] == CODE, "its erasure code is unknown");
     of_json(&json).context("it has an unknown form")?.record(folder)
 }
 
-/// `object` is an entry of an `xl.meta`.
+/// Reads an `xl.json` that MinIO has converted to MessagePack. `object` is its entry in an `xl.meta`.
 pub fn taken_over(object: &rmpv::Value, folder: &DiskPath) -> Result<Record> {
     ensure!(object["Erasure"]["Algorithm"].as_str() == Some(CODE), "its erasure code is unknown");
     of_message_pack(object).context("a version of before 2020 has an unknown form")?.record(folder)
@@ -75,14 +76,14 @@ fn of_json(json: &serde_json::Value) -> Option<Legacy> {
 fn of_message_pack(object: &rmpv::Value) -> Option<Legacy> {
     use rmpv::Value;
     let erasure = &object["Erasure"];
-    // Seconds in 8 bytes, and nanoseconds in 4.
+    // The time has the seconds in 8 bytes, and the nanoseconds in 4.
     let (seconds, nanoseconds) = object["Stat"]["ModTime"].as_ext()?.1.split_first_chunk::<8>()?;
     let seconds = u64::try_from(i64::from_be_bytes(*seconds)).unwrap_or(0);
     let nanoseconds = u32::from_be_bytes(nanoseconds.try_into().ok()?);
     let number = |name: &str| erasure[name].as_u64();
     let field =
         |(name, value): &(Value, Value)| Some((name.as_str()?.to_ascii_lowercase(), value.as_slice()?.to_vec()));
-    // Older releases have the long names.
+    // Older releases use the long field names.
     let either = |of: &Value, short: &str, long: &str| of[short].as_u64().or_else(|| of[long].as_u64());
     let part =
         |of: &Value| new_part(either(of, "n", "Number"), either(of, "s", "Size"), either(of, "as", "ActualSize"));
@@ -100,7 +101,7 @@ fn of_message_pack(object: &rmpv::Value) -> Option<Legacy> {
     })
 }
 
-/// A size before compression that is missing in one form is 0 in the other.
+/// Builds a part. An unknown size before compression is missing in one form and 0 in the other, so both become `None`.
 fn new_part(number: Option<u64>, stored_bytes: Option<u64>, bytes: Option<u64>) -> Option<Part> {
     Some(Part { number: number?, stored_bytes: stored_bytes?, bytes: bytes.filter(|bytes| *bytes > 0) })
 }

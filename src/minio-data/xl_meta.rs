@@ -1,5 +1,5 @@
-//! `xl.meta`: what one disk knows of the versions of a key.
-//! The file is `XL2 `, two format numbers, the versions in MessagePack, their checksum, and the shards of small objects.
+//! `xl.meta`: one disk's metadata of the versions of a key. The file consists of `XL2 `, two format numbers, the
+//! versions in MessagePack, their checksum, and the shards of small objects.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Seek};
@@ -15,10 +15,10 @@ use crate::version::{Fields, NULL, Part, stored_bytes};
 use crate::xl_json;
 
 const VERSIONS_BYTES_MAX: u64 = 64 << 20;
-/// Of MessagePack values. A level counts several times.
+/// The deepest nesting of MessagePack values. The decoder counts one level several times.
 const DEPTH_MAX: usize = 32;
 
-/// What all disks that have the same write agree on.
+/// The properties of a version on which all disks that have the same write agree.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Write {
     pub modified_ns: u64,
@@ -34,13 +34,13 @@ pub enum Kind {
 
 pub struct Record {
     pub write: Write,
-    /// Tags and locks among them change later.
+    /// The version's metadata, in which tags and locks can change after the write.
     pub fields: Fields,
-    /// The number of this disk's shard, from 0, and where it is.
+    /// The number of this disk's shard, counted from 0, and its location.
     pub shard: Option<(u8, Place)>,
 }
 
-/// Reads the file in the folder of a key. `None`: there is none.
+/// Reads the metadata file in the folder of a key. Returns `None` if there is none.
 pub fn read(folder: &DiskPath) -> Result<Option<Vec<Record>>> {
     let path = folder.join("xl.meta");
     let Some(kind) = unless_absent(path.kind())? else {
@@ -48,11 +48,11 @@ pub fn read(folder: &DiskPath) -> Result<Option<Vec<Record>>> {
         let read = || xl_json::read(&old, folder).map(|record| vec![record]).context("its xl.json cannot be read");
         return old.is_file().then(read).transpose();
     };
-    // A key may end with this name.
+    // A key may end with `/xl.meta`, which makes this a folder.
     if kind == FileKind::Folder {
         return Ok(None);
     }
-    // Opening a pipe would never end.
+    // Opening a pipe would block forever.
     ensure!(kind == FileKind::File, "its xl.meta is no regular file");
     let file = path.open()?;
     parse(&mut BufReader::new(file), folder, &path).map(Some).context("its xl.meta cannot be read")
@@ -75,7 +75,7 @@ fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> 
         let checksum: u32 = read_int(file)?;
         ensure!(checksum == xxhash_rust::xxh64::xxh64(&bytes, 0) as u32, "its checksum is wrong");
     }
-    // Damage there only costs this disk's shards, and those have checksums of their own.
+    // Damage in the inline data is ignored: it only costs this disk's shards, which have checksums of their own.
     let mut inline = BTreeMap::new();
     let _ = find_inline(file, &mut inline);
     let place = |id: &str, data: &str| match inline.get(id).or_else(|| inline.get(data)) {
@@ -111,7 +111,7 @@ fn find_inline(file: &mut BufReader<DiskFile>, offsets: &mut BTreeMap<String, u6
         ensure!(length <= 36);
         file.take(length.into()).read_to_string(&mut id)?;
         let length = read_bin_len(file)?;
-        // An empty entry stands for nothing.
+        // An empty entry means that there is no inline shard.
         if length > 0 {
             offsets.insert(id, file.stream_position()?);
         }

@@ -1,8 +1,9 @@
 //! MinIO's admin API, as far as scripts use it. Its users, groups and policies are the IAM identities of the caller's
-//! account, and its service accounts are access keys.
-//! Owns: the table of calls, and who may make them.
-//! Invariant: only the accounts of administrators get in; a limited key only if it is the own key of an IAM user, and that
-//! user's policies name the call.
+//! account, and its service accounts are access keys. This module has the table of calls, and decides who may make
+//! them.
+//!
+//! Invariant: only the accounts of administrators are admitted. A limited key is admitted only if it is an IAM user's
+//! own key, and that user's policies name the call.
 
 mod groups;
 mod keys;
@@ -37,7 +38,7 @@ use crate::{Endpoints, sealed};
 
 pub const PATH_PREFIX: &str = "/minio/admin/";
 
-/// Identities or keys per read.
+/// The number of identities or keys that are read at a time.
 const PAGE: usize = 1000;
 
 /// One request, from an authenticated caller.
@@ -68,8 +69,9 @@ pub async fn answer(endpoints: &Endpoints, request: Request<RequestBody>, inside
     let proven = endpoints.authenticator.authenticate(signed, look_up).await?;
     let (principal, secret) = principal.zip(secret).ok_or_else(Fault::denied)?;
     access::is_asked_by(&principal.name);
-    // A presigned URL for an object in a bucket `minio` can have the path of a call. And only administrators may choose
-    // the names of keys, or make keys of an account's owner without its password.
+    // Presigned requests are refused, because a presigned URL for an object in a bucket named `minio` can have the path
+    // of a call. Other accounts are refused, because only administrators may choose the names of keys, or create keys
+    // of an account's owner without the owner's password.
     if proven.presigned || !is_operator(&principal) {
         return Err(Fault::denied());
     }
@@ -139,14 +141,14 @@ impl Call<'_> {
         }
     }
 
-    /// Parses a body that carries secrets.
+    /// Decrypts and parses a body that carries secrets.
     async fn opened<T: DeserializeOwned>(&self) -> Result<T> {
         let text = sealed::open(&self.secret, &self.body).await;
         let text = text.ok_or_else(|| Fault::invalid("The body is not encrypted with the caller's secret key"))?;
-        // minio-py writes `null` for what it leaves out.
+        // minio-py writes `null` for the fields that it leaves out.
         let given = |fields: Map<String, Value>| fields.into_iter().filter(|(_, value)| !value.is_null()).collect();
         let parsed = serde_json::from_slice(&text).map(given).and_then(serde_json::from_value);
-        // The error could quote a secret.
+        // The parser's error is dropped, because it could quote a secret.
         parsed.map_err(|_| Fault::invalid("The body does not have the expected fields"))
     }
 
@@ -156,7 +158,8 @@ impl Call<'_> {
         Ok(reply::with_body(StatusCode::OK, ReplyBody::Whole(sealed.into())))
     }
 
-    /// `name` is a stored name, as in the next functions.
+    /// Returns an identity, if it exists. `name` is the stored name with the prefix of its kind, here and in the
+    /// following functions.
     async fn find(&self, name: &str) -> Result<Option<IamUserRecord>> {
         Ok(existing(self.identity.iam_user(self.account, name).await)?)
     }
@@ -165,7 +168,7 @@ impl Call<'_> {
         Ok(self.identity.change_iam_user(self.account, name, change).await?)
     }
 
-    /// Returns the identity, which is created unless it exists.
+    /// Returns the identity, and creates it first if it does not exist.
     async fn ensure(&self, name: String, kind: IamKind, policies: Vec<IamPolicy>) -> Result<IamUserRecord> {
         if let Some(found) = self.find(&name).await? {
             return Ok(found);
@@ -179,7 +182,7 @@ impl Call<'_> {
             policies,
         };
         match self.identity.create_iam_user(self.account, new).await {
-            // Another script was faster.
+            // Another client has created it meanwhile.
             Err(error @ Error::Refused(Refusal::IamUserExists)) => self.find(&name).await?.ok_or(error.into()),
             created => Ok(created?),
         }
@@ -197,7 +200,7 @@ impl Call<'_> {
         Ok(all)
     }
 
-    /// Returns the members of a group, or those that have a policy.
+    /// Returns the members of a group, or the identities that a policy is attached to.
     async fn linked(&self, name: &str) -> Result<Vec<IamUserRecord>> {
         let (mut all, mut next) = (Vec::new(), Some(String::new()));
         while let Some(after) = next {
@@ -211,7 +214,7 @@ impl Call<'_> {
 
 pub struct Caller {
     principal: Principal,
-    /// `None` for a key with all rights of its account.
+    /// The caller's `admin:` rights, or `None` for a key with all rights of its account.
     rights: Option<AdminRights>,
 }
 
@@ -222,7 +225,7 @@ impl Caller {
         let is_own_key = |name: &&str| *name == principal.access_key && limits.session_token.is_none();
         let name = limits.identity.as_ref().map(|identity| identity.name.as_str()).filter(is_own_key);
         let name = name.ok_or_else(Fault::denied)?;
-        // A user can be renamed to the name of its service account.
+        // The key's rights are checked too, because a user can be renamed to the name of its service account.
         if services.identity.access_key(name).await?.rights != Some(KeyRights::IamUser(name.to_owned())) {
             return Err(Fault::denied());
         }
@@ -231,17 +234,17 @@ impl Caller {
         Ok(Self { principal, rights })
     }
 
-    /// For calls about the caller's account. `action` is without `admin:`.
+    /// Checks the permission for a call about the caller's account. `action` has no `admin:` prefix.
     fn require(&self, action: &str) -> Result<()> {
         if self.rights.as_ref().is_none_or(|rights| rights.allow(action)) { Ok(()) } else { Err(Fault::denied()) }
     }
 
-    /// For calls about the whole cluster.
+    /// Checks the permission for a call about the whole cluster.
     pub fn require_operator(&self, action: &str) -> Result<()> {
         if is_operator(&self.principal) { self.require(action) } else { Err(Fault::denied()) }
     }
 
-    /// For calls about `user`, who needs no Allow for them.
+    /// Checks the permission for a call about `user`. That user needs no Allow for it, but a Deny applies.
     fn require_unless_self(&self, user: &str, action: &str) -> Result<()> {
         match &self.rights {
             Some(rights) if user == self.principal.access_key && !rights.deny(action) => Ok(()),
@@ -254,7 +257,7 @@ fn is_operator(principal: &Principal) -> bool {
     principal.admin || principal.user == UserId::ROOT
 }
 
-/// Returns `None` where the error says that there is no such thing.
+/// Converts the error for a missing IAM user, access key or bucket to `None`.
 pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     match found {
         Err(Error::Refused(Refusal::NoSuchIamUser | Refusal::NoSuchAccessKey | Refusal::NoSuchBucket)) => Ok(None),
@@ -262,7 +265,8 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Unlike Onggi's own secret keys, MinIO's may have spaces and any letters. The error uses `names` for the two parts.
+/// Validates a key pair by MinIO's rules: unlike Onggi's own secret keys, MinIO's may contain spaces and non-ASCII
+/// characters. The error calls the two parts by `names`.
 pub fn key_pair(access_key: String, secret: String, names: [&str; 2]) -> Result<KeyPair, String> {
     if !(8..=128).contains(&secret.chars().count()) || secret.chars().any(char::is_control) {
         return Err(format!("{} must have at least 8 characters, at most 128, and no control characters", names[1]));

@@ -83,7 +83,7 @@ impl Extension for Endpoints {
         let is_healthy = match request.uri().path().strip_prefix("/minio/health/")? {
             "live" => true,
             "ready" | "cluster/read" => is_ready(),
-            // Asks whether this machine may be stopped.
+            // This query asks whether this machine may be stopped.
             "cluster" if request.uri().query() == Some("maintenance=true") => {
                 if is_ready() && system.status().safety.hosts_may_fail == 0 {
                     return Some(named("health", reply::empty(StatusCode::PRECONDITION_FAILED)));

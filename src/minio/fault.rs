@@ -20,7 +20,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// `code` is that of MinIO.
+    /// Creates an error with status 400 and one of MinIO's error codes.
     pub fn refused(code: &'static str, message: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_REQUEST, code, message: message.into() }
     }

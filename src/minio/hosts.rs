@@ -1,6 +1,9 @@
-//! Makes one cluster of a list of hosts (docs/internals/nodes.md#lists-of-hosts).
-//! Owns: who founds it, who gets a join token, when it is formed, and which start sets root's key.
-//! Invariant: a cluster is founded only by the first host, and only while every other host says that it has none.
+//! Forms one cluster from MinIO's list of hosts (docs/internals/nodes.md#lists-of-hosts).
+//!
+//! This module decides which host founds the cluster, which hosts get a join token, when the cluster counts as formed,
+//! and which start sets root's key.
+//!
+//! Invariant: only the first host founds a cluster, and only while every other host reports that it has no cluster.
 
 pub mod channel;
 mod link;
@@ -37,20 +40,20 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const ANSWERED_MAX: usize = 4096;
 
 // Files in the data directories.
-/// The token of a join that is under way, because only the same token completes an interrupted one.
+/// The file with the token of a join in progress, because only the same token can complete an interrupted join.
 const TOKEN_FILE: &str = "minio-join-token";
-/// The cluster has once been as safe as the list promises.
+/// The marker file that says that the cluster has once reached the failure tolerance that the list implies.
 const FORMED_FILE: &str = "minio-formed";
-/// When this host looked for its cluster, some host had data of MinIO's to take over.
+/// The marker file that says that some host had MinIO data to take over when this host looked for its cluster.
 const TAKEOVER_FILE: &str = "minio-takeover-due";
-/// The fingerprint of the root credentials with which this host was last started.
+/// The file with the fingerprint of the root credentials with which this host was last started.
 const ROOT_FILE: &str = "minio-root";
 
 #[derive(Debug, PartialEq)]
 pub struct List {
-    /// Like `http://minio1:9000`, each once, in the order of the arguments.
+    /// The hosts' origins, like `http://minio1:9000`, without duplicates and in the order of the arguments.
     pub origins: Vec<String>,
-    /// Which of them is this process.
+    /// The index of this process in `origins`.
     pub own: usize,
 }
 
@@ -58,14 +61,15 @@ pub struct Hosts {
     pub link: Arc<Link>,
     hosts_may_fail: u64,
     data_dirs: Vec<PathBuf>,
-    /// This host has no cluster, and has neither begun to found one nor to join one.
+    /// Whether this host has no cluster, and has begun neither to found nor to join one.
     is_new: AtomicBool,
-    /// The questions that got a token, so that a recorded question cannot fill the list of tokens.
+    /// The ids of the requests that got a token, so that a replayed request cannot fill the list of tokens.
     answered: Mutex<VecDeque<String>>,
 }
 
 impl Hosts {
-    /// `hosts_may_fail` is what the list promises. `authority` is trusted for HTTPS.
+    /// Creates the state for a list of hosts. `hosts_may_fail` is the failure tolerance that the list implies.
+    /// `authority` is a certificate authority to trust for HTTPS.
     pub fn new(
         list: List,
         hosts_may_fail: u64,
@@ -121,7 +125,8 @@ impl Hosts {
                     Err(why) => obstacles.push(why),
                 }
             }
-            // The answers of one round are not simultaneous: a host may have joined one that was emptied since.
+            // Two rounds must agree, because the answers of one round are not simultaneous: a host may have joined
+            // another host that has been emptied since.
             if self.link.list.own == 0 && obstacles.is_empty() && were_all_new {
                 self.is_new.store(false, Ordering::SeqCst);
                 self.link.is_formed.store(false, Ordering::SeqCst);
@@ -137,7 +142,8 @@ impl Hosts {
         }
     }
 
-    /// A host with empty directories must not serve before the takeover either, also after a restart.
+    /// Records that some host has MinIO data to take over. Even a host with empty directories must not serve before
+    /// that takeover, not even after a restart.
     fn note_takeover(&self, data_dir: &Path, has_takeover: bool) -> Result<()> {
         if has_takeover && !self.link.is_due() {
             let file = data_dir.join(TAKEOVER_FILE);
@@ -148,7 +154,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Returns `None` unless this host is looking for its cluster.
+    /// Answers another host while this host is still looking for its cluster. Returns `None` otherwise.
     pub fn answer_if_new(&self, headers: &HeaderMap) -> Option<Reply> {
         self.is_new.load(Ordering::SeqCst).then(|| match self.link.channel.open(self.own(), headers) {
             Some((id, _)) => self.link.channel.reply(
@@ -202,7 +208,8 @@ impl Hosts {
         inside: Inside<'_>,
     ) -> onggi_services::Result<Option<Answer>> {
         let (cluster, identity) = (&inside.services.cluster, &inside.services.identity);
-        // This host may still have a password that another host has replaced.
+        // The key is compared with the cluster's, because this host may still have a password that another host has
+        // replaced.
         let known = existing(identity.credentials(&root.access_key).await)?;
         if known.is_none_or(|known| known.secret != root.secret) || !self.is_first_time(id).await {
             return Ok(None);
@@ -229,7 +236,7 @@ impl Hosts {
         self.link.is_formed.load(Ordering::SeqCst)
     }
 
-    /// Returns when the cluster is formed.
+    /// Waits until the cluster is formed, and records that on the disks.
     pub async fn watch(&self, system: &dyn System) {
         while !self.is_formed() && system.status().safety.hosts_may_fail < self.hosts_may_fail {
             sleep(PAUSE).await;
@@ -240,7 +247,8 @@ impl Hosts {
         self.link.is_formed.store(true, Ordering::SeqCst);
     }
 
-    /// A host that restarts with the credentials that it had must not undo a change that another host has made.
+    /// Returns whether the root credentials are the same as at this host's last start. Such a restart must not undo a
+    /// change that another host has made.
     pub fn has_same_root(&self) -> bool {
         let is_same = |data_dir: &PathBuf| {
             std::fs::read_to_string(data_dir.join(ROOT_FILE)).is_ok_and(|kept| kept == self.link.channel.fingerprint)
@@ -248,16 +256,17 @@ impl Hosts {
         self.data_dirs.iter().any(is_same)
     }
 
-    /// Call it when this host is a member, and its root credentials were applied.
+    /// Records the root credentials of this start, and removes the join token. Call it when this host is a member and
+    /// its root credentials have been applied.
     pub fn note_start(&self) -> Result<()> {
         for data_dir in &self.data_dirs {
-            // A used token admits no other disk.
+            // A used token cannot admit another disk, so it is of no further use.
             let _ = private_file::remove(&data_dir.join(TOKEN_FILE));
         }
         self.keep(ROOT_FILE, &self.link.channel.fingerprint)
     }
 
-    /// Writes a file to each disk. One is enough, because the others may have failed.
+    /// Writes a file to each disk. One successful write is enough, because the other disks may have failed.
     fn keep(&self, name: &str, text: &str) -> Result<()> {
         let disks = self.data_dirs.iter().filter(|data_dir| data_dir.join("drive.json").exists());
         let written =
@@ -266,7 +275,7 @@ impl Hosts {
     }
 }
 
-/// The answer to S3 requests before the cluster is formed.
+/// Returns the response to S3 requests before the cluster is formed.
 pub fn not_formed() -> Reply {
     let message = "The hosts are still forming the cluster, please try again.";
     let mut reply =

@@ -1,5 +1,5 @@
-//! MinIO's metrics of version 2, as far as Onggi knows the same figure.
-//! Owns: their names, and the token that `mc admin prometheus generate` makes.
+//! MinIO's metrics of version 2, under MinIO's names, as far as Onggi has the same figures. This module also verifies
+//! the token that `mc admin prometheus generate` creates.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -47,7 +47,7 @@ struct Claims {
     exp: u64,
 }
 
-/// The token is a JWT with HS512.
+/// Verifies a Prometheus token, which is a JWT with HS512.
 async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
     let parse = || {
         let (signed, signature) = token.rsplit_once('.')?;
@@ -65,7 +65,7 @@ async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
     Caller::of(services, credentials.principal).await
 }
 
-/// Values by name, type and labels.
+/// The values of the metrics, keyed by name and type, and then by labels.
 #[derive(Default)]
 struct Page(BTreeMap<(&'static str, &'static str), BTreeMap<String, f64>>);
 
@@ -138,7 +138,7 @@ impl Page {
         }
     }
 
-    /// Takes the figures of this process from its own metrics.
+    /// Adds the metrics of this process, converted from Onggi's own metrics.
     fn node(&mut self, inside: Inside<'_>) {
         self.gauge("node_process_uptime_seconds", inside.system.status().uptime_seconds);
         for line in inside.metrics.text().lines().filter(|line| line.contains(r#"{api="s3""#)) {

@@ -1,6 +1,7 @@
-//! The `admin:` actions of MinIO's policies. Does not own: how a policy is stored (`onggi_minio_data::policy`).
-//! Invariant: only an Allow that names `admin:` actions, without a condition, opens the admin API. Any Deny that may
-//! apply closes it.
+//! Evaluates the `admin:` actions of MinIO's policies. `onggi_minio_data::policy` defines how a policy is stored.
+//!
+//! Invariant: only an unconditional Allow that names `admin:` actions grants access to the admin API. Any Deny that may
+//! apply refuses it.
 
 use onggi_minio_data::policy::list;
 pub use onggi_minio_data::policy::{BUILT_IN, built_in, shown};
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::fault::{Fault, Result};
 
-/// Returns the document to store for one of MinIO.
+/// Converts a MinIO policy to the document that is stored.
 pub fn stored(policy: &Value) -> Result<String> {
     onggi_minio_data::policy::stored(policy)
         .ok_or_else(|| Fault::refused("XMinioMalformedIAMPolicy", "The policy has no statement"))
@@ -23,7 +24,7 @@ impl AdminRights {
         Self(policies.flat_map(|policy| list(&policy["Statement"]).cloned().collect::<Vec<_>>()).collect())
     }
 
-    /// `action` is without `admin:`.
+    /// Returns whether the policies allow `action`, which has no `admin:` prefix.
     pub fn allow(&self, action: &str) -> bool {
         let is_plain = |said: &&Value| said["Condition"].as_object().is_none_or(|conditions| conditions.is_empty());
         let allows = self.0.iter().filter(|said| said["Effect"] == "Allow").filter(is_plain);

@@ -1,12 +1,12 @@
-//! Bodies of the admin API that carry secrets are encrypted with the caller's secret key.
-//! Owns: the thread and the memory for that. Does not own: the format (`onggi_minio_data::sealed`).
+//! Encrypts and decrypts the admin API's bodies that carry secrets, with the caller's secret key. This module runs that
+//! work on a blocking thread and limits its memory. `onggi_minio_data::sealed` implements the format.
 
 use onggi_minio_data::sealed;
 use onggi_services::Secret;
 use onggi_storage_engine::env::spawn_blocking;
 use tokio::sync::Semaphore;
 
-/// Deriving a key takes 64 MiB.
+/// Only one body is processed at a time, because deriving a key takes 64 MiB.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 pub async fn seal(secret: &Secret, text: Vec<u8>) -> Option<Vec<u8>> {
@@ -18,7 +18,7 @@ pub async fn seal(secret: &Secret, text: Vec<u8>) -> Option<Vec<u8>> {
     spawn_blocking(seal).await.ok()?
 }
 
-/// Returns `None` if it was sealed with another secret, changed or cut short.
+/// Decrypts a body. Returns `None` if it was encrypted with another secret, changed or truncated.
 pub async fn open(secret: &Secret, body: &[u8]) -> Option<Vec<u8>> {
     let permit = ONE_AT_A_TIME.acquire().await.ok()?;
     let (secret, body) = (secret.clone(), body.to_vec());

@@ -1,5 +1,6 @@
-//! What MinIO's environment declares, and each start applies: root's key, buckets, webhooks and the named key.
-//! Invariant: every step can be repeated, so the next start completes an interrupted one.
+//! What MinIO's environment declares and each start applies: root's key, buckets, webhooks and the named key.
+//!
+//! Invariant: every step can be repeated, so the next start completes an interrupted start.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use onggi_cluster::client::bucket_steps;
@@ -25,11 +26,11 @@ pub struct Setup {
     pub webhooks: Vec<Webhook>,
     pub named_key: Option<String>,
     pub has_public_metrics: bool,
-    /// Other machines can connect without TLS.
+    /// Whether other machines can connect without TLS.
     pub is_plain: bool,
     pub hosts: Option<Hosts>,
     pub takeover: Option<Takeover>,
-    /// People of an identity provider or a directory may get policies.
+    /// Whether an identity provider or a directory is configured, whose users may get policies.
     pub has_provider: bool,
 }
 
@@ -41,7 +42,7 @@ pub struct Webhook {
 
 pub struct NewBucket {
     name: BucketName,
-    /// What anybody may do.
+    /// The actions that anonymous clients may perform.
     public: Vec<&'static str>,
 }
 
@@ -74,13 +75,13 @@ impl NewBucket {
         self.name.to_string()
     }
 
-    /// A bucket that exists stays as it is, because somebody may have made it private since.
+    /// Creates the bucket. An existing bucket is left unchanged, because somebody may have made it private since.
     async fn create(&self, services: &Services, root: &Principal) -> Result<()> {
         if existing(services.buckets.owner(&self.name).await)?.is_some() {
             return Ok(());
         }
         if let Err(error) = services.buckets.create(root, &self.name, bucket_steps::NewBucket::default()).await {
-            // Another host of the list may have been faster.
+            // Another host of the list may have created it first.
             existing(services.buckets.owner(&self.name).await)?.ok_or(error)?;
         }
         if !self.public.is_empty() {
@@ -138,13 +139,14 @@ impl Setup {
             );
         }
         self.hosts.iter().try_for_each(Hosts::note_start)?;
-        // Before the takeover, because the notifications of its buckets name them.
+        // Webhooks are set before the takeover, because the notification rules of its buckets name them.
         for Webhook { name, url, token } in &self.webhooks {
             let set = services.notifications.set_target(name.clone(), url.clone(), token.as_ref());
             set.await.with_context(|| format!("add webhook {name}"))?;
         }
         if let Some(takeover) = &self.takeover {
-            // MinIO's buckets come first, because one that is declared here would lack its lock, or be public.
+            // MinIO's buckets are imported first. If a bucket that is declared here were created earlier, it would lack
+            // its lock, or be public.
             if takeover.progress().is_some() {
                 return Ok(());
             }
@@ -160,7 +162,7 @@ impl Setup {
         if let Some(name) = &self.named_key
             && !has_key(services, name).await?
             && let Err(error) = services.encryption.create_key(name, None, None).await
-            // Another host of the list may have been faster.
+            // Another host of the list may have created it first.
             && !has_key(services, name).await?
         {
             return Err(error).with_context(|| format!("create key {name}"));
@@ -168,7 +170,8 @@ impl Setup {
         Ok(())
     }
 
-    /// Replaces the key of the last start, if it differs. The new key comes last, so that it marks the end.
+    /// Replaces root's key from the last start, if it differs. The new key is added last, so that its presence marks
+    /// the change as complete.
     async fn set_root_key(&self, services: &Services) -> Result<()> {
         let (identity, KeyPair { access_key, secret }) = (&services.identity, &self.root);
         if let Some(standing) = existing(identity.access_key(access_key).await)? {

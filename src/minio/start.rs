@@ -1,5 +1,8 @@
-//! `minio server …`: turns MinIO's arguments into Onggi's settings.
-//! Owns: which starts are MinIO's, the addresses, the certificates, and where the data lies.
+//! `minio server …`: converts MinIO's arguments to Onggi's settings.
+//!
+//! This module recognizes MinIO's command line, and determines the addresses, the certificates and the data
+//! directories.
+//!
 //! Invariant: a directory that MinIO wrote is never served as an empty store.
 
 mod environment;
@@ -24,14 +27,15 @@ use crate::start::environment::Environment;
 use crate::start::volumes::{Several, Volumes};
 use crate::takeover::{self, Takeover, config};
 
-/// Onggi's files lie in this folder of each directory. No bucket can have its name.
+/// The folder in each directory that holds Onggi's files. No bucket can have this name.
 pub const OWN_FOLDER: &str = ".onggi";
 const S3_PORT: u16 = 9000;
 const CONSOLE_PORT: u16 = 9001;
 /// Hosts of a list reach each other at the S3 port plus this, so that the port is the same after each start.
 const PEER_PORT_OFFSET: u16 = 10_000;
 const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
-/// Origins of settings that Onggi's own variables do not override, because its image sets those.
+/// The origins of settings that Onggi's own environment variables do not override, because Onggi's container image sets
+/// those variables.
 const DECISIVE: [&str; 4] = ["the directories", "--address", "--console-address", "MINIO_BROWSER"];
 
 #[derive(Debug, Parser)]
@@ -56,7 +60,7 @@ struct Arguments {
     /// Write logs as JSON
     #[arg(long)]
     json: bool,
-    // These choose what MinIO prints at its start, and how its old releases made ETags.
+    // These flags are ignored. In MinIO they choose what it prints at startup, and how its old releases computed ETags.
     #[arg(long, short, hide = true, aliases = ["anonymous", "compat", "no-compat"])]
     quiet: bool,
 }
@@ -65,13 +69,13 @@ struct Arguments {
 pub struct Start {
     pub inputs: Inputs,
     pub endpoints: Endpoints,
-    /// What was given and has no effect, one sentence each.
+    /// One warning for each argument or variable that has no effect.
     pub ignored: Vec<String>,
-    /// The master key that `MINIO_KMS_SECRET_KEY` stands for, in hex.
+    /// The master key that is derived from `MINIO_KMS_SECRET_KEY`, in hex.
     pub master_key: Option<Secret>,
 }
 
-/// Settings, each with what it was made from.
+/// Settings, each as its origin (the argument or variable that it came from), its path and its value.
 #[derive(Default)]
 struct Settings(Vec<(String, String, String)>);
 
@@ -81,7 +85,8 @@ impl Settings {
         self.0.push((origin.to_owned(), path.to_owned(), value.to_string()));
     }
 
-    /// Onggi's own variables take precedence, except over directories and addresses that were given.
+    /// Converts the settings to configuration inputs. Onggi's own variables take precedence, except over directories
+    /// and addresses that were given explicitly.
     fn into_inputs(mut self, environment: Vec<(String, String)>) -> Inputs {
         for key in Config::keys() {
             if environment.iter().any(|(name, _)| *name == key.environment_variable()) {
@@ -93,14 +98,14 @@ impl Settings {
 }
 
 impl Start {
-    /// Returns `None` if the arguments, which begin with the program, are not those of `minio server`. `is_own` says
-    /// whether Onggi's command line accepts them.
+    /// Parses the arguments, which begin with the program. Returns `None` if they are not a `minio server` command.
+    /// `is_own` says whether Onggi's own command line accepts them.
     pub fn parse<E>(arguments: &[OsString], is_own: bool, environment: impl FnOnce() -> E) -> Option<Result<Self>>
     where
         E: IntoIterator<Item = (String, String)>,
     {
         let is_minio = |at: &usize| arguments.get(*at).is_some_and(|word| Path::new(word).ends_with("minio"));
-        // The entry script of MinIO's image takes the command with and without its name.
+        // The entry script of MinIO's image accepts the command with or without the word `minio`.
         let name_at = [1, 0].into_iter().find(is_minio);
         let words = &arguments[name_at.unwrap_or(0)..];
         match Arguments::try_parse_from(words.iter().map(with_two_dashes)) {
@@ -125,7 +130,8 @@ impl Start {
         })
     }
 
-    /// `inherited` gets the names of the variables that stand for settings in MinIO's files.
+    /// Converts the arguments and variables. `inherited` receives the names of the variables that stand for settings in
+    /// MinIO's configuration files.
     fn translate(arguments: Arguments, variables: Vec<(String, String)>, inherited: &mut Vec<String>) -> Result<Self> {
         let (mut environment, mut settings) = (Environment::new(&variables)?, Settings::default());
         let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
@@ -158,7 +164,7 @@ impl Start {
             None => environment.translate(data_dirs.len(), &mut settings)?,
             Some(several) => {
                 let hosts_may_fail = among_hosts(&several, s3, &variables, &mut environment, &mut settings)?;
-                // No disks, because the parity was translated for hosts.
+                // The number of disks is 0 here, because the parity has already been translated for hosts.
                 let setup = environment.translate(0, &mut settings)?;
                 let data_dirs = data_dirs.iter().map(PathBuf::from).collect();
                 let hosts = Hosts::new(several.list, hosts_may_fail, data_dirs, authority, &setup.root)?;
@@ -201,14 +207,14 @@ impl Start {
     }
 }
 
-/// Reads what opens MinIO's files from the environment of this process, as a start does.
+/// Reads the secrets that decrypt MinIO's files from the environment of this process, in the same way as startup does.
 pub fn secrets() -> Result<Secrets> {
     let texts = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
     let variables: Vec<(String, String)> = std::env::vars_os().filter_map(texts).collect();
     Environment::new(&variables)?.only_secrets()
 }
 
-/// Go's programs also take `-address`.
+/// Adds a second dash to long flags, because Go programs also accept `-address`.
 fn with_two_dashes(word: &OsString) -> OsString {
     const LONG: [&str; 7] = ["address", "console-address", "certs-dir", "config-dir", "json", "quiet", "anonymous"];
     let is_long = |text: &&str| {
@@ -217,7 +223,7 @@ fn with_two_dashes(word: &OsString) -> OsString {
     word.to_str().filter(is_long).map_or_else(|| word.clone(), |text| format!("-{text}").into())
 }
 
-/// Sets the address for the other hosts. Returns how many hosts may fail at once.
+/// Sets the peer address for a list of hosts. Returns how many hosts may fail at once.
 fn among_hosts(
     several: &Several,
     s3: SocketAddr,
@@ -241,7 +247,7 @@ fn among_hosts(
 }
 
 fn data_dir(directory: &Path) -> Result<String> {
-    // A store that was made with Onggi's own command line.
+    // A store that was created with Onggi's own command line is used in place.
     let is_own = ["drive.json", "rocks/CURRENT"].iter().any(|file| directory.join(file).exists());
     let is_own = is_own && !directory.join(OWN_FOLDER).exists();
     ensure!(
@@ -289,11 +295,12 @@ fn listen(
         Some(false) => settings.set("MINIO_BROWSER", "web.listen", ANY_LOCAL_PORT),
         _ => settings.set(origin, "web.listen", console),
     }
-    // MinIO has no third port, so another program may have any.
+    // MinIO has no third port, so any fixed port might be in use by another program.
     settings.set("the arguments", "cluster.peer_listen", ANY_LOCAL_PORT);
 
     let (certificate, private_key) = (certs.join("public.crt"), certs.join("private.key"));
-    // One of the two, or one that cannot be looked at, is a mistake that must not end in plain HTTP.
+    // If only one of the two files exists, or a file cannot be checked, that is a mistake and must not result in plain
+    // HTTP.
     let is_asked_for = arguments.certs_dir.is_some();
     let has_tls = [&certificate, &private_key].iter().any(|file| file.try_exists().unwrap_or(is_asked_for));
     if has_tls {

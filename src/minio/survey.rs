@@ -1,6 +1,5 @@
-//! The state of the whole cluster, for `mc admin info` and the metrics.
-//! Cost: every machine is asked, and every bucket is read. The result is kept for a few seconds, because metrics may be
-//! public.
+//! The state of the whole cluster, for `mc admin info` and the metrics. Collecting it asks every machine and reads
+//! every bucket, so the result is cached for a few seconds, because the metrics may be public.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,7 +26,7 @@ pub struct Survey {
 pub struct Machine {
     pub address: String,
     pub disks: usize,
-    /// `None` if it does not answer.
+    /// The machine's status, or `None` if it does not answer.
     pub status: Option<Status>,
 }
 
@@ -67,7 +66,7 @@ impl Survey {
     }
 }
 
-/// The bytes of objects on the disk, with those that wait to be freed.
+/// Returns the bytes of objects on the disk, including those that wait to be freed.
 pub fn used_bytes(disk: &LocalDisk) -> u64 {
     disk.chunks.live_bytes + disk.chunks.dead_bytes
 }

@@ -1,5 +1,6 @@
-//! Takes over the directories that MinIO has written, at the start (docs/internals/minio-data.md).
-//! Owns: whether a start imports, its progress and report, and the warnings that last.
+//! Takes over, at startup, the directories that MinIO has written (docs/internals/minio-data.md). This module decides
+//! whether a start imports, tracks the progress, writes the report, and provides the warnings that persist afterwards.
+//!
 //! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
 
 pub mod among;
@@ -34,15 +35,15 @@ use crate::start::OWN_FOLDER;
 use crate::takeover::among::Among;
 use crate::takeover::record::{Done, Record, Trace};
 
-/// The folder of MinIO's own files, and its name while they are being removed.
+/// The folder of MinIO's own files, and below, the name that it has while it is being removed.
 const SYSTEM: &str = ".minio.sys";
 const SYSTEM_REMOVED: &str = ".minio.sys.removed";
 const REPORT_FILE: &str = "minio-takeover.log";
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// While the node is busy, as it is when new disks get their groups and volumes.
+/// The most attempts while the node is busy, as it is when new disks get their groups and volumes.
 const ATTEMPTS_MAX: u32 = 10;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(2);
-/// Of the report's lines, per attempt.
+/// The most lines of the report that are also logged, per attempt.
 const LOGGED_MAX: u64 = 1000;
 
 const RAN_MEANWHILE: &str = "MinIO has run on its directories since the takeover began. Stop MinIO, remove the folder \
@@ -61,30 +62,30 @@ const START_OVER: &str = "If no client has written to this store, remove the fol
     and the takeover begins again with the key";
 
 pub struct Takeover {
-    /// The variables that this start has made from MinIO's settings.
+    /// The variables that this start has derived from MinIO's stored settings.
     pub inherited: Vec<String>,
     directories: Vec<PathBuf>,
-    /// `None` if an earlier start has completed it, and in a list of hosts.
+    /// MinIO's data. It is `None` if an earlier start has completed the takeover, and in a list of hosts.
     data: Option<Data>,
     among: Option<Among>,
-    /// As it was at this start.
+    /// The trace of MinIO's last run, as it was at this start.
     trace: Trace,
     state: Arc<Mutex<State>>,
 }
 
 struct State {
-    /// `None` until the free space is checked.
+    /// The record of the takeover, or `None` until the free space has been checked.
     record: Option<Record>,
     done: Done,
 }
 
-/// One attempt to import the rest.
+/// One attempt to import what is left.
 struct Run {
     directories: Vec<PathBuf>,
     state: Arc<Mutex<State>>,
     /// What earlier attempts have done.
     before: Done,
-    /// In a list of hosts, with its outages before this attempt.
+    /// In a list of hosts, the link to the other hosts, and its number of outages before this attempt.
     link: Option<(Arc<Link>, u64)>,
     report: Mutex<Report>,
 }
@@ -92,7 +93,7 @@ struct Run {
 struct Report {
     file: File,
     lines: u64,
-    /// Why a line is missing.
+    /// The error that kept a line from being written.
     failure: Option<String>,
     progress_logged: Instant,
 }
@@ -108,7 +109,7 @@ fn has_uploads(directory: &Path) -> bool {
 }
 
 impl Takeover {
-    /// Returns `None` if MinIO never had these directories. Changes nothing.
+    /// Prepares the takeover of these directories, without changing them. Returns `None` if MinIO has never used them.
     pub fn find(directories: &[PathBuf], secrets: Secrets) -> Result<Option<Self>> {
         let (record, trace) = (Record::read(directories), Trace::of(directories));
         let is_complete = record.as_ref().is_some_and(|record| record.is_complete);
@@ -127,7 +128,7 @@ impl Takeover {
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
                 let data =
                     Data::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?;
-                // Before the store is made, because a wrong key would become its master key.
+                // The secrets are checked before the store is created, because a wrong key would become its master key.
                 data.check_secrets().with_context(|| format!("{holds}: {WRONG_SECRETS}"))?;
                 Some(data)
             }
@@ -137,7 +138,7 @@ impl Takeover {
         Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, among: None, trace, state }))
     }
 
-    /// Returns those folders of the first directory that were made for Onggi, and not by MinIO.
+    /// Keeps only those `folders` of the first directory that were created for Onggi, and not by MinIO.
     pub fn without_minios(&self, mut folders: Vec<NewBucket>) -> Vec<NewBucket> {
         let (state, first) = (self.state.lock(), &self.directories[0]);
         let Some(record) = state.record.as_ref().filter(|record| record.is_complete) else { return Vec::new() };
@@ -148,7 +149,7 @@ impl Takeover {
         folders
     }
 
-    /// Returns `None` once it is complete.
+    /// Describes the progress of the takeover. Returns `None` once it is complete.
     pub fn progress(&self) -> Option<String> {
         if self.is_idle() {
             return None;
@@ -156,7 +157,7 @@ impl Takeover {
         self.state.lock().progress()
     }
 
-    /// Returns further sentences for a start that has the KMS key which the first one lacked.
+    /// Returns further advice for a start that has a KMS key although the first start had none.
     pub fn with_later_key(&self) -> String {
         match self.directories.iter().any(|directory| directory.join(SYSTEM).exists()) {
             true => format!(". What MinIO has encrypted was not taken over. {THE_REST}. {START_OVER}"),
@@ -171,15 +172,16 @@ impl Takeover {
                 let (failed, report) = (counted(record.done.failed, "item", "items"), record.report.display());
                 warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}. {THE_REST}"));
             }
-            // Read anew, because MinIO may be running.
+            // The trace is read again, because MinIO may be running.
             warnings.extend(Trace::of(&self.directories).is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
         }
-        // The removal of the files says that the operator knows.
+        // If the operator has removed MinIO's files, the warnings have evidently been seen.
         warnings.retain(|_| self.directories.iter().any(|directory| has_files(directory)));
         warnings
     }
 
-    /// Gives the record to disks that are new, or were away, and notes the settings that still come from MinIO's files.
+    /// Copies the record to disks that are new or were absent, and adds to it the settings that still come from MinIO's
+    /// files.
     pub fn copy_record(&self) {
         let record = self.state.lock().record.clone();
         let record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
@@ -243,7 +245,7 @@ impl Takeover {
         self.among.as_ref().map_or(0, |among| among.link.outages())
     }
 
-    /// Imports the buckets that have not ended, and the users.
+    /// Imports the buckets that are not finished yet, and the users.
     async fn attempt(&self, data: &Data, admin: &AdminClient, store: &Store) -> Result<Done> {
         let before = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
         let report = Mutex::new(Report::open(&self.report_file())?);
@@ -269,7 +271,8 @@ impl Takeover {
         Ok(before.with(&counts))
     }
 
-    /// Writes the first record, which is on the disks before any object.
+    /// Checks that the store is empty and has enough space, and writes the first record, which reaches the disks before
+    /// any object.
     async fn begin(&self, node: &Private<'_>, store: &Store, data: &Data, trace: Trace) -> Result<()> {
         let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
         ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
@@ -295,7 +298,8 @@ impl Takeover {
     }
 }
 
-/// Runs on a thread of its own, because the process would wait for a blocking task before it ends.
+/// Counts MinIO's data. It runs on a thread of its own, because the process would wait for a blocking task before it
+/// exits.
 async fn survey(data: Data) -> Result<Size> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("minio survey".to_owned());
@@ -330,7 +334,8 @@ impl Report {
 }
 
 impl Run {
-    /// The report is synced first, so that each failure which the record counts has its line.
+    /// Updates the record on the disks. The report is synced first, so that each failure that the record counts has its
+    /// line in the report.
     fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<()> {
         self.report.lock().sync().context("write the report of the takeover")?;
         let mut record = self.state.lock().record.clone().context("the takeover has not begun")?;
@@ -371,7 +376,7 @@ impl Observer for Run {
         }
     }
 
-    /// A bucket that has ended is left alone, because its policy and lifecycle rules are in force.
+    /// A finished bucket is not imported again, because its policy and lifecycle rules are already in force.
     fn needs_bucket(&self, name: &str) -> bool {
         self.state.lock().record.as_ref().is_none_or(|record| name > record.last_bucket.as_str())
     }

@@ -1,6 +1,8 @@
-//! `mc watch`: ListenBucketNotification, which streams the events of one bucket, or of all, as lines of JSON.
-//! Owns: who may watch, and collecting the events of all machines. Does not own: their buffers (`LiveEvents`).
-//! Invariant: a stream that would skip events, or whose caller has lost the right to it, breaks off.
+//! `mc watch`: ListenBucketNotification, which streams the events of one bucket, or of all buckets, as lines of JSON.
+//!
+//! This module decides who may watch, and collects the events of all machines. `LiveEvents` buffers them.
+//!
+//! Invariant: a stream is broken off if it would skip events, or if its caller has lost the right to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,13 +35,14 @@ use onggi_services::{BoxError, BucketName, ObjectKey, Principal, Secret, Service
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-/// Between two questions to the machines.
+/// The interval at which the machines are polled for events.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// With the half second for which a node keeps credentials, a revocation takes effect within a second.
+/// How often the caller's rights are checked again. Together with the half second for which a node caches credentials,
+/// a revocation takes effect within a second.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Shorter than the idle timeouts of common proxies.
+/// The longest interval between keep-alive messages. It is shorter than the idle timeouts of common proxies.
 const PING_SECONDS_MAX: u64 = 10;
-/// Clients skip a message without records.
+/// The keep-alive message. Clients skip a message without records.
 const PING: &[u8] = b"{\"Records\":null}\n";
 
 struct Watcher {
@@ -82,7 +85,7 @@ pub async fn answer(request: Request<RequestBody>, node: Lasting<'_>) -> Reply {
             }
         }
     });
-    // Proxies pass the headers on with the first bytes.
+    // A keep-alive is sent at once, because proxies forward the headers only with the first bytes.
     let pieces = stream::iter([Ok(Bytes::from_static(PING))]).chain(lines).boxed();
     let mut reply = reply::with_body(StatusCode::OK, ReplyBody::Stream { pieces, bytes_left: None });
     let headers = reply.headers_mut();
@@ -124,7 +127,7 @@ impl Watcher {
         Ok(watcher)
     }
 
-    /// Waits for events, or for the time of a keep-alive.
+    /// Waits for events and returns them as lines, or returns a keep-alive when one is due.
     async fn next_lines(&mut self) -> Result<Bytes> {
         let ping_at = Instant::now() + self.ping;
         while Instant::now() < ping_at {
@@ -145,7 +148,7 @@ impl Watcher {
         Ok(Bytes::from_static(PING))
     }
 
-    /// Returns the new events of all machines. A machine that does not answer keeps them for a while.
+    /// Returns the new events of all machines. A machine that does not answer keeps its events for a while.
     async fn collect(&mut self, is_first: bool) -> Result<Vec<BucketEvent>> {
         let positions = self.positions.iter().map(|(host, position)| (*host, *position)).collect();
         let reports = self.system.ask_hosts(HostQuestion::Events(Box::new(self.watch.clone()), positions)).await;
@@ -172,7 +175,7 @@ impl Watcher {
         Ok(all)
     }
 
-    /// Fails if the node stops, or if the request would now be refused.
+    /// Fails if the node is stopping or not ready, or if the request would now be refused.
     async fn check(&mut self) -> Result<()> {
         if let Some(problem) = self.system.problems().into_iter().next() {
             return Err(S3Error::with_message(ErrorCode::ServiceUnavailable, problem));
@@ -192,7 +195,8 @@ impl Watcher {
         Ok(())
     }
 
-    /// A Deny for one bucket also holds for a watch of all.
+    /// Removes the events of buckets that deny the caller, because a Deny for one bucket also applies to a watch of all
+    /// buckets.
     async fn remove_denied(&self, events: &mut Vec<BucketEvent>) -> Result<()> {
         let buckets: BTreeSet<String> = events.iter().map(|event| event.bucket.clone()).collect();
         let access = Access::new(Action::ListenBucketNotification, AskTarget::BUCKET);
@@ -220,9 +224,9 @@ fn unavailable(why: &'static str) -> S3Error {
     S3Error::with_message(ErrorCode::ServiceUnavailable, why)
 }
 
-/// Returns a filter without an owner and a bucket.
+/// Parses the event filter from the query. The result has no owner and no bucket yet.
 fn filter(query: &Query) -> Result<EventFilter> {
-    // An expiry does not pass through a request.
+    // Lifecycle expiration cannot be watched, because no request causes it.
     let of_objects = event_names().filter(|name| !name.starts_with("s3:LifecycleExpiration:"));
     let known: Vec<&str> = of_objects.chain([BUCKET_CREATED, BUCKET_REMOVED]).collect();
     let mut events = BTreeSet::new();
@@ -240,7 +244,8 @@ fn filter(query: &Query) -> Result<EventFilter> {
     Ok(EventFilter { events, prefix: affix("prefix")?, suffix: affix("suffix")?, ..EventFilter::default() })
 }
 
-/// Unlike in a message for a target, the name of the event begins with `s3:`, and the key is not encoded.
+/// Formats events as lines of JSON. Unlike in a message for a notification target, the event's name begins with `s3:`,
+/// and the key is not encoded.
 fn lines(events: &[BucketEvent], region: &str) -> Bytes {
     let line = |event: &BucketEvent| {
         let mut record = message_of(event, "Config", event.time_ms << 16, region)["Records"][0].take();

@@ -1,5 +1,7 @@
-//! Gathers the alarms of all hosts, for the mail to admins.
-//! Owns: which host does so: that of the system group's leader or, where nothing can be stored, the first that answers.
+//! Collects the alarms of all hosts, for the mail to admins.
+//!
+//! Only one host does this: the host of the system group's leader or, while nothing can be stored, the first host that
+//! answers.
 
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ async fn keep_looking(host: &Host) {
     let mut watch = AlarmWatch::new(delay);
     loop {
         sleep((delay / 4).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        // Each disk is a node, and the one that serves requests need not be the leader.
+        // Each disk is a node, and the node that serves requests need not be the leader.
         let leader = host.roster().in_use().into_iter().find(|node| node.cluster.metadata().leads_system());
         let Some(node) = leader.or_else(|| host.roster().serving()) else { continue };
         let seen = gather(&host.parts().system, &node).await;
@@ -37,7 +39,7 @@ async fn keep_looking(host: &Host) {
     }
 }
 
-/// Returns `None` if it is another host's turn.
+/// Asks all hosts for their alarms. Returns `None` if another host is responsible for that.
 async fn gather(system: &HostSystem, node: &LocalNode) -> Option<Sighting> {
     let leads = node.cluster.metadata().leads_system();
     if !leads && !system.is_cut_off() && node.failure().is_none() {
@@ -64,7 +66,8 @@ fn sighting(reports: Vec<HostReport>) -> Sighting {
     seen
 }
 
-/// A second disk that fails is news, too. The text before the colon names the disk; the rest may change.
+/// Returns the name by which the mail tells alarms apart. A disk's alarm includes the disk, so that a second failed
+/// disk is reported, too. The text before the colon names the disk; the rest may change.
 fn name_of(alarm: &Alarm) -> String {
     match alarm.text.split(": ").next().filter(|_| alarm.name.starts_with("OnggiDrive")) {
         Some(disk) => format!("{}, {disk}", alarm.name),

@@ -1,5 +1,5 @@
-//! Alarms that a machine can tell by itself, under the names of the alerts in docs/operate/examples/alerts.yaml.
-//! Does not own: those that need a history, which Prometheus has.
+//! The alarms that a machine can evaluate by itself, named like the alerts in docs/operate/examples/alerts.yaml. Alerts
+//! that need a history of metrics are left to Prometheus.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -18,7 +18,7 @@ const FAILURE_MS: u64 = 5 * 60_000;
 const DAY_SECONDS: i64 = 86_400;
 const MAIL_LATE_SECONDS_MAX: u64 = 15 * 60;
 
-/// What the status does not have.
+/// The inputs of alarms that `Status` does not contain.
 pub struct Signs {
     pub clock: ClockStatus,
     pub certificate_end_seconds: i64,
@@ -30,7 +30,7 @@ pub struct Signs {
     pub hidden_ldap_groups: BTreeSet<String>,
 }
 
-/// Returns the urgent ones first.
+/// Returns the alarms that are firing, the most urgent first.
 pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
     use Severity::{Page, Ticket};
     let (mut alarms, now_ms) = (Vec::new(), unix_ms(SystemTime::now()));

@@ -1,6 +1,8 @@
-//! Answers requests to this process with any of its nodes that works.
-//! Owns: answers during a start: health and metrics at once, the admin API as soon as a node is open, 503 for
-//! everything else. The same while the machine's clock is far off, by which keys, sessions and links would expire.
+//! Answers the requests to this process with any of its nodes that works.
+//!
+//! During startup, health checks and metrics are answered at once, the admin API as soon as a node is open, and
+//! everything else with 503. The same applies while the machine's clock is far off, because keys, sessions and links
+//! expire by that clock.
 
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ pub struct S3Port {
     pub roster: Roster,
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
-    /// It serves only the extension's import.
+    /// Whether this listener is private, and so serves only the extension's import.
     pub is_private: bool,
 }
 
@@ -80,7 +82,7 @@ impl Api for S3Port {
             let error = S3Error::with_message(ErrorCode::ServiceUnavailable, clock::warning(clock).unwrap_or_default());
             return refusal(error, &request, &info(id, connection).id);
         }
-        // A disk that was opened again does not know at once where the groups are.
+        // A disk that was just reopened does not know the placement of the groups yet.
         match self.roster.serving().filter(|node| may_serve && node.has_place()) {
             Some(node) => match self.system.extension().filter(|extension| extension.owns(request.uri().path())) {
                 Some(extension) => {
@@ -115,14 +117,14 @@ impl Api for S3Port {
     }
 }
 
-/// The web port, which answers from the beginning of a start.
+/// The web port, which answers from the very beginning of startup.
 #[derive(Clone)]
 pub struct WebPort {
     pub roster: Roster,
     pub system: Arc<HostSystem>,
-    /// Served without a node.
+    /// The pages that are served without a node.
     pub pages: Pages,
-    /// It serves only the extension's import.
+    /// Whether this listener is private, and so serves only the extension's import.
     pub is_private: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Tells the operator what is wrong with this machine's clock, and what follows from it.
-//! Owns: the sentences, and logging them. Does not own: which time is right (`onggi_cluster::clock`).
+//! Words and logs the warnings that tell the operator what is wrong with this machine's clock, and what the effects
+//! are. `onggi_cluster::clock` decides which time is right.
 
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::roster::Roster;
 
-/// Synchronized clocks differ by milliseconds.
+/// The clock difference above which a warning is logged. Synchronized clocks differ by milliseconds.
 const AHEAD_MS_MAX: u64 = 10_000;
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const SAY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// A node that is starting has not asked the others yet, so its clock counts as right.
+/// Returns the status of this machine's clock. A node that is still starting has not compared its clock with the other
+/// nodes yet, so its clock counts as right.
 pub fn status(roster: &Roster) -> ClockStatus {
     let node = roster.serving().filter(|node| node.has_place());
     node.map_or(ClockStatus::Known { ahead_ms: 0 }, |node| node.cluster.clock().status())
@@ -28,7 +29,7 @@ pub fn ahead_ms(status: ClockStatus) -> i64 {
     }
 }
 
-/// Returns the size of a jump that is not followed yet.
+/// Returns the size of a clock jump that is not trusted yet, or 0 if there is none.
 pub fn jump_ms(status: ClockStatus) -> i64 {
     match status {
         ClockStatus::Jumped { ahead_ms, .. } => ahead_ms,

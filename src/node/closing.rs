@@ -1,5 +1,7 @@
 //! Stops the nodes of the process, without waiting for a disk that hangs.
-//! Invariant: a disk that is left open loses nothing, as in a crash. None is left open before another one is closed.
+//!
+//! Invariant: a disk that is left open loses nothing, just as in a crash. No disk is given up on until at least one
+//! other disk has been closed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +17,16 @@ use crate::local_node::LocalNode;
 use crate::options;
 use crate::roster::Roster;
 
-/// A disk is left open if a write has waited so long, because the process may soon be killed. It may only be slow.
+/// A disk is left open once a write has waited this long, because the process may soon be killed. The disk may merely
+/// be slow.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How much longer than the first one a disk may take. RocksDB's flushes are not among the writes that are timed.
+/// How much longer than the first closed disk another disk may take to close. This limit is needed because RocksDB's
+/// flushes are not among the writes that are timed.
 const LAG_MAX: Duration = Duration::from_secs(30);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Call it before any node stops: the writes need a majority of the disks. Boxed, so that this crate compiles them.
+/// Writes the pending access logs to their buckets. Call it before any node stops, because the writes need a majority
+/// of the disks. The future is boxed, so that it is compiled in this crate.
 #[inline(never)]
 pub fn deliver_access_logs(host: &Host) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
@@ -34,8 +39,8 @@ pub async fn stop_all(roster: &Roster, nodes: &LocalNodes) {
     let one_is_closed = CancellationToken::new();
     let stops: Vec<_> = roster.in_use().into_iter().map(|node| stop(node, nodes.clone(), &one_is_closed)).collect();
     let closed: Vec<Arc<LocalNode>> = join_all(stops).await.into_iter().flatten().collect();
-    // A thread that waits for a disk keeps the files of the process open after its exit. The next process needs the locks
-    // of the other disks.
+    // A thread that waits for a hung disk keeps all files of the process open after its exit. So the other disks are
+    // dropped now, because the next process needs their locks.
     if closed.len() < roster.all().len() || !roster.failures().is_empty() {
         for node in closed {
             roster.remove(&node);
@@ -44,7 +49,7 @@ pub async fn stop_all(roster: &Roster, nodes: &LocalNodes) {
     }
 }
 
-/// Returns the node if it has stopped, and no call waits for its disk.
+/// Stops a node. Returns the node if it has stopped and no I/O call is still waiting for its disk.
 async fn stop(node: Arc<LocalNode>, nodes: LocalNodes, one_is_closed: &CancellationToken) -> Option<Arc<LocalNode>> {
     let (stopping, poison) = (node.clone(), node.cluster.engine().disk().poison().clone());
     let stopped = spawn(async move { stopping.stop(&nodes).await });

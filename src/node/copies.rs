@@ -1,5 +1,8 @@
-//! Keeps a copy of a running node, such as a cloned machine, from taking the original's place when that restarts.
-//! Owns: the mark `peer/is-a-copy`. Does not own: refusing a second connection of a node (`onggi_cluster::peer`).
+//! Keeps a copy of a running node, such as a cloned machine, from taking the original's place when the original
+//! restarts.
+//!
+//! This module writes and checks the marker file `peer/is-a-copy`. `onggi_cluster::peer` refuses the second connection
+//! of a node.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,7 +12,8 @@ use onggi_base::private_file;
 use onggi_cluster::Cluster;
 use tokio::time::{Instant, sleep};
 
-/// A node that has crashed is refused too, until its old connections have been silent for some seconds.
+/// How long peers must refuse this node before it counts as a copy. A node that has crashed is refused too, until its
+/// old connections have been silent for some seconds.
 const REFUSED_FOR: Duration = Duration::from_secs(20);
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -18,7 +22,8 @@ pub fn check_not_marked(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns when other nodes have been saying for long that this one is already running, and marks the directory.
+/// Waits until other nodes have reported for `REFUSED_FOR` that this node is already running. Then marks the directory
+/// as a copy, and returns the error to exit with.
 pub async fn found_out(cluster: &Cluster, data_dir: &Path) -> Error {
     let mut since = Instant::now();
     while since.elapsed() < REFUSED_FOR {

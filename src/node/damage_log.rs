@@ -1,4 +1,4 @@
-//! Damaged files that this process has found and replaced lately, for the alarm and the metric.
+//! The damaged files that this process has recently found and replaced, for the alarm and the metric.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Long enough for somebody to look at the disk, which may be about to fail.
+/// How long an entry is kept: long enough for an operator to check the disk, which may be about to fail.
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 const ENTRIES_MAX: usize = 32;
 

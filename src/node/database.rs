@@ -1,6 +1,7 @@
-//! Replaces the damaged database of a disk that is closed (docs/internals/damage.md).
-//! Owns: asking the other nodes without a running node, the mark `peer/only-voter`, and when the old database is deleted.
-//! Does not own: what the answers allow (`onggi_cluster::recovery`).
+//! Replaces the damaged database of a closed disk (docs/internals/damage.md).
+//!
+//! This module asks the other nodes without a running node, keeps the marker file `peer/only-voter`, and decides when
+//! the old database is deleted. `onggi_cluster::recovery` decides what the answers allow.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,14 +23,15 @@ use crate::identity::{PeerFiles, identity_of};
 use crate::peers;
 use crate::roster::idle;
 
-/// Requests in progress and pinned views keep a stopped node's database open.
+/// How long to wait for a stopped node's database to close. Requests in progress and pinned views keep it open.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(45);
 const RELEASE_POLL: Duration = Duration::from_millis(50);
-/// How long the start of a machine with one disk waits for the answers of the others.
+/// How long a machine with one disk waits at startup for the answers of the other machines.
 const START_WAIT_MAX: Duration = Duration::from_secs(60);
 const START_POLL: Duration = Duration::from_secs(1);
 
-/// Returns whether the disk was closed in time. While the process has no descriptor to find that out, it waits.
+/// Waits until the disk's lock is released, and returns false on timeout. The timeout starts again while the process
+/// has no free file descriptor to test the lock.
 pub async fn is_released(data_dir: &Path) -> bool {
     let mut end = Instant::now() + RELEASE_WAIT_MAX;
     while Instant::now() < end {
@@ -37,7 +39,7 @@ pub async fn is_released(data_dir: &Path) -> bool {
         match spawn_blocking(move || disk::lock(&data_dir).map(drop)).await {
             Ok(Err(error)) if error.kind == ErrorKind::Exhausted => end = Instant::now() + RELEASE_WAIT_MAX,
             Ok(Err(error)) if error.fault() == Some(DiskFault::Locked) => {}
-            // Other errors are met again by what comes next.
+            // Any other error will occur again in the caller's next step.
             _ => return true,
         }
         sleep(RELEASE_POLL).await;
@@ -45,16 +47,17 @@ pub async fn is_released(data_dir: &Path) -> bool {
     false
 }
 
-/// Fails, and says why, if the database must not be replaced now.
+/// Asks the other nodes whether the database may be replaced now, and returns the Raft logs that would be lost. Fails
+/// with the reason if it must not be replaced.
 pub async fn ask(data_dir: &Path, peers: &Peers, node: NodeId, others: &[NodeId]) -> Result<Vec<LostLog>> {
     check_not_only_voter(data_dir)?;
     Ok(lost_logs(peers, node, others).await?)
 }
 
-/// Nothing may have the disk open. `nodes`: the other disks of this process.
+/// Replaces the database of a disk, which nothing may have open. `nodes` are the other disks of this process.
 pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let data_dir = options.data_dir.clone();
-    // Held while asking, so that the node cannot be running in another process.
+    // The lock is held while the other nodes are asked, so that this node cannot be running in another process.
     let lock = disk::lock(&data_dir)?;
     let (identity, entries) = (identity_of(&data_dir)?, PeerFiles::new(&data_dir).nodes()?);
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
@@ -69,7 +72,7 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     spawn_blocking(move || {
         let environment = Environment::real();
         StorageEngine::replace_database(&options, &environment, &lost)?;
-        // The old one is only a last resort, which must not keep the new one from being filled.
+        // The old database is only a last resort, so it is deleted if the new database needs its space.
         let (old, free) = (rocks::has_replaced(&data_dir).unwrap_or(0), environment.fs.free_bytes(&data_dir)?);
         if free < old.saturating_mul(2).saturating_add(options.reserve.store_bytes) {
             rocks::remove_replaced(&data_dir)?;
@@ -79,8 +82,8 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     .await?
 }
 
-/// After a start has failed with `error`: replaces the database of a machine's only disk, if other machines have its
-/// records. Otherwise returns the error.
+/// Handles a start that failed with `error`: replaces the damaged database of a machine's only disk, if other machines
+/// have its records. Otherwise returns the error.
 pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> Result<()> {
     let data_dir = &options.data_dir;
     let has_others = PeerFiles::new(data_dir).nodes().is_ok_and(|nodes| nodes.len() > 1);
@@ -99,8 +102,8 @@ pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> R
     }
 }
 
-/// A disk that has gone on alone has entries that the others do not even know to be missing, and a damaged database
-/// cannot tell that any more.
+/// Records in a marker file whether the disk is the only voter of a group. Such a disk has log entries that the other
+/// disks do not even know to be missing, and a damaged database could no longer reveal that.
 pub fn mark_only_voter(data_dir: &Path, is_only_voter: bool) -> Result<()> {
     let path = only_voter_path(data_dir);
     let marked = if is_only_voter { private_file::replace(&path, "") } else { private_file::remove(&path) };

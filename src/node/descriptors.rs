@@ -1,17 +1,18 @@
-//! File descriptors: raises the limit of the process, and divides it, so that clients cannot take those of the store.
+//! File descriptors: raises the limit of the process, and divides it so that client connections cannot use up the
+//! descriptors that storage needs.
 
 use std::num::NonZeroUsize;
 
 use anyhow::{Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// More is never needed, and Linux refuses more by default (`fs.nr_open`).
+/// The highest limit to ask for. More is never needed, and Linux refuses more by default (`fs.nr_open`).
 const LIMIT_MAX: u64 = 1 << 20;
-/// For the listeners, the runtime, logs and thumbnails.
+/// Descriptors reserved for the listeners, the runtime, logs and thumbnails.
 const OF_PROCESS: usize = 48;
-/// For locks, RocksDB's logs, flushes and compactions, the open extents, and snapshots.
+/// Descriptors reserved per disk for locks, RocksDB's logs, flushes and compactions, the open extents, and snapshots.
 const OF_DISK: usize = 32;
-/// Files that a disk keeps open for reads if it may: those of RocksDB, and extents.
+/// The most RocksDB table files, and below the most extents, that a disk keeps open for reads.
 const TABLES_MAX: usize = 1024;
 const EXTENTS_MAX: usize = 256;
 const TABLES_MIN: usize = 20;
@@ -20,7 +21,7 @@ const CONNECTIONS_MIN: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// Of each disk.
+    /// The number of RocksDB table files that each disk may keep open.
     pub tables: usize,
     pub extents: usize,
     pub s3_connections: NonZeroUsize,
@@ -28,7 +29,8 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Raises the soft limit to the hard one. `wanted`: connections of each listener.
+    /// Raises the soft limit to the hard limit, and divides it. `wanted` is the desired number of connections for each
+    /// listener.
     pub fn of_process(disks: usize, wanted: NonZeroUsize) -> Result<Self> {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let (soft, hard) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX).min(LIMIT_MAX));
@@ -49,7 +51,7 @@ impl Budget {
     }
 
     fn divide(limit: usize, disks: usize, wanted: NonZeroUsize) -> Result<Self> {
-        // An eighth is for what comes and goes: direct reads, and connections to other nodes and services.
+        // An eighth is reserved for short-lived descriptors: direct reads, and connections to other nodes and services.
         let usable = limit - limit / 8;
         let needed = OF_PROCESS + disks * (OF_DISK + TABLES_MIN + EXTENTS_MIN) + CONNECTIONS_MIN;
         ensure!(
@@ -59,7 +61,7 @@ impl Budget {
             (needed * 8).div_ceil(7)
         );
         let spare = usable - needed;
-        // Caches get a third, and what the connections leave.
+        // The file caches get a third of the spare descriptors, or more if the connections do not need the rest.
         let for_each_disk = (spare / 3).max(spare.saturating_sub(wanted.get().saturating_mul(2))) / disks;
         let tables = (TABLES_MIN + for_each_disk * 4 / 5).min(TABLES_MAX);
         let extents = (EXTENTS_MIN + for_each_disk / 5).min(EXTENTS_MAX);

@@ -1,5 +1,5 @@
-//! Finds the disk and the file system of a data directory, so that the status counts what fails together once,
-//! and the kind of that disk.
+//! Finds the physical disk, the file system and the kind of disk of a data directory. The status uses this to count
+//! directories that fail together only once.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,7 +12,7 @@ use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_storage_engine::disk::rotates;
 use rustix::fs::{major, minor};
 
-/// Logical volumes on encryption on a partition are three layers.
+/// The most layers of block devices to follow. A logical volume on encryption on a partition has three layers.
 const LAYERS_MAX: usize = 8;
 
 /// A line of `/proc/self/mountinfo`, as proc(5) describes it.
@@ -24,7 +24,8 @@ struct Mount<'a> {
     source: &'a str,
 }
 
-/// Returns `None` if the system does not tell. Blocks.
+/// Returns the disk and the file system of a directory, or `None` if the operating system does not reveal them. This
+/// function blocks.
 pub fn device_of(directory: &Path) -> Option<Device> {
     let mounts = String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").ok()?).into_owned();
     let mount = mount_of(&mounts, &directory.canonicalize().ok()?)?;
@@ -39,7 +40,8 @@ pub fn device_of(directory: &Path) -> Option<Device> {
     Some(Device { disk: number_for(disk), file_system: number_for(mount.number) })
 }
 
-/// A directory that does not exist yet has the kind of the one that it will be created in. Blocks.
+/// Returns the configured or detected kind of a directory's disk. A directory that does not exist yet has the kind of
+/// its nearest existing ancestor. This function blocks.
 pub fn kind_of(config: &Config, directory: &Path) -> DiskKind {
     if let Some(kind) = config.storage.kind_of(directory) {
         return kind;
@@ -64,7 +66,7 @@ pub fn warnings<'a>(directories: impl Iterator<Item = (&'a Path, Option<Device>)
     by_disk.into_values().filter(|paths| paths.len() > 1).map(warning).collect()
 }
 
-/// Of several mounts at the same place, the last one hides the others.
+/// Finds the mount that contains `path`. Of several mounts at the same mount point, the last one hides the others.
 fn mount_of<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
         let (of_mount, of_file_system) = line.split_once(" - ")?;

@@ -1,9 +1,12 @@
 //! Classifies the data directories of this process before any of them is changed.
-//! Owns: refusing what would mix data: a directory that is given twice, or one of another host or cluster. An empty one in
-//! place of a known disk is left alone.
-//! Does not own: making a directory a node (`identity`, `join`), the format of its files.
-//! Invariant: an empty directory is accepted as a new disk only if this host had no disk there, or its node was removed.
-//! Data without a node identity is accepted only in the first directory, and only if no other directory is a node.
+//!
+//! This module refuses what would mix data: a directory that is given twice, or that belongs to another host or
+//! cluster. An empty directory in place of a known disk is left alone. `identity` and `join` turn a directory into a
+//! node.
+//!
+//! Invariant: an empty directory is accepted as a new disk only if this host had no disk there, or that disk's node was
+//! removed. Data without a node identity is accepted only in the first directory, and only if no other directory is a
+//! node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,14 +24,15 @@ use crate::spare_copies;
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Directories {
-    /// Members of a cluster, in the order given.
+    /// Directories that are members of a cluster, in the order given.
     pub members: Vec<PathBuf>,
     /// Directories that become disks of this host. If there are no members, the first one creates a cluster or joins
     /// one.
     pub new: Vec<PathBuf>,
-    /// Directories that could not be read, and why. Never all of them.
+    /// Directories that cannot be used, each with the reason. At least one directory is always usable.
     pub failed: Vec<(PathBuf, Idle)>,
-    /// Those of `failed` that are empty, and the nodes that they had. The cluster may have removed these since.
+    /// The directories in `failed` that are empty, each with the node that it used to hold. The cluster may have
+    /// removed these nodes since.
     pub emptied: Vec<(PathBuf, NodeId)>,
     /// The host that the members belong to. `None` if there are no members.
     pub host: Option<HostId>,
@@ -55,8 +59,9 @@ enum Kind {
     Empty,
 }
 
-/// Classifies the directories in `given`. `replaced` are directories whose disk is lost; what they contain is new. A lost
-/// disk may also be named by its last directory, if that is not given any more.
+/// Classifies the directories in `given`. `replaced` lists the directories whose disk is lost, so that their present
+/// content counts as a new disk. A lost disk may also be named by its last directory, if that directory is no longer
+/// given.
 pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> {
     let (all, replaced) = (absolute(given)?, absolute(replaced)?);
     refuse_duplicates(&all)?;
@@ -120,8 +125,8 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
 }
 
 impl Directories {
-    /// Leaves out new directories whose disk is not mounted, unless they are in `replaced`. Fails if there is no member:
-    /// a new store would be founded on the system disk.
+    /// Leaves out new directories whose disk is not mounted, unless they are in `replaced`. Fails instead if no
+    /// directory is a member, because a new store would then be created on the system disk.
     pub fn leave_out_unmounted(&mut self, mounts: &Mounts, replaced: &[PathBuf]) -> Result<()> {
         let replaced = absolute(replaced)?;
         for path in std::mem::take(&mut self.new) {
@@ -148,8 +153,9 @@ impl Directories {
         all.filter(|path| matches!(kind_of(path), DiskKind::Ssd | DiskKind::Metadata)).count()
     }
 
-    /// New disks are added one by one. SSDs count as failure domains while they outnumber the hard disks, and the code
-    /// and the failures to tolerate that follow from that would stay. The directory that begins the host keeps its place.
+    /// Sorts the new directories so that hard disks are added first. Disks are added one by one, and SSDs count as
+    /// failure domains while they outnumber the hard disks. The erasure code and the number of failures to tolerate
+    /// that result from such a moment would persist. The directory that creates the host stays first.
     pub fn put_hard_disks_first(&mut self, kind_of: impl Fn(&Path) -> DiskKind) {
         let Some(added) = self.new.get_mut(usize::from(self.members.is_empty())..) else { return };
         added.sort_by_cached_key(|path| match kind_of(path) {
@@ -160,9 +166,11 @@ impl Directories {
     }
 }
 
-/// Returns the disks of the host by their directories. A disk that is there is known by its identity. A missing one is
-/// expected in one of the directories in `vacant`, which have no member: in its own if that is still given, and in another
-/// one if disks have changed places or the operator has named that one in `replaced`. Otherwise it keeps its last directory.
+/// Returns the disks of the host by their directories. A disk that is present is recognized by its identity.
+///
+/// A missing disk is expected in one of the `vacant` directories, which hold no member. That is its own directory if it
+/// is still given, or another directory if disks have changed places or the operator has named it in `replaced`.
+/// Otherwise the disk keeps its last directory.
 fn locate(
     members: &[(PathBuf, Member)],
     mut vacant: Vec<PathBuf>,
@@ -177,7 +185,7 @@ fn locate(
         have_moved |= before.get(path).is_none_or(|disk| disk.node != member.node.0);
         now.insert(path.clone(), KnownDisk::new(member.node, member.disk, path));
     }
-    // A disk that was away during a move lists the others at their former directories.
+    // A disk that was absent while disks changed places still lists the other disks at their former directories.
     let mut missing: Vec<(&PathBuf, &KnownDisk)> = before.iter().map(|(path, disk)| (path, *disk)).collect();
     missing.retain(|(_, disk)| members.iter().all(|(_, member)| member.node.0 != disk.node));
     missing.sort_by_key(|(path, disk)| (disk.node, !vacant.contains(path)));
@@ -189,11 +197,11 @@ fn locate(
     };
     let (in_place, mut displaced): (Vec<_>, Vec<_>) = missing.into_iter().partition(stays);
     now.extend(in_place.into_iter().map(|(path, disk)| (path.clone(), disk.clone())));
-    // Those whose directory another disk has taken cannot keep it.
+    // A missing disk whose directory another disk has taken cannot keep that directory, so it is placed first.
     displaced.sort_by_key(|(path, _)| !now.contains_key(*path));
     let is_taken = displaced.first().is_some_and(|(path, _)| now.contains_key(*path));
     vacant.retain(|path| !now.contains_key(path) && (have_moved || is_taken || replaced.contains(path)));
-    // Directories that a disk has left come before others, which may be new disks.
+    // Directories that a disk has left are preferred, because the other vacant directories may be new disks.
     vacant.sort_by_key(|path| (!before.contains_key(path), !replaced.contains(path)));
     let replaced_count = vacant.iter().filter(|path| replaced.contains(path)).count();
     if (1..displaced.len()).contains(&replaced_count) {
@@ -258,7 +266,7 @@ fn refuse_duplicates(all: &[PathBuf]) -> Result<()> {
 }
 
 fn refuse_mixed_clusters(members: &[(PathBuf, Member)]) -> Result<()> {
-    // The disks that most others agree with are taken for the right ones.
+    // The cluster and host that most disks belong to are taken as the right ones.
     let fellows = |member: &Member| {
         members.iter().filter(|(_, other)| (other.cluster, other.host) == (member.cluster, member.host)).count()
     };
@@ -289,7 +297,7 @@ fn refuse_mixed_clusters(members: &[(PathBuf, Member)]) -> Result<()> {
     Ok(())
 }
 
-/// A disk that was replaced long ago may be mounted again, in the place of its successor.
+/// Warns if a disk that was replaced long ago is mounted again, in the place of its successor.
 fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
     for (path, member) in members {
         let listed = || members.iter().filter(|(other, _)| other != path).flat_map(|(_, other)| &other.known);
@@ -304,7 +312,8 @@ fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
     }
 }
 
-/// A disk that is not mounted looks like an empty, new one.
+/// Returns the message for a known disk whose directory is empty. A disk that is not mounted looks like an empty, new
+/// disk.
 fn missing(path: &Path, disk: &KnownDisk) -> String {
     format!(
         "it was the disk of node {} and is empty: is the disk mounted? If it is lost for good, start with \
@@ -314,8 +323,8 @@ fn missing(path: &Path, disk: &KnownDisk) -> String {
     )
 }
 
-// Host file `<data-dir>/peer/host.json`, the same on every disk of a process: its disks, and their directories. It
-// distinguishes a disk that is not mounted from a new, empty directory.
+// The host file `<data-dir>/peer/host.json` lists the disks of a process and their directories, and is the same on
+// every disk. It distinguishes a disk that is not mounted from a new, empty directory.
 
 const FORMAT: u32 = 1;
 

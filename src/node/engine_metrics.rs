@@ -1,5 +1,5 @@
-//! Metrics of the cluster and the storage engine, collected when `/metrics` is read.
-//! Owns: their names and units in Prometheus. Each has the label `node`, with one value for each disk of this process.
+//! Metrics of the cluster and the storage engine, collected when `/metrics` is read. This module defines their
+//! Prometheus names and units. Each metric has the label `node`, with one value for each disk of this process.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -63,7 +63,7 @@ impl Collector for EngineMetrics {
     }
 }
 
-/// Returns counters and gauges, the same ones for every node.
+/// Returns a node's counters and gauges. Every node has the same metrics in the same order.
 fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
     let engine = node.cluster.engine();
     let chunks = engine.chunk_store().status();
@@ -294,17 +294,16 @@ impl Collector for ProcessMetrics {
     }
 }
 
-// Metrics of how far the destinations of replication rules are behind, for the buckets that nodes of this process
-// handle.
-// Owns: their names, units and number, and that labels have numbers instead of names. A bucket moves to another process
-// with its owner's group, so use the sum or the maximum over all processes.
+// Metrics of the replication lag of each rule, for the buckets that nodes of this process handle. Labels contain
+// numeric ids instead of names. A bucket moves to another process with its owner's group, so queries should use the sum
+// or the maximum over all processes.
 
 pub struct ReplicationMetrics {
     roster: Roster,
 }
 
-/// Maximum number of rules in the metrics, those that are furthest behind first. The limit exists because a monitoring
-/// system keeps every label that it has ever seen.
+/// The most rules that the metrics show, starting with the rules that lag the most. The limit exists because a
+/// monitoring system keeps every label that it has ever seen.
 const RULES_MAX: usize = 1_000;
 
 type Gauge = (&'static str, &'static str, fn(&Lag) -> u64);

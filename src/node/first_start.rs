@@ -1,7 +1,8 @@
-//! Creates the root user, its access key and its first password, which is the secret of the key, at the first start.
-//! Replaces the key and the password at a start after `onggi recover root`.
-//! Invariant: the file is written before the cluster knows the key, so that the next start completes an interrupted
-//! one.
+//! Creates the root user at the first start, with an access key and a first password, which is the secret of that key.
+//! At the start after `onggi recover root`, it replaces the key and the password.
+//!
+//! Invariant: the credentials file is written before the cluster knows the key, so that the next start completes an
+//! interrupted start.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,13 +21,14 @@ use onggi_services::{Error, ErrorKind, KeyPair, Services};
 const RETRY: Duration = Duration::from_secs(1);
 
 pub struct RootKey {
-    /// `None` if they were given by the environment at an earlier start.
+    /// Root's credentials, or `None` if they were given in the environment at an earlier start.
     pub credentials: Option<KeyPair>,
-    /// Whether they were created at this start, and so are shown.
+    /// Whether the credentials were created at this start, and so are shown to the operator.
     pub created: bool,
 }
 
-/// Stores new credentials in the first of `data_dirs`. Waits for a majority as long as it takes.
+/// Makes sure that the root user exists, and stores new credentials in the first of `data_dirs`. Waits for a majority
+/// as long as it takes.
 pub async fn prepare(
     services: &Services,
     cluster_name: &str,
@@ -86,7 +88,8 @@ async fn attempt(services: &Services, cluster_name: &str, data_dirs: &[PathBuf])
     let Some(credentials) = found.or(created) else { return Ok(RootKey { credentials: None, created: false }) };
     let initialized = identity.initialize(cluster_name, &credentials).await.context("create user root")?;
     if initialized == Initialized::Now || is_known(identity, &credentials).await {
-        // Allows root to sign in to the web page. Repeated at each start, because the previous one may have ended here.
+        // The password lets root sign in to the web page. This is repeated at each start, because the previous start
+        // may have been interrupted here.
         let secret = credentials.secret.clone();
         services.accounts.set_first_password(UserId::ROOT, secret).await.context("give the root user a password")?;
     }
@@ -126,7 +129,8 @@ async fn good_credentials(identity: &IdentityService, data_dirs: &[PathBuf]) -> 
     None
 }
 
-/// Replaces credentials in `data_dir` that are not root's by those of another disk that are. Returns the file if it did.
+/// Replaces invalid root credentials in `data_dir` by a valid copy from another disk. Returns the path of the file if
+/// it was replaced.
 pub async fn scrub_root_credentials(
     services: &Services,
     data_dirs: &[PathBuf],
@@ -138,7 +142,7 @@ pub async fn scrub_root_credentials(
     if !path.exists() {
         return Ok(None);
     }
-    // First, so that a cluster which does not answer makes no file look damaged.
+    // A good copy is looked for first, so that no file counts as damaged merely because the cluster does not answer.
     let Some(good) = good_credentials(identity, data_dirs).await else { return Ok(None) };
     if let Some(here) = here
         && ((&here.access_key, &here.secret) == (&good.access_key, &good.secret) || are_roots(identity, &here).await)
@@ -154,8 +158,8 @@ async fn are_roots(identity: &IdentityService, given: &KeyPair) -> bool {
     known.is_ok_and(|known| known.secret == given.secret && known.principal.user == UserId::ROOT)
 }
 
-/// Returns whether the given credentials are root's, and warns if not. They only take effect at the first start, so
-/// requests with others would be refused without an explanation.
+/// Returns whether the given credentials are root's, and warns if not. Given credentials only take effect at the first
+/// start, so without the warning, requests with different ones would be refused with no explanation.
 async fn is_known(identity: &IdentityService, given: &KeyPair) -> bool {
     let known = are_roots(identity, given).await;
     if !known {
@@ -168,14 +172,14 @@ async fn is_known(identity: &IdentityService, given: &KeyPair) -> bool {
     known
 }
 
-// Master key, which encrypts secrets at rest and is the same on all nodes of a cluster.
-// Owns: where the key comes from. Without it, nobody can read the secrets on the disk.
+// Loading the master key, which encrypts secrets at rest and is the same on all nodes of a cluster. Without it, nobody
+// can read the secrets on the disk.
 
 pub const VARIABLE: &str = "ONGGI_MASTER_KEY";
 
 /// Returns the key from the environment, or else from the first disk that has it, so that no single disk is
-/// indispensable. At the first start of a cluster, creates the key on the first disk. `has_secrets`: the disks have some
-/// that only the old key opens.
+/// indispensable. At the first start of a cluster, creates the key on the first disk. `has_secrets` says that the disks
+/// hold secrets which only the existing key decrypts, so a missing key is an error.
 pub fn load_or_create<'a>(data_dirs: impl Iterator<Item = &'a Path> + Clone, has_secrets: bool) -> Result<MasterKey> {
     for data_dir in data_dirs.clone() {
         if let Some(key) = find(data_dir)? {

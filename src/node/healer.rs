@@ -1,9 +1,11 @@
-//! Brings a disk back without an operator, after a shortage of the process, a lack of space, a hang, or damage in its
-//! database (docs/internals/damage.md).
-//! Owns: when a disk is closed and opened again, and when its small files are scrubbed.
-//! Does not own: disks that have failed themselves (`host`), replacing a database (`database`).
-//! Invariant: a disk on which a sync has failed is never opened again by this process. A damaged disk that works is
-//! closed only once the others have said that they can do without it.
+//! Brings a disk back into use without an operator, after the process ran out of resources, the disk ran out of space
+//! or hung, or its database was damaged (docs/internals/damage.md).
+//!
+//! This module decides when a disk is closed and reopened, and when its small files are scrubbed. `host` handles disks
+//! that have failed for good, and `database` replaces a database.
+//!
+//! Invariants: a disk on which a sync has failed is never opened again by this process. A damaged disk that still works
+//! is closed only after the other nodes have confirmed that they can do without it.
 
 mod flapping;
 
@@ -28,18 +30,21 @@ use crate::roster::idle::Idle;
 use crate::{database, small_files};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause between attempts doubles from the first to the second.
+/// The pause between attempts starts at `PAUSE_MIN` and doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A shortage may be over at any moment, and an attempt costs little.
+/// The longest pause after the process ran out of resources. Such a shortage may end at any moment, and an attempt
+/// costs little.
 const SHORTAGE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-/// A disk whose write has waited so long may be part of the same stall as one that has failed by it.
+/// A disk counts as stalled once a write has waited this long. It may then be part of the same stall that has made
+/// another disk fail.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
-/// How long disks without a majority wait for a disk that has answered again to be closed, before they go on alone.
+/// How long to wait for a disk that answers again to close. After that, the other disks take over if they lack a
+/// majority.
 const CLOSING_MAX: Duration = Duration::from_secs(5);
 
-/// Looks after all disks of the process, until `stop`.
+/// Runs a healer for each disk of the process, until `stop`.
 pub async fn run(host: Host, stop: CancellationToken) {
     let data_dirs = host.parts().config.data_dirs().into_iter().filter_map(|path| std::path::absolute(path).ok());
     let healers = data_dirs.map(|data_dir| Healer::new(host.clone(), data_dir).run());
@@ -52,14 +57,14 @@ struct Healer {
     data_dir: PathBuf,
     pause: Duration,
     next_attempt: Instant,
-    /// Of the database. A disk that damages it again and again gets a pause.
+    /// Recent replacements of the database. They are suspended for a disk that damages its database again and again.
     replacements: RecentEvents,
     hangs: Hangs,
-    /// Set once the node has run in this process.
+    /// The node's id, which is set once the node has run in this process.
     number: Option<NodeId>,
-    /// What is on the disk, if known.
+    /// The state of the `peer/only-voter` marker on the disk, if known.
     is_only_voter: Option<bool>,
-    /// The start of the last scrub that the small files were part of.
+    /// The start time of the last scrub for which the small files were checked.
     scrubbed_ms: Option<u64>,
 }
 
@@ -79,14 +84,14 @@ impl Healer {
         }
     }
 
-    /// Returns when only an operator can help.
+    /// Monitors the disk, and returns when only an operator can help.
     async fn run(mut self) {
         loop {
             let goes_on = match self.host.roster().find(&self.data_dir) {
                 Some(node) if node.has_only_hung() => self.await_return(node).await,
                 Some(node) if node.is_in_use() => self.look_after(node).await,
                 Some(given_up) => {
-                    // A call that hung has failed in the end.
+                    // The disk was given up. If it had hung, the pending call has finally failed.
                     if given_up.cluster.engine().disk().poison().hangs() {
                         self.host.go_on_without(given_up.number());
                     }
@@ -100,13 +105,13 @@ impl Healer {
         }
     }
 
-    /// Opens a disk that has failed by a hang again, once all its calls have ended without an error. If that is not
-    /// possible, the other disks take over where they have to.
+    /// Reopens a disk that failed because it hung, once all its pending calls have ended without an error. If that is
+    /// not possible, the other disks take over where necessary. Returns false if the healer should stop.
     async fn await_return(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
         sleep(LOOK_INTERVAL).await;
         let (number, parts) = (node.number(), self.host.parts());
-        // A takeover counts on the disk staying closed.
+        // A takeover relies on this disk staying closed.
         let is_restarting = || parts.system.restart().is_cancelled();
         if is_restarting() {
             return false;
@@ -126,7 +131,7 @@ impl Healer {
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);
-        // A request that began on this node keeps its disk open, a download for any time.
+        // A request that began on this node keeps its disk open, and a download may do so for any length of time.
         while !is_restarting() && timeout(CLOSING_MAX, database::is_released(&self.data_dir)).await != Ok(true) {
             self.host.go_on_without(number);
         }
@@ -152,7 +157,8 @@ impl Healer {
         true
     }
 
-    /// Returns `false` only if all other disks of the cluster work, and all groups have a majority without this one.
+    /// Returns whether the cluster needs this node. It is false only if all other disks of the cluster work, and all
+    /// groups have a majority without this node.
     fn is_needed(&self, number: NodeId) -> bool {
         let mut others = self.host.roster().all();
         others.retain(|other| other.number() != number);
@@ -189,7 +195,7 @@ impl Healer {
         };
         let (number, parts) = (node.number(), self.host.parts());
         self.number = Some(number);
-        // In this order, so that a request which finds no node knows to wait.
+        // The reason is reported before the node is removed, so that a request which finds no node knows to wait.
         self.host.report_idle(&self.data_dir, idle);
         self.host.roster().remove(&node);
         parts.nodes.close(number);
@@ -239,7 +245,8 @@ impl Healer {
         let _turn = self.host.parts().healing.clone().lock_owned().await;
         let Err(obstacle) = database::ask(&self.data_dir, &node.peers, node.number(), &others).await else {
             node.cluster.hand_over(HAND_OVER_MAX).await;
-            // From now on, other damaged disks of this process miss its answer, and stay.
+            // From now on this node does not answer, so other damaged disks of this process cannot rely on it, and stay
+            // open.
             self.host.parts().nodes.close(node.number());
             return Some(Idle {
                 why: format!("it gets a new database: {damage}"),
@@ -255,7 +262,8 @@ impl Healer {
         None
     }
 
-    /// Makes one attempt, if the disk is out of use for a reason that can be cured.
+    /// Makes one attempt to reopen the disk, if it is out of use for a recoverable reason. Returns whether the healer
+    /// should continue.
     async fn bring_back(&mut self) -> bool {
         let is_due = Instant::now() >= self.next_attempt;
         let Some(idle) = self.host.roster().why_idle(&self.data_dir).filter(|idle| is_due && idle.is_recoverable())
@@ -280,7 +288,8 @@ impl Healer {
             }
         }
         self.back_off(if is_damaged { PAUSE_MAX } else { SHORTAGE_PAUSE_MAX });
-        // Even with the damaged database, if that opens: most of it can be read, and its votes count.
+        // The disk is reopened even with a damaged database, if that opens: most of it can be read, and its votes
+        // count.
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
@@ -296,14 +305,16 @@ impl Healer {
         true
     }
 
-    /// Only for a disk that was in use: one that was not may have gone on alone.
+    /// Lets the other disks take over, but only if this disk was in use in this process. Otherwise it may have
+    /// continued alone, and have writes that the others lack.
     fn go_on_without_it(&mut self) {
         if let Some(number) = self.number.take() {
             self.host.go_on_without(number);
         }
     }
 
-    /// Partly at random, so that the damaged disks of two machines do not keep closing at the same moment.
+    /// Schedules the next attempt. The pause is partly random, so that the damaged disks of two machines do not keep
+    /// closing at the same moment.
     fn back_off(&mut self, pause_max: Duration) {
         self.pause = self.pause.min(pause_max);
         self.next_attempt = Instant::now() + self.pause.mul_f64(rand::random_range(0.5..1.0));
@@ -312,7 +323,7 @@ impl Healer {
 
     async fn keep_files(&mut self, node: &Arc<LocalNode>) {
         let (has_all_groups, is_only_voter) = (node.has_all_groups(), node.cluster.is_only_voter());
-        // Groups that are not open yet may need the mark.
+        // The marker is only removed once all groups are open, because a group that is not open yet may need it.
         if self.is_only_voter != Some(is_only_voter) && (is_only_voter || has_all_groups) {
             let data_dir = self.data_dir.clone();
             let marked = spawn_blocking(move || database::mark_only_voter(&data_dir, is_only_voter)).await;

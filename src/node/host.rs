@@ -1,7 +1,9 @@
-//! Disks of this process, each of which runs as a node of its own.
-//! Owns: which of them start and in which order, adding new ones, marking failed ones, the files that all have.
-//! Does not own: classifying directories (`directories`), starting a single node (`local_node`).
-//! Invariant: a disk that fails does not stop the others. The process has at least one node, or does not start.
+//! The disks of this process, each of which runs as a node of its own.
+//!
+//! This module decides which disks start and in which order, adds new disks, marks failed ones, and writes the files
+//! that every disk has. `directories` classifies the directories, and `local_node` starts a single node.
+//!
+//! Invariants: a disk that fails does not stop the others. The process has at least one node, or does not start.
 
 mod split_brain;
 
@@ -45,22 +47,25 @@ use crate::takeover::Outdated;
 use crate::witness::Witness;
 use crate::{closing, join, master_key, member, options, takeover};
 
-/// How often the host file is compared with the disks in use. A disk that fails is noticed at once.
+/// How often the host file is compared with the disks in use. A failed disk is noticed at once, regardless of this
+/// interval.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Interval if there is only one disk. It is never marked failed, so only the host file may change.
+/// Replaces `WATCH_INTERVAL` if there is only one disk. That disk is never marked failed, so only the host file may
+/// change.
 const WATCH_ALONE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a start waits for the other nodes of this process once one of them has its place in the cluster.
+/// How long startup waits for the other nodes of this process once one of them is ready to serve requests.
 const OTHERS_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Pause between attempts to add a disk.
 const ADD_RETRY: Duration = Duration::from_secs(2);
 
-/// How often it is checked whether the node of a disk that was declared lost can leave the cluster.
+/// How often to check whether the node of a disk that was declared lost can be removed from the cluster.
 const REMOVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Space for the log of a disk that another program has filled. A request to delete takes a few hundred bytes.
+/// Space that is reserved for the log, in case another program fills the disk. A delete request takes a few hundred
+/// bytes.
 const JOURNAL_BYTES: u64 = 16 << 20;
 
 /// Components that all nodes of the process use.
@@ -75,11 +80,12 @@ pub struct HostParts {
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
     pub roster: Roster,
-    /// `None` if the operator has named a certificate.
+    /// The local certificate authority, or `None` if the operator has configured a certificate.
     pub authority: Option<AuthorityFiles>,
-    /// Set when the first disk is open.
+    /// The master keys, which are set when the first disk is open.
     pub key: OnceLock<MasterKeys>,
-    /// Held while it is decided whether a damaged disk is closed, so that two do not count on each other.
+    /// A lock that is held while deciding whether to close a damaged disk, so that two damaged disks do not each rely
+    /// on the other.
     pub healing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -97,12 +103,12 @@ impl HostParts {
     }
 }
 
-/// Cheap to clone.
+/// The handle to all disks of this process. It is cheap to clone.
 #[derive(Clone)]
 pub struct Host {
     parts: Arc<HostParts>,
     directories: Arc<Directories>,
-    /// The nodes from which the others are taking over.
+    /// The nodes that must stay closed because the other disks are taking over from them.
     closed: Arc<RwLock<BTreeSet<NodeId>>>,
     outdated: Arc<RwLock<Outdated>>,
 }
@@ -149,7 +155,8 @@ impl Host {
         let _first = host.parts.key.set(key);
         let is_majority = 2 * opened.len() > directories.disks.len();
         let reason = |(data_dir, error): (PathBuf, anyhow::Error)| match idle::fault_of(&error) {
-            // The others go on alone rather than wait for space, so this disk must stay closed.
+            // Without a majority, the other disks take over rather than wait for free space, so this disk must stay
+            // closed.
             Some(DiskFault::NoSpace) if !is_majority => (data_dir, Idle::new(format!("{error:#}"))),
             _ => (data_dir, Idle::from(&error)),
         };
@@ -186,7 +193,8 @@ impl Host {
         }
     }
 
-    /// Lets the disks that could be opened go on without the others, where that is due. Returns those that must stay closed.
+    /// Lets the disks that could be opened take over from the missing disks, if a takeover is due. Returns the nodes
+    /// that must stay closed.
     async fn take_over(
         &self,
         opened: &[OpenDisk],
@@ -202,7 +210,8 @@ impl Host {
             (Witness::of(first.engine.disk().identity().cluster, host), takeover::reports(opened).await);
         split_brain::check(opened, &reports).await?;
         self.compare_logs(reports.clone());
-        // Another process might take over with a disk that it holds.
+        // A locked disk counts as one that may return, because the process that holds it might use it for a takeover of
+        // its own.
         let may_return = |idle: &Idle| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
         if !has_late_disks && !failures.iter().any(|(_, idle)| may_return(idle)) {
             let here: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
@@ -215,13 +224,13 @@ impl Host {
         takeover::carry_out(opened, reports, declared_lost, &witness).await
     }
 
-    /// Finds the disks that have missed a takeover, so that they begin none before they have caught up.
+    /// Finds the disks that have missed a takeover, so that they do not begin a takeover before they have caught up.
     pub fn compare_logs(&self, reports: Vec<DiskReport>) {
         self.outdated.write().add(reports);
     }
 
-    /// Returns when a node can serve requests, and the others can, too, or take too long. They start concurrently,
-    /// because each may wait for the others.
+    /// Waits until one node can serve requests, and the other nodes either can too or have taken too long. The nodes
+    /// start concurrently, because each may wait for the others.
     pub async fn take_places(&self, arriving: Vec<StartingNode>) -> Result<()> {
         let mut arrivals = JoinSet::new();
         for node in arriving {
@@ -257,15 +266,15 @@ impl Host {
         })
     }
 
-    /// Opens the disk of a member that is not in use, and takes it in.
+    /// Opens a member's disk that is not in use, and starts its node.
     pub async fn reopen(&self, data_dir: &Path) -> Result<()> {
-        // An empty directory would found a cluster.
+        // Opening an empty directory would create a new cluster.
         ensure!(join::is_member(data_dir)?, "it is empty: is the disk mounted?");
         let disk = OpenDisk::open(&self.parts, data_dir).await?;
         self.take_in(disk).await
     }
 
-    /// Runs the node of a member's disk. It takes its place in the background, as at a start.
+    /// Starts the node of a member's disk. The node becomes ready in the background, as it does at startup.
     pub async fn take_in(&self, disk: OpenDisk) -> Result<()> {
         let (host, arriving) = (self.clone(), LocalNode::open(&self.parts, disk).await?);
         self.parts.this_host.note_returned(arriving.node.number());
@@ -292,7 +301,7 @@ impl Host {
         Ok(data_dirs)
     }
 
-    /// Returns whether one disk of several is left.
+    /// Returns whether only one of several disks is still in use.
     pub fn goes_on_alone(&self) -> bool {
         self.parts.roster.in_use().len() == 1 && self.directories.disks.len() > 1
     }
@@ -322,7 +331,7 @@ impl Host {
     }
 
     /// Returns the empty directories whose node was removed while this process was not running, so that the host file
-    /// still lists it. Ask only at the start: after a later removal, the new disk is not mounted yet.
+    /// still lists it. Call it only at startup: after a later removal, the new disk is not mounted yet.
     fn in_place_of_removed(&self) -> Vec<&PathBuf> {
         let Some(serving) = self.parts.roster.serving() else { return Vec::new() };
         let removed = self.directories.emptied.iter().filter(|(_, node)| is_removed(&serving, *node));
@@ -355,7 +364,7 @@ impl Host {
             || placement.volumes.values().any(|volume| volume.nodes().any(|other| other == node));
         let state = match record.state {
             NodeState::Removed => return Ok(true),
-            // The disk is in another machine.
+            // The node is up, so its disk is in another machine.
             _ if serving.cluster.is_up(node) => return Ok(false),
             NodeState::Active => NodeState::Draining,
             NodeState::Draining if is_needed => return Ok(false),
@@ -372,7 +381,8 @@ impl Host {
             let membership = beside.cluster.membership().context("the node is not a member of a cluster")?;
             let (config, bound) = (&self.parts.config, self.parts.bound);
             if let Some(file) = self.file() {
-                // The next start must know that the disk is one of this host, even if the process ends before all are listed.
+                // The next start must know that the disk belongs to this host, even if the process ends before every
+                // host file lists it.
                 file.keep(data_dir)?;
             }
             let node =
@@ -387,7 +397,7 @@ impl Host {
         Ok(())
     }
 
-    /// Marks disks failed while others work, and keeps the files of the host on all of them, until `stop`.
+    /// Until `stop`, marks disks as failed as long as another disk works, and keeps the host's files on all disks.
     pub async fn watch(self, stop: CancellationToken) {
         let mut kept = None;
         let mut writing: Option<Task<()>> = None;
@@ -420,8 +430,8 @@ impl Host {
             tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
             node.mark_failed(&self.parts.nodes, why);
             let (nodes, lost) = (self.parts.nodes.clone(), node.number());
-            // The kernel lets no process start again while one of its threads waits for a disk, and until then it would
-            // answer nothing. So `healer` decides when the calls have ended.
+            // After a hang, the process must not restart yet: the kernel does not let it while one of its threads waits
+            // for a disk, and meanwhile it would answer nothing. So `healer` decides once the pending calls have ended.
             if !node.has_only_hung() {
                 self.go_on_without(lost);
             }
@@ -429,7 +439,7 @@ impl Host {
         }
     }
 
-    /// Starts the process again if the disks that are left have to take over.
+    /// Restarts the process if the remaining disks have to take over from the `failed` node.
     pub fn go_on_without(&self, failed: NodeId) {
         let survivors = self.up_to_date();
         let Some(lost) = takeover::lost_half(&survivors, failed) else { return };
@@ -445,7 +455,7 @@ impl Host {
         }
     }
 
-    /// Returns the working nodes that have everything that they have confirmed, and have missed no takeover.
+    /// Returns the working nodes that hold everything that they have acknowledged, and have missed no takeover.
     fn up_to_date(&self) -> Vec<Arc<LocalNode>> {
         let mut nodes = self.parts.roster.in_use();
         let outdated = self.outdated.read();
@@ -457,7 +467,7 @@ impl Host {
     pub async fn keep_witness(self, stop: CancellationToken) {
         let mut kept = BTreeSet::new();
         while stop.run_until_cancelled(sleep(WATCH_INTERVAL)).await.is_some() {
-            // A node gets its place only from a majority.
+            // A node only becomes ready with the help of a majority, so a ready node is current.
             let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.has_place()).collect();
             let current: BTreeSet<NodeId> = nodes.iter().map(|node| node.number()).collect();
             let Some(first) = nodes.first().filter(|_| current != kept) else { continue };
@@ -472,7 +482,8 @@ impl Host {
         }
     }
 
-    /// Lets the next start use the disks again that this one has left closed, once that is safe.
+    /// Completes a takeover once that is safe, so that the next start can use the disks that this start has left
+    /// closed.
     pub async fn finish_takeover(self, stop: CancellationToken) {
         let closed = self.closed.read().clone();
         if !closed.is_empty() {
@@ -507,7 +518,8 @@ impl Host {
         self.parts.roster.in_use().iter().map(|node| node.data_dir.clone()).collect()
     }
 
-    /// Unless `healer` brings it back, a disk that cannot be opened has failed until the next start, so nobody waits for it.
+    /// Reports a disk that cannot be opened. Unless `healer` can bring it back, it is marked failed until the next
+    /// start, so that nothing waits for it.
     pub fn leave_out(&self, data_dir: &Path, idle: Idle) {
         if !idle.is_recoverable() {
             let known = self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir);
@@ -533,7 +545,7 @@ fn is_removed(seen_by: &LocalNode, node: NodeId) -> bool {
     seen_by.cluster.placement().nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed)
 }
 
-/// Stores what belongs to the host on each disk, so that any of them may be lost.
+/// Stores the host's files on each disk, so that any disk may be lost.
 fn keep_everywhere(file: Option<HostFile>, authority: Option<AuthorityFiles>, data_dirs: &[PathBuf]) {
     let Some(file) = file else { return };
     for data_dir in data_dirs {

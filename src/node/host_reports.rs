@@ -1,5 +1,6 @@
-//! Asks all machines for their status or their recent requests (`HOST_REPORT`), and answers for this one.
-//! Questions and answers are the JSON of the admin API, so releases understand each other as its clients do.
+//! Asks all machines for their status or their recent requests (`HOST_REPORT`), and answers for this machine. Questions
+//! and answers use the JSON of the admin API, so different releases are as compatible with each other as they are with
+//! its clients.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -67,7 +68,8 @@ fn answer(system: &HostSystem, host: u64, question: &HostQuestion) -> HostAnswer
     }
 }
 
-/// The reference is weak, because the system has the nodes that have this handler.
+/// Returns the handler for `HOST_REPORT`. The reference is weak to avoid a cycle: the system holds the nodes, which
+/// hold this handler.
 pub fn handler(system: Weak<HostSystem>) -> impl Handler {
     move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
         let answered = system.upgrade().and_then(|system| {

@@ -1,8 +1,9 @@
-//! Identity of this node, which is determined before the cluster starts and never changes.
-//! Owns: creating a cluster, and deciding whether a data directory belongs to a member or a founder, or must not be
-//! started.
-//! Does not own: joining (`join`), the format of the files (`files`).
-//! Invariant: a directory in which a join was begun never founds a cluster; a node number stays with its disk.
+//! The identity of this node, which is determined before the cluster starts and never changes.
+//!
+//! This module creates a cluster, and decides whether a data directory belongs to a member or a founder, or must not be
+//! started. `join` joins a cluster, and `files` defines the format of the files.
+//!
+//! Invariants: a directory in which a join was begun never founds a cluster. A node number stays with its disk.
 
 mod files;
 
@@ -22,15 +23,16 @@ use onggi_storage_engine::disk;
 
 pub use files::{NewIdentity, PeerFiles};
 
-/// Two thirds of the lifetime of a certificate.
+/// The age at which a certificate is renewed: two thirds of its lifetime.
 const RENEW_AFTER_MS: u64 = 243 * 24 * 60 * 60 * 1000;
 
 pub struct EstablishedIdentity {
     pub identity: NodeIdentity,
-    /// The authority of the cluster that this node founded. It is sent to the cluster at every start, until it is
-    /// recorded.
+    /// The certificate authority of the cluster, if this node founded it. It is sent to the cluster at every start,
+    /// until the cluster has recorded it.
     pub founding: Option<AuthorityRecord>,
-    /// Whether the master key is still that of the cluster. With another one, encrypted data would be read as garbage.
+    /// Whether the master key is still the cluster's key. With a different key, encrypted data would be read as
+    /// garbage.
     pub has_cluster_key: bool,
     /// Addresses of the other nodes as far as this disk knows them: from the file, or else from its records.
     pub peers: BTreeMap<NodeId, PeerEntry>,
@@ -149,7 +151,8 @@ fn renewed(files: &PeerFiles, identity: NodeIdentity, issued_ms: u64, disk: &Ope
     }
 }
 
-/// One from the future was issued by a wrong clock, and nodes of earlier releases refuse it.
+/// Returns whether a certificate must be renewed. A certificate from the future is renewed too: it was issued by a
+/// wrong clock, and nodes of earlier releases refuse it.
 pub fn is_renewal_due(issued_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(issued_ms) > RENEW_AFTER_MS || issued_ms.saturating_sub(now_ms) > FAR_OFF_MS
 }
@@ -160,8 +163,8 @@ pub fn peers_of(nodes: &[NodeRecord]) -> impl Iterator<Item = (NodeId, PeerEntry
     members.map(|record| (record.node, PeerEntry { address: record.peer_address.clone(), disk: record.disk }))
 }
 
-/// Fails if the disk already knows that the node was removed. Otherwise the node would wait long for others that do not
-/// answer it.
+/// Fails if the disk already knows that the node was removed. Otherwise the node would wait a long time for peers that
+/// do not answer it.
 fn check_not_removed(node: Option<&NodeRecord>) -> Result<()> {
     match node {
         Some(node) if node.state == NodeState::Removed => bail!(

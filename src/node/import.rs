@@ -1,5 +1,5 @@
-//! The last step of a start whose extension has data to import.
-//! Owns: the listeners on loopback that serve only this import, and what waits for its end: the setup, and readiness.
+//! The last step of startup if the extension has data to import. It runs loopback listeners that serve only this
+//! import. The setup and readiness wait until the import has ended.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const DISKS_POLL: Duration = Duration::from_millis(100);
 pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
     let HostParts { config, system, metrics, roster, .. } = host.parts();
     let Some(extension) = system.extension().filter(|_| system.is_importing()) else { return Ok(()) };
-    // Otherwise the first disk would get the data alone.
+    // The import waits for the new disks, because otherwise the first disk would get all the data.
     let begun = Instant::now();
     while host.is_adding_disks() && begun.elapsed() < DISKS_WAIT_MAX {
         sleep(DISKS_POLL).await;

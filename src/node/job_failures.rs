@@ -1,5 +1,5 @@
-//! Shows the failures of background jobs: as the text of an alarm, and as a metric.
-//! Does not own: counting them (`onggi_storage_engine::jobs`).
+//! Reports the failures of background jobs, as the text of an alarm and as a metric. `onggi_storage_engine::jobs`
+//! counts them.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use prometheus_client::metrics::counter::ConstCounter;
 /// How long a failure keeps the alarm firing. The alert rule for Prometheus has the same window.
 const ALARM_WINDOW: Duration = Duration::from_secs(60 * 60);
 
-/// Returns `None` if no job has failed recently. The message of a panic may quote user data, so only the log has it.
+/// Returns the text of the alarm, or `None` if no job has failed recently. The message of a panic may quote user data,
+/// so it appears only in the log.
 pub fn alarm_text() -> Option<String> {
     let mut failed = Vec::new();
     for (name, failures) in jobs::failures() {

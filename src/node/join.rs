@@ -1,7 +1,8 @@
 //! Makes an empty data directory a member of a cluster.
-//! Owns: the order of the steps. An interrupted join continues when the command is repeated: the disk, its id and the
-//! key are kept, and the cluster assigns the same node to the same token and disk.
-//! Does not own: sending the request (the caller provides this), the decisions of the cluster.
+//!
+//! An interrupted join continues when the command is repeated: the disk, its id and the key are kept, and the cluster
+//! assigns the same node to the same token and disk. The caller provides the function that sends the request, and the
+//! cluster decides whether to accept it.
 
 use std::path::Path;
 use std::time::Duration;
@@ -63,7 +64,7 @@ pub async fn join(
     check_unused(data_dir, &files, &invited.cluster)?;
     std::fs::create_dir_all(data_dir).with_context(|| format!("create {}", data_dir.display()))?;
     files.begin_join(&invited.cluster)?;
-    // Kept open until the node is a member, because two processes must not join with the same disk.
+    // The disk stays open until the node is a member, because two processes must not join with the same disk.
     let no_reserve = Reserve { store_bytes: 0, change_bytes: 0, vote_bytes: 0 };
     let disk = Disk::open(data_dir, &Environment::real(), Some(invited.cluster), no_reserve)
         .with_context(|| format!("initialize the disk in {}", data_dir.display()))?;
@@ -121,13 +122,14 @@ pub struct RetryPolicy {
 }
 
 impl Default for RetryPolicy {
-    /// An election takes a second or two, and a member may just be starting.
+    /// Retries for about ten seconds, because an election takes a second or two, and a member may just be starting.
     fn default() -> Self {
         Self { rounds_max: 10, pause: Duration::from_secs(1) }
     }
 }
 
-/// Fails at once if the cluster refuses the request, because other members would refuse it, too.
+/// Sends the request to each member in turn until one answers. Fails at once if a member refuses it, because the other
+/// members would refuse it, too.
 pub async fn ask(
     members: &[HostPort],
     request: &Bytes,
@@ -152,8 +154,8 @@ pub async fn ask(
     bail!("no member answers: {}", failures.join("; "))
 }
 
-/// All other errors may be temporary. A request with an unknown outcome can be repeated: the same token with the same
-/// disk results in the same node.
+/// Returns whether an error is permanent. All other errors may be temporary. A request with an unknown outcome can be
+/// repeated, because the same token with the same disk results in the same node.
 fn is_final(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::Corrupt)
 }

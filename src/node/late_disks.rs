@@ -1,7 +1,8 @@
-//! Lets the process start without a disk that hangs, and takes the disk in when it answers (docs/internals/storage.md).
-//! Owns: how long a start waits for a disk.
-//! Invariant: a late disk is never taken for lost, so no takeover begins or goes on without it. The start goes on only
-//! with most of the disks, which include one of any half that has gone on alone.
+//! Lets the process start without a disk that hangs, and adds the disk when it answers (docs/internals/storage.md).
+//! This module decides how long startup waits for a disk.
+//!
+//! Invariants: a late disk never counts as lost, so no takeover begins or continues without it. Startup continues only
+//! with a majority of the disks, which always includes a disk of any half that has continued alone.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,14 +23,14 @@ use crate::local_node::OpenDisk;
 use crate::roster::idle::{self, Idle};
 use crate::{database, first_start, small_files, takeover};
 
-/// How long a step of the start waits for the remaining disks after another disk has ended it. A late disk raises the
-/// alarm of a failed one, so it gets as long as a write does before its disk fails.
+/// How long a step of startup waits for the remaining disks after another disk has finished it. A late disk raises the
+/// same alarm as a failed disk, so it gets as much time as a write gets before its disk fails.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Why a late disk is not in use.
 pub const WHY: &str = "it does not answer yet, and will be used when it does: check the disk and its cable";
 
-/// Something for each of some data directories.
+/// A value for each of several data directories.
 type OfDisks<T> = Vec<(PathBuf, T)>;
 
 pub struct LateDisk {
@@ -38,10 +39,10 @@ pub struct LateDisk {
 }
 
 enum Awaited {
-    /// Its small files, so it is not known yet whose disk it is.
+    /// The disk's small files are still being read, so it is not known yet which node it belongs to.
     Files(Task<()>),
     Engine(Task<Result<OpenDisk>>),
-    /// A process that was stopped while the disk hung keeps its lock until the disk answers.
+    /// The disk is locked. A process that was stopped while the disk hung keeps its lock until the disk answers.
     Lock,
 }
 
@@ -68,7 +69,8 @@ pub async fn classify(
     Ok((classified(&ended)?, late.collect()))
 }
 
-/// Also brings into the page cache what the start reads next, on a thread that must not block.
+/// Restores a directory's small files. It also loads into the page cache the files that startup reads next on a thread
+/// that must not block.
 fn read_files(data_dir: PathBuf, damage: &DamageLog) {
     let alone = std::slice::from_ref(&data_dir);
     small_files::before_start(alone, damage);
@@ -105,14 +107,16 @@ pub async fn open(
     Ok(ended)
 }
 
-/// Returns whether the start may go on with the members in `working`. `given`: the number of all data directories.
+/// Returns whether startup may continue with only the members in `working`. `given` is the number of all data
+/// directories.
 fn suffice(working: &[PathBuf], directories: &Directories, given: usize) -> bool {
     2 * working.len() > given.max(directories.disks.len())
         && directories.declared_lost.is_empty()
         && !working.iter().any(|data_dir| takeover::is_noted_on(data_dir))
 }
 
-/// Returns the results in the order given, and the tasks that are left once `is_enough` and the patience is over.
+/// Awaits the tasks, and stops waiting once the results satisfy `is_enough` and no task has ended for `PATIENCE`.
+/// Returns the results in the order given, and the tasks that are still running.
 async fn gather<T: 'static>(
     mut pending: OfDisks<Task<T>>,
     is_enough: impl Fn(&[(PathBuf, T)]) -> bool,
@@ -135,7 +139,7 @@ async fn gather<T: 'static>(
     Ok((ended, pending))
 }
 
-/// Takes in each disk when it answers, until `stop`.
+/// Starts the node of each late disk when the disk answers, until `stop`.
 pub async fn run(host: Host, late: Vec<LateDisk>, stop: CancellationToken) {
     let arrivals: Vec<_> = late.into_iter().map(|disk| arrive(host.clone(), disk)).collect();
     stop.run_until_cancelled(join_all(arrivals)).await;
@@ -170,9 +174,10 @@ async fn take_in(host: &Host, data_dir: &Path, awaited: Awaited) -> Result<()> {
     host.take_in(disk).await
 }
 
-/// Fails if the directory is not a disk of this host, or a copy of one that is in use.
+/// Opens a late disk. Fails if the directory is not a disk of this host, or is a copy of a disk that is in use.
 async fn open_member(host: &Host, data_dir: &Path) -> Result<OpenDisk> {
-    // First, because the disk may be unmounted meanwhile, and an empty directory would found a cluster.
+    // The lock is awaited before the checks, because the disk may be unmounted meanwhile, and an empty directory would
+    // found a cluster.
     while !database::is_released(data_dir).await {}
     let mut data_dirs = host.data_dirs()?;
     data_dirs.push(data_dir.to_owned());

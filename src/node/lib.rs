@@ -1,6 +1,5 @@
-//! Composition root of the server process. Starts disks with their engines and clusters, then services, APIs and the
-//! gateway, and stops them in reverse order.
-//! Owns: the wiring. No other module connects components.
+//! The composition root of the server process. It starts the disks with their engines and clusters, then the services,
+//! the APIs and the gateway, and stops them in reverse order. No other module connects components.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]
@@ -109,18 +108,18 @@ pub struct Node {
     stop_grace: Duration,
 }
 
-/// How often a process that winds down checks whether another host is up that load balancers can use.
+/// How often a process that is shutting down checks whether another host is up that load balancers can use.
 const LOOK_FOR_OTHERS: Duration = Duration::from_millis(200);
 /// Maximum time for a stop to transfer the leadership of its groups. This usually takes milliseconds.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
-/// Listeners that answer from the beginning of a start.
+/// The listeners that answer from the very beginning of startup.
 struct EarlyListeners {
     web: Jobs,
     peers: Jobs,
 }
 
-/// Components that a start creates after the `EarlyListeners` ones.
+/// The components that startup creates after the `EarlyListeners`.
 struct Started {
     host: Host,
     system: Arc<HostSystem>,
@@ -137,7 +136,7 @@ impl Started {
         web.spawn("clock warnings", host.roster().clone(), clock::watch);
         web.spawn_finite("alarm mail", host.clone(), alarm_mail::watch);
         web.spawn("disk watch", host.clone(), Host::watch);
-        // A second run would add the first disks again.
+        // This job must not be restarted, because a second run would add the first disks again.
         let adding = host.clone();
         web.spawn_vital("disk addition", |stop| async move {
             adding.add_disks(stop.clone()).await;
@@ -156,8 +155,8 @@ impl Started {
 }
 
 impl Node {
-    /// Returns when requests are accepted, or only `import` is left. Health, metrics and status are served earlier,
-    /// whatever the start waits for. `replaced` are data directories whose disk is lost.
+    /// Starts the process, and returns when it accepts requests or only `import` is left to do. Health, metrics and
+    /// status are served earlier, whatever startup waits for. `replaced` lists the data directories whose disk is lost.
     #[inline(never)]
     pub fn start(
         config: Config,
@@ -184,7 +183,7 @@ impl Node {
                 join_all(config.data_dirs().iter().map(|data_dir| database::is_released(data_dir))).await;
                 attempt().await
             }
-            // With several disks, the others start, and `healer` does this.
+            // With several disks, the other disks start, and `healer` replaces the damaged database.
             Err(error) if config.data_dirs().len() == 1 => {
                 let data_dir = &config.node.data_dir;
                 let memory = SharedMemory::new(&config, &MemoryPlan::of_process(&config));
@@ -203,7 +202,7 @@ impl Node {
         damage: Arc<DamageLog>,
         extension: Option<Arc<dyn Extension>>,
     ) -> Result<Self> {
-        // A fault in it ends the start before any disk is touched.
+        // The setup document is read first, so that an error in it ends startup before any disk is touched.
         setup::read(&config)?;
         let descriptors = Budget::of_process(config.data_dirs().len(), config.gateway.connections_max)?;
         // Bind before any disk is touched: an address that is in use is the most common mistake.
@@ -332,15 +331,16 @@ impl Node {
         } else if let (Some(first), Some(token)) = (directories.members.first(), &join_token) {
             member::check_invited_by_own_cluster(&config, first, token)?;
         }
-        // Buckets are created before the other disks and hosts are added, and a bucket never gets another key. A cluster
-        // that already has several disks keeps `Auto`, which does not wait for the format level during an upgrade.
+        // Buckets may be created before the other disks and hosts are added, and a bucket's owner key never changes, so
+        // they are spread from the start. A cluster that already has several disks keeps `Auto`, which does not wait
+        // for the format level during an upgrade.
         if gets_second_disk && config.cluster.spread_buckets == SpreadBuckets::Auto {
             parts.config.cluster.spread_buckets = SpreadBuckets::Always;
         }
         system.enter(Phase::Opening);
         let (host, arriving) = Host::open(parts, directories, &mut late).await?;
         system.enter(Phase::TakingPlace);
-        // Already now, because the other disks may need a damaged one for their majority.
+        // The healer starts this early, because the other disks may need a damaged disk for their majority.
         s3_jobs.spawn("healer", host.clone(), healer::run);
         s3_jobs.spawn_vital("late disks", |stop| late_disks::run(host.clone(), late, stop));
         listen(&s3_jobs);
@@ -383,7 +383,7 @@ impl Node {
                 () = first.wait_for_stop() => Err(anyhow!("the node was stopped. {}", first.damage().unwrap_or_default())),
             };
             match prepared {
-                // Its database has turned out to be damaged, and another disk takes the requests.
+                // The first node's database has turned out to be damaged, and another disk now serves the requests.
                 Err(_) if host.roster().serving().is_some_and(|next| !Arc::ptr_eq(&next, &first)) => {}
                 Err(error) => return Err(idle::with_fault_of_disk(error, first.cluster.engine().disk().poison())),
                 Ok(root_key) => break (first, root_key),
@@ -397,7 +397,8 @@ impl Node {
         Ok(root_key)
     }
 
-    /// Completes the start if the extension has data to import. Drop the result before `stop`.
+    /// Runs the extension's import, if it has data to import, which completes startup. Drop the future before calling
+    /// `stop`.
     #[inline(never)]
     pub fn import(&self) -> LocalBoxFuture<'static, Result<()>> {
         Box::pin(import::run(self.host.clone(), self.shares.clone()))
@@ -426,7 +427,8 @@ impl Node {
         anyhow!(message)
     }
 
-    /// Returns a token that is cancelled when the process should start again, because a disk is going on alone.
+    /// Returns a token that is cancelled when the process should restart, for example so that the remaining disks can
+    /// take over.
     pub fn restart(&self) -> CancellationToken {
         self.system.restart()
     }
@@ -436,7 +438,7 @@ impl Node {
         self.host.roster().serving().map(|node| node.cluster.clone())
     }
 
-    /// Returns the socket of the S3 listener, for the process that takes the place of this one.
+    /// Returns the socket of the S3 listener, to be handed to the process that replaces this one.
     pub fn s3_socket(&self) -> std::io::Result<OwnedFd> {
         self.s3_socket.try_clone()
     }
@@ -510,7 +512,7 @@ fn welcome(config: &Config, home: &Path, bound: Bound, root_key: RootKey) -> Wel
     }
 }
 
-/// Returns the operator's certificate, or else one of the local authority.
+/// Returns the source of the TLS certificate: the operator's files, or else the local certificate authority.
 fn certificate_source(config: &Config, directories: &Directories) -> Result<CertificateSource> {
     if let (Some(certificate), Some(private_key)) = (&config.tls.certificate, &config.tls.private_key) {
         return Ok(CertificateSource::Files { certificate: certificate.clone(), private_key: private_key.clone() });
@@ -519,7 +521,7 @@ fn certificate_source(config: &Config, directories: &Directories) -> Result<Cert
     names.extend(host_name());
     let listening = [config.s3.listen.ip(), config.web.listen.ip()];
     names.extend(listening.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
-    // The recorded web address of the node has this host.
+    // The advertised host name is included, because the node's recorded web address uses it.
     let advertised = config.cluster.peer_advertise.iter();
     names.extend(advertised.map(|address| address.host().trim_matches(['[', ']']).to_string()));
     names.extend(config.s3.domains.iter().flat_map(|domain| [domain.clone(), format!("*.{domain}")]));

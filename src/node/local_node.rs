@@ -1,7 +1,7 @@
 //! A disk of this process that runs as a node of the cluster.
-//! Owns: the order in which its components start and stop; whether it has its place in the cluster, and whether its
-//! disk failed.
-//! Does not own: the other disks of the process (`host`).
+//!
+//! This module starts and stops the node's components in order, and tracks whether the node is ready and whether its
+//! disk has failed. `host` manages the set of all disks of the process.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,8 +49,8 @@ use crate::registration::{Registration, Renewal};
 use crate::roster::idle::with_fault_of_disk;
 use crate::{copies, devices, host_reports, member, options, waiting};
 
-/// If the other nodes are up, a start takes seconds. After that time, and then at this interval, the log says which
-/// nodes this one waits for.
+/// How long startup waits before the log says which nodes this node waits for, and below, how often it repeats that. If
+/// the other nodes are up, startup takes seconds.
 const WAITS_SAID_AFTER: Duration = Duration::from_secs(5);
 const WAITS_SAID_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -67,15 +67,15 @@ pub struct LocalNode {
     pub region_sender: RegionSender,
     pub notification_sender: NotificationSender,
     search: Option<ContentSearch>,
-    /// In the order in which they stop: registration first, peers last.
+    /// The node's job sets, in the order in which they stop: registration and services first, peer connections last.
     jobs: Mutex<Vec<Jobs>>,
     /// Whether the node knows the placement of all groups, and has opened those that belong here.
     has_place: AtomicBool,
-    /// Why the node was marked failed while others of the process continue.
+    /// Why the node was marked failed, while other nodes of the process continue.
     failure: OnceLock<String>,
-    /// Set until a new database is known to have all that the one before it had.
+    /// Whether the node has a new database that is not yet known to hold everything that the previous database held.
     is_catching_up: AtomicBool,
-    /// Why a damaged database stays in use.
+    /// Why a damaged database cannot be replaced and stays in use.
     unreplaced: Mutex<Option<String>>,
     /// Cancelled when the node stops.
     stopped: CancellationToken,
@@ -97,7 +97,8 @@ impl OpenDisk {
         Ok(Self { data_dir: data_dir.to_path_buf(), engine })
     }
 
-    /// Whether this is the disk of the node whose identity is in the directory. An empty one in its place is refused later.
+    /// Returns whether this is the disk of the node whose identity is in the directory. An empty disk in its place is
+    /// refused later.
     pub fn is_of_member(&self) -> bool {
         let stored = PeerFiles::new(&self.data_dir).load();
         stored
@@ -105,8 +106,8 @@ impl OpenDisk {
     }
 }
 
-/// A node may learn from a connection or from its announcement that it was removed. The operator gets the same message
-/// in both cases.
+/// Converts an error of the cluster's start to a message for the operator. A node may learn that it was removed from a
+/// connection or from its announcement, and the message is the same in both cases.
 fn not_started(error: onggi_cluster::Error, poison: &Poison) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Conflict => anyhow!(member::dismissal(&error.to_string())),
@@ -114,7 +115,7 @@ fn not_started(error: onggi_cluster::Error, poison: &Poison) -> anyhow::Error {
     }
 }
 
-/// A node that answers others and reports its status. It accepts requests once it has its place in the cluster.
+/// A node that answers its peers and reports its status, but accepts client requests only after `take_place`.
 pub struct StartingNode {
     pub node: Arc<LocalNode>,
     member: OpenMember,
@@ -129,7 +130,8 @@ pub struct StartingNode {
 }
 
 impl StartingNode {
-    /// Waits for the other nodes as long as it takes. Fails if they refuse this node, which is stopped then.
+    /// Waits until the node knows the placement and has opened its groups, however long the other nodes take, and then
+    /// starts its background jobs. If the other nodes refuse this node, stops it and fails.
     pub async fn take_place(self, nodes: &LocalNodes) -> Result<()> {
         let Self { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower } = self;
         let poison = node.cluster.engine().disk().poison().clone();
@@ -146,7 +148,7 @@ impl StartingNode {
             Err(error) => Err(error),
         };
         if let Err(error) = admitted {
-            // Otherwise the disk may have been opened again by now.
+            // A node that was already stopped is not stopped again, because its disk may have been reopened by now.
             if !node.stopped.is_cancelled() {
                 node.stop(nodes).await;
             }
@@ -308,7 +310,7 @@ impl LocalNode {
         self.has_place.load(Ordering::Acquire)
     }
 
-    /// Whether every replica on the disk is open. Call it before looking at them.
+    /// Returns whether every replica on the disk is open. Check this before inspecting the replicas.
     pub fn has_all_groups(&self) -> bool {
         self.has_place() && !self.cluster.has_late_groups()
     }
@@ -322,7 +324,7 @@ impl LocalNode {
         self.cluster.placement().nodes.get(&self.number()).map(|record| record.host)
     }
 
-    /// Whether the operator drains the node.
+    /// Returns whether the operator is draining the node.
     pub fn is_draining(&self) -> bool {
         let placement = self.cluster.placement();
         placement.nodes.get(&self.number()).is_some_and(|record| record.state == NodeState::Draining)
@@ -333,17 +335,18 @@ impl LocalNode {
         self.failure.get().is_none()
     }
 
-    /// Returns why the disk accepts no writes.
+    /// Returns why the disk accepts no writes, or `None` if it works.
     pub fn failure(&self) -> Option<String> {
         self.failure.get().cloned().or_else(|| self.cluster.engine().disk().health().status().failed)
     }
 
-    /// Whether the disk has failed only by a hang, so that it may be opened again (`healer`).
+    /// Returns whether the disk has failed only because it hung, so that `healer` may reopen it.
     pub fn has_only_hung(&self) -> bool {
         self.cluster.engine().disk().poison().has_only_hung()
     }
 
-    /// Whether the disk has failed only for a shortage or a lack of space, or is about to get a new database (`healer`).
+    /// Returns whether `healer` is about to bring the disk back: it has failed only for lack of resources or space, or
+    /// is about to get a new database.
     pub fn is_being_cured(&self) -> bool {
         let disk = self.cluster.engine().disk();
         let returns = match disk.poison().fault() {
@@ -382,7 +385,7 @@ impl LocalNode {
         self.stopped.cancelled().await;
     }
 
-    /// Returns when the disk has failed.
+    /// Waits until the disk has failed.
     pub async fn wait_for_failure(&self) {
         self.cluster.engine().disk().poison().wait().await;
     }
@@ -407,7 +410,7 @@ impl LocalNode {
         }
     }
 
-    /// A second call does nothing.
+    /// Stops the node's jobs, its cluster and its connections. A second call does nothing.
     pub async fn stop(&self, nodes: &LocalNodes) {
         self.stopped.cancel();
         let mut jobs = std::mem::take(&mut *self.jobs.lock()).into_iter();

@@ -1,8 +1,8 @@
-//! Chooses the master key among the copies on the disks, mends those that are damaged, and follows its changes
-//! (docs/internals/master-key.md).
-//! Does not own: creating the key (`first_start`).
-//! Invariant: a copy is overwritten only by a key that opens the cluster's certificate authority. It is kept aside, unless the
-//! new key opens it.
+//! Chooses the master key among the copies on the disks, repairs damaged copies, and follows changes of the key
+//! (docs/internals/master-key.md). `first_start` creates the key.
+//!
+//! Invariant: a copy is overwritten only by a key that decrypts the cluster's certificate authority. The old copy is
+//! kept aside, unless it is an earlier key that the new key can decrypt.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,17 +27,18 @@ use crate::local_node::{LocalNode, OpenDisk};
 use crate::spare_copies;
 use crate::system::HostSystem;
 
-/// How often a node looks for a change.
+/// How often a node checks for a change of the key.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// A copy of the `MasterKeysRecord`, for a start before the records are on the disk.
+/// The file with a copy of the `MasterKeysRecord`, for a start at which the records are not on the disk yet.
 const EARLIER_FILE: &str = "earlier-keys";
 
-/// Something that only the cluster's key opens.
+/// The cluster's encrypted certificate authority. Only the cluster's master key decrypts it, so it is used to test
+/// keys.
 struct Sealed(ClusterId, AuthorityRecord);
 
 impl Sealed {
-    /// Blocks.
+    /// Reads the encrypted authority from a disk's records, or else from its files. This function blocks.
     fn on(data_dir: &Path, engine: &StorageEngine) -> Option<Self> {
         let authority = recorded(engine).and_then(|recorded| recorded.authority);
         Some(Self(engine.disk().identity().cluster, authority.or_else(|| PeerFiles::new(data_dir).authority().ok()?)?))
@@ -57,13 +58,15 @@ fn kept_record(data_dir: &Path) -> Option<MasterKeysRecord> {
     MasterKeysRecord::from_bytes(&hex::decode(text.trim_end()).ok()?).ok()
 }
 
-/// `members`: also those that could not be opened.
+/// Loads the master key and the earlier keys. `members` are the directories of all members, including those that could
+/// not be opened.
 pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
     let of_disk =
         |disk: &OpenDisk| [recorded(&disk.engine).and_then(|all| all.master_keys), kept_record(&disk.data_dir)];
     let records: Vec<MasterKeysRecord> = opened.iter().flat_map(of_disk).flatten().collect();
     let last_step = records.iter().map(|record| record.step).max();
-    // Returns `None` for a key that has been replaced. A copy of the last record may be damaged.
+    // This closure returns `None` for a key that has been replaced. It tries all copies of the latest record, because
+    // one may be damaged.
     let keys_of = |key: &MasterKey| {
         let (keys, mut last) =
             (MasterKeys::from(&key.0), records.iter().filter(|record| Some(record.step) == last_step));
@@ -88,7 +91,7 @@ pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
 }
 
 fn copies(members: &[PathBuf]) -> Vec<String> {
-    // A file that others can read is not used.
+    // A key file that other users can read is not used.
     let is_private = |file: &PathBuf| {
         !private_file::read(file).is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
     };
@@ -96,7 +99,8 @@ fn copies(members: &[PathBuf]) -> Vec<String> {
     files.filter(is_private).filter_map(|file| spare_copies::read(&file).ok()?).collect()
 }
 
-/// If no key is the cluster's, the operator has written a new one, or the records are not here yet.
+/// Returns the copy that is the cluster's key, correcting one wrong digit if necessary. If no copy is, returns the most
+/// common copy: the operator has written a new key, or the records are not here yet.
 fn choose(copies: &[String], is_right: impl Fn(&MasterKey) -> bool) -> Option<MasterKey> {
     let keys: Vec<MasterKey> = copies.iter().filter_map(|text| parse(text).ok()).collect();
     let guesses = copies.iter().flat_map(|text| with_one_digit_changed(text));
@@ -104,7 +108,8 @@ fn choose(copies: &[String], is_right: impl Fn(&MasterKey) -> bool) -> Option<Ma
     right.or_else(|| keys.iter().rev().max_by_key(|key| keys.iter().filter(|other| other == key).count()).cloned())
 }
 
-/// A flipped bit changes one digit, so even the only copy can be mended.
+/// Returns all keys that differ from `text` in one digit. A flipped bit changes one digit, so even the only copy can be
+/// repaired.
 fn with_one_digit_changed(text: &str) -> impl Iterator<Item = MasterKey> + use<> {
     let digits: Vec<char> = text.chars().take(2 * MASTER_KEY_BYTES).collect();
     let changes = (0..digits.len()).flat_map(|at| "0123456789abcdef".chars().map(move |digit| (at, digit)));
@@ -115,11 +120,12 @@ fn with_one_digit_changed(text: &str) -> impl Iterator<Item = MasterKey> + use<>
     })
 }
 
-/// Gives the disk the newest key if it has another one or none. Returns the file if it was damaged or missing. Blocks.
+/// Writes the newest key to the disk if the disk has a different key or none. Returns the file's path if it was damaged
+/// or missing. This function blocks.
 pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Result<Option<PathBuf>> {
-    // A scrub and a change may meet.
+    // A scrub and a change of the key may run at the same time.
     static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-    // The new key must not be on the disk without the record through which it opens the earlier ones.
+    // The new key must not be on the disk without the record through which it decrypts the earlier keys.
     let record = recorded(engine).and_then(|recorded| recorded.master_keys);
     let _writing = record.as_ref().map(|_| WRITING.lock());
     if let Some(record) = record.filter(|record| kept_record(data_dir).as_ref() != Some(record)) {
@@ -142,7 +148,8 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
         return Ok(None);
     }
     let is_earlier = parsed.is_some_and(|there| keys.all().contains(&there.0));
-    // It may be a key that the operator wrote while the right one was lost, and that secrets were sealed with.
+    // An unknown key is kept aside. The operator may have written it while the right key was lost, and secrets may be
+    // encrypted with it.
     there
         .filter(|_| !is_earlier)
         .map_or(Ok(()), |text| private_file::replace(&file.with_extension("replaced"), &text))
@@ -151,7 +158,7 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
     Ok((!is_earlier).then_some(file))
 }
 
-/// Keeps the keys of the process and of one disk as the cluster has them on record.
+/// Keeps the master keys of the process and of one disk in step with the cluster's record.
 #[derive(Clone)]
 pub struct Follower {
     pub node: Arc<LocalNode>,
@@ -160,11 +167,13 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// For a node that has taken its place. Fails if it must encrypt, and cannot.
+    /// Loads the recorded keys once the node is ready. Fails if the node must encrypt data but does not have the
+    /// cluster's key.
     pub async fn begin(&self) -> Result<()> {
         self.learn().await;
         if let Some(membership) = self.node.cluster.membership().filter(|_| self.keys.is_doubted()) {
-            // The node may have missed the change to its key, and its own copy of the records may be behind.
+            // The node may have missed the change that introduced its key, and its own copy of the records may be
+            // behind.
             let _refused = membership.master_key_state().await;
         }
         if self.keys.is_doubted() {
@@ -176,7 +185,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Returns the record, and whether it could be opened.
+    /// Reads the record of the master keys, and adds the keys in it. Returns the record, and whether it could be
+    /// decrypted.
     async fn learn(&self) -> Option<(MasterKeysRecord, bool)> {
         let record = self.node.cluster.metadata().read_own_copy(master_keys::on_record).await.ok()??;
         let is_opened = self.keys.learn(&record);
@@ -189,7 +199,7 @@ impl Follower {
             let Some((record, is_opened)) = self.learn().await.filter(|(record, _)| record.step != kept_step) else {
                 continue;
             };
-            // If this fails, the next scrub of the disk does it.
+            // If saving the key fails, the next scrub of the disk saves it.
             kept_step = record.step;
             match self.keep(&record).await {
                 Err(error) => tracing::error!(error = format!("{error:#}"), "cannot keep the changed master key"),

@@ -1,4 +1,5 @@
-//! Makes a node that the cluster knows from a configuration and a data directory.
+//! Turns a configuration and a data directory into a member of the cluster: joining, adding a disk, and describing the
+//! node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -32,7 +33,7 @@ const JOIN_TIME_MAX: Duration = Duration::from_secs(10);
 /// Joins a cluster at the first start of a data directory, if the configuration names members.
 pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token: Option<&Secret>) -> Result<()> {
     if config.cluster.join.is_empty() {
-        // Somebody with a token does not want to create a new cluster.
+        // An operator who gives a token does not want to create a new cluster.
         ensure!(
             token.is_none(),
             "a join token is given, but no member to join: name one with --join, or in `cluster.join`"
@@ -62,7 +63,7 @@ pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token
     Ok(())
 }
 
-/// Fails if other nodes reach this one at a loopback address, but a member is on another machine.
+/// Fails if this node advertises a loopback address although a member is on another machine.
 async fn check_reach(config: &Config, own_address: &str) -> Result<()> {
     if !is_loopback(own_address) {
         return Ok(());
@@ -96,7 +97,8 @@ pub async fn add_disk(
         let admitted = membership.admit_disk(beside.node, JoinRequest::from_bytes(&request)?).await?;
         Ok(admitted.to_bytes())
     };
-    // A metadata disk gets its weight with the report of its kind, so that it never counts as a disk for volumes.
+    // A metadata disk joins with weight 0 and gets its weight when it reports its kind, so that it never counts as a
+    // disk for volumes.
     let weight =
         if config.storage.kind_of(data_dir) == Some(DiskKind::Metadata) { 0 } else { config.cluster.weight.get() };
     let describe = |disk: DiskId| {
@@ -127,12 +129,12 @@ pub fn describe(config: &Config, bound: Bound, disk: DiskId) -> NewNode {
     }
 }
 
-/// Returns what the node tells the others at each start.
+/// Returns the announcement that the node sends to the other nodes at each start.
 pub fn announcement(node: &NewNode) -> Announcement {
     Announcement { disk: node.disk, addresses: node.addresses.clone(), release: node.release.clone() }
 }
 
-/// A token that stays behind does no harm, but that of another cluster must not be ignored.
+/// Fails if a member is started with a join token of another cluster. A leftover token of its own cluster does no harm.
 pub fn check_invited_by_own_cluster(config: &Config, data_dir: &Path, token: &Secret) -> Result<()> {
     let (Ok(token), Some(stored)) = (JoinToken::parse(token.expose()), PeerFiles::new(data_dir).load()?) else {
         return Ok(());

@@ -1,5 +1,6 @@
-//! Returns freed memory to the system, which the allocator would otherwise keep (docs/internals/admission.md).
-//! Owns: when that happens. Pages that are returned cost a fault at their next use, so a busy node does it rarely.
+//! Returns freed memory to the operating system, which the allocator would otherwise keep
+//! (docs/internals/admission.md). Returned pages cost a page fault at their next use, so a busy process does this
+//! rarely.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use onggi_storage_engine::jobs::Jobs;
 use tokio::time::{Instant, sleep};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// With less processor time than this between two looks, the process is idle. Work for other machines counts, too.
+/// The process counts as idle if it uses less processor time than this between two checks. Work for other machines
+/// counts, too.
 const IDLE_PROCESSOR_TIME: Duration = Duration::from_millis(100);
 /// Memory is released once the process has been idle for this long, and not more often.
 const IDLE_AFTER: Duration = Duration::from_secs(3);
@@ -18,7 +20,8 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 /// Smaller changes of the resident memory are not worth a release.
 const CHANGE_BYTES_MIN: u64 = 8 << 20;
 
-/// The allocator's thresholds if memory is scarce. Chunks of 4 MiB stay below the first, so their memory is used again.
+/// The allocator's thresholds if memory is scarce. Chunks of 4 MiB stay below the mmap threshold, so their memory is
+/// reused.
 const MMAP_THRESHOLD_BYTES: i32 = 5 << 20;
 const TRIM_THRESHOLD_BYTES: i32 = 8 << 20;
 
@@ -57,7 +60,7 @@ fn anonymous_bytes() -> u64 {
     resident.saturating_sub(of_files) * rustix::param::page_size() as u64
 }
 
-/// Returns what all threads have used, in user and in system mode.
+/// Returns the processor time that all threads have used, in user and in system mode.
 fn processor_time() -> Duration {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The second field is the program's name in parentheses, which may have spaces. Fields 14 and 15 are the times.
@@ -79,7 +82,7 @@ struct Schedule {
     /// The resident memory after the last release.
     kept_bytes: u64,
     busy_at: Instant,
-    /// Memory may have been freed since the last release, which the resident memory does not show.
+    /// Whether memory may have been freed since the last release. The resident size does not show that.
     may_have_freed: bool,
 }
 
@@ -104,7 +107,7 @@ impl Schedule {
 
     fn released(&mut self, now: Instant, before_bytes: u64, after_bytes: u64) {
         self.released_at = now;
-        // Background work that has just freed much is probably not over.
+        // Background work that has just freed much memory is probably not finished.
         self.may_have_freed = now - self.busy_at < IDLE_AFTER || before_bytes >= after_bytes + CHANGE_BYTES_MIN;
         self.kept_bytes = after_bytes;
     }

@@ -1,5 +1,5 @@
-//! Tells an empty directory on a disk that is not mounted from a new one, when no other disk can.
-//! Owns: the list of mount points that have had a data directory, which is kept on the system disk.
+//! Distinguishes the empty mount point of an unmounted disk from a new directory, when no other disk has that
+//! information. It keeps a list on the system disk of the mount points that have held a data directory.
 
 use std::path::{Path, PathBuf};
 
@@ -9,9 +9,9 @@ const REMEMBERED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Mounts {
-    /// Empty if the system does not tell.
+    /// The current mount points. The list is empty if the operating system does not reveal them.
     mounted: Vec<PathBuf>,
-    /// Those in `/etc/fstab`, and those that are remembered.
+    /// The mount points in `/etc/fstab`, and the remembered ones.
     expected: Vec<PathBuf>,
 }
 
@@ -39,7 +39,7 @@ impl Mounts {
         for data_dir in data_dirs.iter().map(|data_dir| resolved(data_dir)) {
             let Some(found) = self.mount_of(&data_dir) else { continue };
             points.retain(|point| !data_dir.starts_with(point) || found.starts_with(point));
-            // A list on the same disk would be gone with it.
+            // A mount point is not remembered if the list is on the same disk, because the list would be gone with it.
             if !resolved(&list).starts_with(found) && !points.contains(found) {
                 points.push(found.clone());
             }
@@ -60,7 +60,7 @@ impl Mounts {
     }
 }
 
-/// Returns the directory for what must be known while disks are missing.
+/// Returns the directory for state that must be available while data disks are missing.
 pub fn state_dir() -> Option<PathBuf> {
     let variable = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state = variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")))?;

@@ -38,10 +38,11 @@ use onggi_services::presign::Presigner;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::rocks::BlockCache;
 
-/// With two, one slow file does not hold up all other drives.
+/// The number of indexing jobs. With two, one slow file does not hold up all other drives.
 const SEARCH_JOBS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
 
-/// The disks of a process share the result, so that its limits hold for the machine.
+/// Builds the options of the drive API. The disks of a process share the result, so that its limits apply to the whole
+/// machine.
 pub fn drive(config: &Config, plan: &MemoryPlan, shares: Arc<Shares>) -> DriveOptions {
     let drive = &config.drive;
     let (count, job_bytes) = plan.thumbnail_jobs(drive.thumbnail_jobs.unwrap_or(SEARCH_JOBS));
@@ -73,13 +74,14 @@ pub fn drive(config: &Config, plan: &MemoryPlan, shares: Arc<Shares>) -> DriveOp
 /// Memory that the disks of a process share, so that more disks need no more memory.
 pub struct SharedMemory {
     block_cache: BlockCache,
-    /// Each disk has its own share, because RocksDB instances cannot agree on which of them flushes a common buffer.
+    /// The write buffer of each disk. Each disk has its own share, because RocksDB instances cannot agree on which of
+    /// them flushes a common buffer.
     write_buffer_bytes: usize,
-    /// Of each disk.
+    /// The memory for the tail of the Raft log, per disk.
     log_tail_bytes: usize,
 }
 
-/// With less memory, RocksDB flushes constantly.
+/// The smallest write buffer of a disk. With less memory, RocksDB flushes constantly.
 const WRITE_BUFFER_BYTES_MIN: usize = 8 << 20;
 
 impl SharedMemory {

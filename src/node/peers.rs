@@ -1,6 +1,5 @@
-//! Connections between the nodes of this process and the other nodes of their cluster.
-//! Owns: the common peer port, and when a node begins to answer there: after the groups on its disk are open, but
-//! before it waits for any other node.
+//! Connections between the nodes of this process and the other nodes of their cluster, on one common peer port. A node
+//! begins to answer there after the groups on its disk are open, but before it waits for any other node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -48,7 +47,7 @@ impl PeerPort {
         self.listener.local_addr().context("address of the peer port")
     }
 
-    /// Accepts connections for all nodes of this process, each as soon as it answers.
+    /// Accepts connections for all nodes of this process. Each node is reachable as soon as it is open.
     pub fn listen(self, nodes: LocalNodes) -> Jobs {
         let jobs = Jobs::default();
         let handshake = PeerLimits::default().handshake;
@@ -57,8 +56,8 @@ impl PeerPort {
     }
 }
 
-/// Returns where the other nodes are called. `moves` count only until the cluster has `own_address` on record, so that a
-/// setting that stays behind does no harm.
+/// Returns the addresses of the other nodes. `moves` apply only until the cluster has recorded `own_address`, so that a
+/// leftover setting does no harm.
 pub fn address_book(established: &EstablishedIdentity, own_address: &str, moves: &[AddressChange]) -> AddressBook {
     let mut entries = established.peers.clone();
     let mut moved = Vec::new();
@@ -120,8 +119,8 @@ pub fn open(
     Ok(OpenPeers { network: ClusterNetwork { peers, addresses, serve }, mesh, jobs })
 }
 
-/// Saves the addresses of the other nodes. After a crash, a node must know which nodes to admit, and the records on its
-/// disk may be older than their joining.
+/// Saves the addresses of the other nodes whenever they change. After a crash, a node must know which nodes to admit,
+/// and the records on its disk may predate their joining.
 async fn keep_addresses(
     files: PeerFiles,
     mut changes: watch::Receiver<BTreeMap<NodeId, PeerEntry>>,

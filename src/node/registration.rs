@@ -1,6 +1,5 @@
-//! Keeps the cluster's record of this node up to date.
-//! Owns: when this is attempted. A start waits for one attempt only, because a node must start while the others are
-//! still down.
+//! Keeps the cluster's record of this node up to date. Startup waits for one attempt only, because a node must be able
+//! to start while the others are still down.
 
 use std::path::Path;
 use std::time::Duration;
@@ -40,7 +39,8 @@ impl Registration {
         Self { membership, node, identity, founding, renewal }
     }
 
-    /// Fails only if the cluster refuses this node, which must not start then.
+    /// Makes the first attempt to register the node. Fails only if the cluster refuses this node, which must then not
+    /// start.
     pub async fn first_attempt(&self) -> Result<()> {
         match timeout(FIRST_ATTEMPT_MAX, self.register()).await {
             Ok(Err(error)) if error.kind() == ErrorKind::Conflict => bail!("the cluster refuses this node: {error}"),

@@ -1,6 +1,7 @@
 //! The nodes of this process in the order of their start, and the directories that are not in use.
-//! Owns: which node handles a request. Any of them can, so one is preferred whose disk works, answers in time and has
-//! free space. An SSD comes first, because reads wait for the replicas of the node that handles them.
+//!
+//! This module chooses the node that handles a request. Any node can, so it prefers one whose disk works, answers in
+//! time and has free space. An SSD comes first, because reads wait for the replicas on the node that handles them.
 
 pub mod idle;
 
@@ -16,11 +17,11 @@ use tokio::time::{Instant, sleep};
 use crate::local_node::LocalNode;
 use crate::roster::idle::Idle;
 
-/// How long after a disk was closed for its space requests wait for it, if they cannot be served without it.
+/// How long requests wait for a disk that was closed because of its free space, if they cannot be served without it.
 const REOPENING_MAX: Duration = Duration::from_secs(10);
 const REOPENING_POLL: Duration = Duration::from_millis(20);
 
-/// Cheap to clone; all clones share the same list.
+/// The list of this process's nodes. It is cheap to clone, and all clones share the same list.
 #[derive(Clone, Default)]
 pub struct Roster {
     inner: Arc<RwLock<RosterState>>,
@@ -42,7 +43,7 @@ impl Roster {
         inner.nodes.push(node);
     }
 
-    /// Removes a node that will not take its place in the cluster, or is closed. Returns whether it was there.
+    /// Removes a node that has failed to start, or is being closed. Returns whether it was in the list.
     pub fn remove(&self, node: &Arc<LocalNode>) -> bool {
         self.inner.write().nodes.extract_if(.., |known| Arc::ptr_eq(known, node)).count() > 0
     }
@@ -63,7 +64,8 @@ impl Roster {
         inner.idle.insert(data_dir.to_path_buf(), idle);
     }
 
-    /// Waits while a disk that requests need is opened again for its space, so that reads go on without a retry.
+    /// Waits while a disk that requests need is reopened because of its free space, so that reads succeed without a
+    /// retry.
     pub async fn wait_for_reopening(&self) {
         let Some(closed) = self.inner.read().closed_for_space else { return };
         let can_serve = |node: Arc<LocalNode>| node.has_place() && node.cluster.reaches_majority();
@@ -91,7 +93,7 @@ impl Roster {
         let mut whole = working.clone().filter(|node| node.has_place() && node.has_whole_database());
         let mut prompt = whole.clone().filter(|node| !node.is_slow());
         let usual = prompt.clone().find(|node| node.takes_objects());
-        // Most stores have no fast disks, and need not look at each node.
+        // Most stores have no fast disks, so they skip the search for one.
         let has_fast = usual.is_some_and(|node| !node.cluster.placement().roles.is_empty());
         let fast = has_fast.then(|| prompt.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
         let best = fast.flatten().or(usual).or_else(|| prompt.next()).or_else(|| whole.next());

@@ -17,12 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::roster::Roster;
 
-/// A new rate limit takes effect after this time at most, once the node has applied it.
+/// How often the rate limits are read. A new limit takes effect at most this long after the node has applied it.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
-/// If a disk hangs, another one serves after a while.
+/// The time limit for one read. If the serving disk hangs, another disk takes over after a while.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Tells the operator if the memory limit lowers settings.
+/// Logs the settings that the memory limit has lowered.
 pub fn log_lowered(config: &Config, plan: &MemoryPlan) {
     let lowered: Vec<String> = plan.lowered(config).iter().map(|(name, value)| format!("{name} to {value}")).collect();
     if !lowered.is_empty() {
@@ -30,7 +30,7 @@ pub fn log_lowered(config: &Config, plan: &MemoryPlan) {
     }
 }
 
-/// Reads the rate limits again and again, until `stop`.
+/// Reads the rate limits periodically, until `stop`.
 pub async fn follow_rate_limits(shares: Arc<Shares>, roster: Roster, stop: CancellationToken) {
     let follow = async {
         loop {

@@ -1,5 +1,5 @@
-//! Scrubs the small files of a disk: at each start, and with each scrub of its extents.
-//! Does not own: which copy of a file is the good one (`spare_copies`, `master_key`, `first_start`, `gateway::tls`).
+//! Scrubs the small files of a disk, at each start and with each scrub of its extents. `spare_copies`, `master_key`,
+//! `first_start` and `gateway::tls` decide which copy of a file is the good one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::host::Host;
 use crate::local_node::LocalNode;
 use crate::{first_start, master_key, spare_copies};
 
-/// Restores what is needed to tell whose disks these are.
+/// Restores the files that identify the disks, before startup reads them.
 pub fn before_start(data_dirs: &[PathBuf], log: &DamageLog) {
     for data_dir in data_dirs {
         report(data_dir, log, spare_copies::restore(data_dir).map_err(Into::into));

@@ -1,6 +1,9 @@
-//! Spare copies of the small files that only one disk has, in `<data-dir>/spare` (docs/internals/damage.md).
-//! Owns: their format (a line with the SHA-256 of name and contents, then the contents), and which of two that differ wins.
-//! Invariant: a copy is written before its file, so a copy whose checksum matches is never the older one.
+//! Spare copies, in `<data-dir>/spare`, of the small files that exist on only one disk (docs/internals/damage.md).
+//!
+//! A copy consists of a line with the SHA-256 of name and contents, followed by the contents. This module decides
+//! whether the file or the copy wins if they differ.
+//!
+//! Invariant: a copy is written before its file, so a copy whose checksum matches is never older than the file.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -10,7 +13,7 @@ use onggi_base::private_file;
 use onggi_gateway::tls::is_authority_key;
 use sha2::{Digest, Sha256};
 
-/// Only the server writes these.
+/// The files that only the server writes.
 const OWN: [&str; 9] = [
     DISK,
     "peer/node-key.pem",
@@ -22,9 +25,10 @@ const OWN: [&str; 9] = [
     "peer/join.json",
     "peer/node.json",
 ];
-/// Not restored if it is missing, because that is the sign of a disk that is gone.
+/// The disk's identity file. It is not restored if it is missing, because that is the sign of a disk that is gone.
 const DISK: &str = "drive.json";
-/// The operator may delete or exchange this one, so it is restored only if it is no key any more.
+/// The key of the local certificate authority. The operator may delete or replace it, so it is restored only if it is
+/// no longer a valid key.
 const AUTHORITY_KEY: &str = "tls/ca-key.pem";
 
 /// Writes one of the server's own files. `name` is its path in the data directory.
@@ -34,7 +38,7 @@ pub fn write(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
         fs::create_dir_all(directory)?;
     }
     let _turn = lock(data_dir)?;
-    // A crash between the two writes looks like damage, so they are not made in vain.
+    // Unchanged files are not written again, because a crash between the two writes looks like damage.
     if [read_copy(data_dir, name)?, read(&data_dir.join(name))?].iter().all(|there| there.as_deref() == Some(text)) {
         return Ok(());
     }
@@ -42,7 +46,7 @@ pub fn write(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
     private_file::replace(&data_dir.join(name), text)
 }
 
-/// Before a start: restores files from their copies, and returns their paths.
+/// Restores files from their copies before startup, and returns their paths.
 pub fn restore(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
     if !data_dir.join("spare").exists() {
         return Ok(Vec::new());
@@ -57,7 +61,8 @@ pub fn restore(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
     compare(data_dir, false)
 }
 
-/// Like `restore`, on a disk whose node works. Its files are good then, so missing and damaged copies are made anew.
+/// Like `restore`, for a disk whose node is running. Its files are then known to be good, so missing and damaged copies
+/// are written again.
 pub fn scrub(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
     compare(data_dir, true)
 }
@@ -89,7 +94,7 @@ fn compare(data_dir: &Path, makes_copies: bool) -> io::Result<Vec<PathBuf>> {
     Ok(restored)
 }
 
-/// Keeps a scrub and a writer apart, until the result is dropped.
+/// Locks the spare directory, so that a scrub and a writer exclude each other until the result is dropped.
 fn lock(data_dir: &Path) -> io::Result<File> {
     let directory = data_dir.join("spare");
     // Parents are not created, because the disk may have been unmounted.
@@ -102,7 +107,8 @@ fn lock(data_dir: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Returns whatever the file has, and nothing of one whose sector cannot be read.
+/// Reads a file, replacing invalid UTF-8. Returns `None` if it is missing, and an empty string if its sector cannot be
+/// read.
 pub fn read(path: &Path) -> io::Result<Option<String>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),

@@ -28,11 +28,11 @@ use crate::local_node::LocalNode;
 use crate::roster::Roster;
 use crate::{alarms, clock, devices, host_reports, waiting};
 
-/// Maximum time for which a request waits for the end of a start. It does not wait if the start depends on other nodes.
+/// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
 const START_PATIENCE: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(20);
 
-/// A disk is named once a write has waited so long, even if it cannot be avoided.
+/// The status warns about a disk once a write has waited this long, even if the disk cannot be avoided.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// Progress of the start of the process.
@@ -41,7 +41,7 @@ pub enum Phase {
     Joining,
     /// Disks, and the groups on them, are being opened.
     Opening,
-    /// Nodes that are open wait for their place in the cluster.
+    /// The open nodes wait to learn the placement from the cluster, and open their groups.
     TakingPlace,
     /// Only the extension is served, which imports data.
     Importing,
@@ -52,7 +52,7 @@ pub enum Phase {
 pub struct HostSystem {
     roster: Roster,
     phase: Mutex<Phase>,
-    /// Known when the first node has started.
+    /// The cluster's name, which is known once the first node has started.
     cluster_name: OnceLock<String>,
     data_dir: PathBuf,
     started: Instant,
@@ -125,8 +125,8 @@ impl HostSystem {
         *self.phase.lock() == Phase::Importing
     }
 
-    /// Returns whether requests are accepted. Waits for the end of a start that does not depend on other nodes, so that
-    /// early clients need not retry.
+    /// Returns whether requests are accepted. First waits for startup to finish, unless it depends on other nodes, so
+    /// that early clients need not retry.
     pub async fn start_is_over(&self) -> bool {
         self.roster.wait_for_reopening().await;
         let begun = Instant::now();
@@ -188,7 +188,8 @@ impl HostSystem {
 }
 
 impl System for HostSystem {
-    /// A failed disk is not a problem while another one handles the requests.
+    /// Returns the reasons why the process is not ready. A failed disk is not among them while another disk handles the
+    /// requests.
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.stopping.load(Ordering::Relaxed) {
@@ -228,7 +229,8 @@ impl System for HostSystem {
                 "the node is cut off: it does not reach a majority of the system group's voters{silent}"
             ));
         }
-        // Its replicas fall behind, so it cannot even read, while other machines can.
+        // The replicas of a completely full machine fall behind, so it cannot even serve reads, while other machines
+        // can.
         let is_full = |node: &&Arc<LocalNode>| !node.cluster.engine().disk().health().status().takes_entries;
         let has_other_host = |node: &&Arc<LocalNode>| {
             node.cluster
@@ -241,7 +243,8 @@ impl System for HostSystem {
             problems.push("the disks have used up their reserves: remove files of other programs".to_string());
         }
         problems.extend(working.iter().filter_map(|node| node.cluster.lost()));
-        // Requests avoid a damaged database, and its groups go on with their other voters.
+        // A damaged database is not reported if another is intact: requests avoid it, and its groups continue with
+        // their other voters.
         let has_whole = working.iter().any(|node| node.has_whole_database());
         let groups = in_use.iter().filter(|node| working.is_empty() || node.failure().is_none());
         let groups = groups.filter(|node| !has_whole || node.damage().is_none());
@@ -396,7 +399,7 @@ impl System for HostSystem {
     }
 }
 
-/// Returns the sum for all disks.
+/// Returns the repair counters, summed over all disks.
 fn repair(clusters: &[ClusterStatus]) -> Repair {
     let mut all = Repair::default();
     for ReplicationStatus { repair, dropped_replicas, bad_local_reads, .. } in
@@ -476,7 +479,7 @@ fn full_fast_disk(node: &LocalNode) -> Option<String> {
     Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
 }
 
-/// Returns a sentence for each slow disk of the cluster. `here`: the nodes of this process.
+/// Returns a warning for each slow disk of the cluster. `here` lists the nodes of this process.
 fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
     let placement = seen_by.cluster.placement();
     let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
@@ -490,7 +493,8 @@ fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
     slow.map(sentence).collect()
 }
 
-/// One of two disks, or most of several, never count as slow.
+/// Returns a warning for a disk that keeps a write waiting but is not marked slow. One of two disks, or most of
+/// several, never count as slow.
 fn stuck_disk(node: &LocalNode) -> Option<String> {
     let waited = node.cluster.engine().disk().poison().write_wait();
     let (disk, number, seconds) = (node.data_dir.display(), node.number().0, waited.as_secs());
@@ -501,7 +505,7 @@ fn stuck_disk(node: &LocalNode) -> Option<String> {
     })
 }
 
-/// The store's own data does not take a disk so far.
+/// Returns a warning for a disk that other programs have filled. The store's own data never fills a disk this far.
 fn crowded_out(node: &LocalNode) -> Option<String> {
     let health = node.cluster.engine().disk().health().status();
     let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
@@ -538,7 +542,8 @@ fn sweep(clusters: &[ClusterStatus]) -> Sweep {
     all
 }
 
-/// Failed disks count only if no other one is left, and each file system counts once. `disks` are those of `nodes`.
+/// Sums the free space. Failed disks count only if no other disk is left, and each file system counts once. `disks` has
+/// one entry for each of `nodes`.
 fn free_bytes(nodes: &[Arc<LocalNode>], disks: &[LocalDisk]) -> u64 {
     let (all_failed, mut counted) = (disks.iter().all(|disk| disk.failure.is_some()), BTreeSet::new());
     let counts = |(node, disk): &(&Arc<LocalNode>, &LocalDisk)| {

@@ -1,8 +1,13 @@
-//! Two or four disks in one process: when half of them are lost, the others go on alone (docs/internals/consensus.md).
+//! Takeover: when a process with two or four disks loses half of them, the remaining disks continue alone
+//! (docs/internals/consensus.md).
+//!
 //! Each group has a voter on every disk, so any half has everything that was acknowledged, but no majority. The process
-//! notes the loss on the disks that are left, starts again, and gives each group to its best replica before it opens them.
-//! Invariant: only disks that were up to date take over. Disks that are missing at a start may have gone on alone, so
-//! either the witness vouches for the others, or the operator has to declare them lost.
+//! records the loss on the remaining disks, restarts, and gives each group to its best replica before it opens the
+//! groups.
+//!
+//! Invariant: only disks that were up to date take over. Disks that are missing at startup may themselves have
+//! continued alone, so either the witness vouches for the present disks, or the operator has to declare the missing
+//! disks lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,19 +30,20 @@ use crate::witness::Witness;
 
 const FORMAT: u32 = 1;
 
-/// The rebalancer of the volumes looks at the disks once a second.
+/// How long startup waits for new volumes after a takeover. The volume rebalancer checks the disks once a second.
 const VOLUMES_WAIT_MAX: Duration = Duration::from_secs(5);
 const VOLUMES_POLL: Duration = Duration::from_millis(20);
 const NOTES_POLL: Duration = Duration::from_millis(250);
 
-/// `<data-dir>/peer/lost.json`: removed when no replica that is left counts on these nodes.
+/// The content of `<data-dir>/peer/lost.json`. The file is removed when no remaining replica has these nodes as voters.
 #[derive(Serialize, Deserialize)]
 struct LostDisks {
     format: u32,
     nodes: BTreeSet<u64>,
 }
 
-/// Returns the disks of this host to go on without, if `failed` has left a group with only half of its voters.
+/// Returns the disks of this host that count as lost, if the failure of `failed` has left a group with only half of its
+/// voters.
 pub fn lost_half(survivors: &[Arc<LocalNode>], failed: NodeId) -> Option<BTreeSet<NodeId>> {
     let placement = survivors.first()?.cluster.placement();
     let host = placement.nodes.get(&failed)?.host;
@@ -48,7 +54,7 @@ pub fn lost_half(survivors: &[Arc<LocalNode>], failed: NodeId) -> Option<BTreeSe
         let left = nodes.iter().filter(|node| is_left(node)).count();
         nodes.contains(&failed) && nodes.intersection(&lost).count() == left && 2 * left == nodes.len()
     };
-    // A node that is getting a vote may have it already.
+    // A node that is being promoted to voter may have its vote already, so both sets are checked.
     let mut groups = placement.groups.values();
     groups.any(|group| is_halved(group.nodes()) || is_halved(group.voters.iter().copied().collect())).then_some(lost)
 }
@@ -77,7 +83,8 @@ pub async fn report(disk: &OpenDisk) -> Option<DiskReport> {
     read.inspect_err(|error| tracing::warn!(node = node.0, %error, "cannot read the groups on the disk")).ok()
 }
 
-/// Notes the loss of disks that are `missing` at a start, if the others have to take over, and were up to date.
+/// Records the loss of the disks that are `missing` at startup, if the other disks have to take over and were up to
+/// date.
 pub fn note_missing(
     disks: &[OpenDisk],
     reports: &[DiskReport],
@@ -104,16 +111,17 @@ pub fn note_missing(
     Ok(())
 }
 
-/// The disks that returned after the others had gone on alone. Their old logs still give them a vote.
+/// The disks that returned after the other disks had continued without them. Their old logs still list them as voters.
 #[derive(Default)]
 pub struct Outdated {
-    /// Of each disk, from before its groups were opened.
+    /// The report of each disk, from before its groups were opened.
     reports: Vec<DiskReport>,
     ends: BTreeMap<u64, BTreeMap<u32, u64>>,
 }
 
 impl Outdated {
-    /// A disk that is added later may be outdated, or show that others are.
+    /// Adds reports and recomputes the outdated disks. A disk that is added later may be outdated, or reveal that other
+    /// disks are.
     pub fn add(&mut self, reports: Vec<DiskReport>) {
         self.reports.extend(reports);
         self.ends = recovery::outdated(&self.reports);
@@ -127,10 +135,11 @@ impl Outdated {
     }
 }
 
-/// Gives each group that has lost half of its voters to its best replica, if the loss was noted or the operator has given
-/// the disks up. Call it before the groups are opened. Repeating it after a crash changes nothing more.
+/// Gives each group that has lost half of its voters to its best replica, if the loss was recorded or the operator has
+/// declared the disks lost. Call it before the groups are opened. It is safe to repeat after a crash.
 ///
-/// Returns the nodes that must stay closed. With the second disk that is left, they would be a majority of the old voters.
+/// Returns the nodes that must stay closed, because together with the second remaining disk they would be a majority of
+/// the old voters.
 pub async fn carry_out(
     disks: &[OpenDisk],
     mut reports: Vec<DiskReport>,
@@ -159,11 +168,11 @@ pub async fn carry_out(
                 }
             }
         }
-        // Some group has voters on other disks, which can decide.
+        // Some group has voters on other disks, so it can decide without a takeover.
         Err(refusal) if noted.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
         Err(refusal) => tracing::warn!(%refusal, "no disk goes on alone"),
     }
-    // One old voter is no majority of two, so it may return at once.
+    // With two voters, the lost disk alone is no majority, so it may return at once.
     let has_four_voters = reports
         .iter()
         .flat_map(|report| &report.replicas)
@@ -181,7 +190,8 @@ pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
     Some(PeerFiles::new(&disk.data_dir).load().ok()??.identity.node)
 }
 
-/// Removes the notes once every replica has heard that the `lost` nodes have no vote. The next start may use these again.
+/// Removes `peer/lost.json` once every replica knows that the `lost` nodes are no longer voters. The next start may
+/// then use those nodes again.
 pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
     let counts_on_lost = |survivor: &Arc<LocalNode>| {
         let (has_all_groups, groups) = (survivor.has_all_groups(), survivor.cluster.status().groups);
@@ -195,12 +205,12 @@ pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
     }
 }
 
-/// Waits until a volume takes uploads, or for `VOLUMES_WAIT_MAX`. The old volumes need both disks, so uploads would be refused
-/// until the rebalancer has made new ones. Requests wait as long as the start does.
+/// Waits until a volume accepts uploads, but at most `VOLUMES_WAIT_MAX`. The old volumes need both disks, so uploads
+/// would be refused until the rebalancer has created new volumes. Requests wait as long as startup does.
 pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
     let data = node.cluster.data();
     let has_none = || data.check_space(OwnerKey(0)).is_err_and(|error| error.kind() == ErrorKind::Unavailable);
-    // The lost disk counts as up until a call to it has failed, and until then the old volumes look whole.
+    // The lost disk counts as up until a call to it has failed, and until then the old volumes look healthy.
     let seems_up = |other: &NodeRecord| {
         let is_neighbour = other.node != node.number() && Some(other.host) == node.host();
         is_neighbour && other.state != NodeState::Removed && node.cluster.trouble(other.node).is_none()
@@ -216,7 +226,8 @@ pub fn is_noted_on(data_dir: &Path) -> bool {
     !noted_on(data_dir).is_empty()
 }
 
-/// A note that cannot be read is none: the other disk has it, too, or the operator decides.
+/// Returns the nodes that a disk records as lost. An unreadable file counts as empty: the other disk has the file too,
+/// or else the operator decides.
 fn noted_on(data_dir: &Path) -> BTreeSet<u64> {
     let text = private_file::read(&path(data_dir)).ok().flatten();
     text.and_then(|text| serde_json::from_str::<LostDisks>(&text).ok()).map(|lost| lost.nodes).unwrap_or_default()

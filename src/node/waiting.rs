@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::{Cluster, GroupWithoutQuorum};
 
-/// Returns what prevents the node from taking part in its cluster, or `None` if a majority of every local group
+/// Describes what prevents the node from taking part in its cluster. Returns `None` if a majority of every local group
 /// answers.
 pub fn lacking(cluster: &Cluster) -> Option<String> {
     sentence(&cluster.lacks(), |node| describe(cluster, node))
 }
 
-/// Returns what a node is doing that is not ready although all other nodes seem to answer.
+/// Describes what a node is doing while it is not ready although all other nodes seem to answer.
 pub fn asked(cluster: &Cluster) -> String {
     match cluster.others() {
         others if others.is_empty() => "it opens its groups".to_owned(),
@@ -34,7 +34,7 @@ fn sentence(lacks: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-/// Returns the name of a node with the reason why it does not answer, which usually has its address.
+/// Returns the name of a node with the reason why it does not answer. The reason usually contains its address.
 fn describe(cluster: &Cluster, node: NodeId) -> String {
     let address = cluster.others().into_iter().find(|(other, _)| *other == node).map(|(_, address)| address);
     match (address, cluster.trouble(node).map(|trouble| trouble.why)) {

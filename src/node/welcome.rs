@@ -1,5 +1,5 @@
-//! Text that a node prints when it is ready.
-//! Owns: the ready line that programs wait for, the first credentials, and commands to paste.
+//! The text that the server prints when it is ready: the ready line that programs wait for, the first credentials, and
+//! commands to paste.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ pub struct Welcome {
     /// Path of the running binary, which may not be in the `PATH` of a shell.
     pub program: PathBuf,
     pub authority: Option<PathBuf>,
-    /// `None` if they were created at an earlier start and are not stored on this disk.
+    /// Root's credentials, or `None` if they were created at an earlier start and are not stored on this disk.
     pub credentials: Option<KeyPair>,
     pub first_start: bool,
 }

@@ -1,6 +1,8 @@
-//! Witness: a file outside the data directories that says which disks of this host were up to date when it last ran
-//! (docs/internals/consensus.md). With it, half of two or four disks can tell that they are not the older half.
-//! Invariant: before disks go on alone, the file names no other disk, or is gone.
+//! The witness is a file outside the data directories that lists the disks of this host that were up to date when it
+//! last ran (docs/internals/consensus.md). With it, half of two or four disks can prove that they are not the outdated
+//! half.
+//!
+//! Invariant: before disks continue alone, the file lists no other disk, or has been removed.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,7 +22,7 @@ struct WitnessFile {
 
 #[derive(Clone)]
 pub struct Witness {
-    /// `None`: the user has no home directory.
+    /// The file's path, or `None` if the user has no home directory.
     path: Option<PathBuf>,
 }
 
@@ -44,7 +46,7 @@ impl Witness {
         created.and_then(|()| private_file::replace(path, &text)).with_context(|| format!("write {}", path.display()))
     }
 
-    /// Like `record`, but if that fails, it is enough that the file is gone.
+    /// Like `record`, but if writing fails, removes the file instead, which is also safe.
     pub fn record_or_remove(&self, current: &BTreeSet<NodeId>) -> io::Result<()> {
         match (&self.path, self.record(current)) {
             (Some(path), Err(_)) if path.exists() => private_file::remove(path),

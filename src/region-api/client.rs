@@ -1,5 +1,5 @@
-//! Region client: sends the calls of this node to other regions.
-//! Owns: one route per region, which is replaced when the region's record or this node's certificate changes.
+//! Sends the calls of this node to other regions. It keeps one route for each region, which is replaced when the
+//! region's record or this node's certificate changes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::known_regions::Snapshot;
 use crate::route::{Message, Route, RouteOptions};
 use crate::{Endpoints, KnownRegions, wire};
 
-/// Short, because an operator waits for the result.
+/// The timeout of `check`. It is short, because an operator waits for the result.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Cheap to clone.
+/// The client for calls to other regions. Cheap to clone.
 #[derive(Clone)]
 pub struct RegionClient {
     known: KnownRegions,

@@ -1,5 +1,4 @@
-//! Connector: connects to any node of a region.
-//! Owns: the choice among its addresses, and the pauses after failures.
+//! Connects to any node of a region. It chooses among the region's addresses, and backs off after failures.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,7 +22,7 @@ use tower_service::Service;
 
 use crate::{Endpoints, wire};
 
-/// Regions are at most a few hundred milliseconds apart.
+/// The timeout for a TCP connection. Regions are at most a few hundred milliseconds apart.
 const TCP_TIME_MAX: Duration = Duration::from_secs(3);
 const TLS_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum amount of unsent data that the kernel buffers for a connection. By default it buffers several megabytes, so
@@ -41,7 +40,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 pub type RegionConnection = MaybeHttpsStream<TokioIo<TcpStream>>;
 
-/// Cheap to clone. All clones share the result of the last attempt.
+/// Connects to one region. Cheap to clone, and all clones share the result of the last attempt.
 #[derive(Clone)]
 pub struct Connector {
     inner: Arc<ConnectorState>,

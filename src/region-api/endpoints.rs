@@ -1,5 +1,5 @@
-//! Endpoints: restricts the addresses of regions and notification targets. They are set by operators or by other
-//! clusters, and must not make the server call itself or services that trust its local network.
+//! Restricts the addresses of regions and notification targets. They are set by operators or by other clusters, and
+//! must not make the server call itself or services that trust its local network.
 //! Invariant: a name is resolved once per connection, and the checked address is the one that is connected to.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -21,7 +21,7 @@ const METADATA: [IpAddr; 5] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 0, 192)),
 ];
 
-/// Cheap to clone.
+/// Resolves names, and filters their addresses by the allowed networks. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     /// Allowed networks. If empty, all addresses are allowed except those that `kind_of` reports.
@@ -31,7 +31,8 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// `allowed` is the value of `setting`. If it is empty, all addresses are allowed that a region could have.
+    /// Creates the filter. `allowed` is the value of `setting`. If it is empty, all addresses are allowed that a region
+    /// could have.
     pub fn new(allowed: &[IpNet], setting: &'static str) -> Self {
         Self { allowed: allowed.into(), setting }
     }

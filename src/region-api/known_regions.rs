@@ -17,10 +17,10 @@ use crate::failed;
 use crate::throttle::{Throttle, Throttles};
 
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// A thirtieth of the certificate's lifetime.
+/// The age at which the certificate is renewed, which is a thirtieth of its lifetime.
 const CERTIFICATE_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Cheap to clone.
+/// The cache of the records of other regions. Cheap to clone.
 #[derive(Clone)]
 pub struct KnownRegions {
     pub service: RegionService,
@@ -35,7 +35,7 @@ pub struct Snapshot {
     pub server: Arc<ServerConfig>,
     /// Changes with the certificate. Connections to other regions are then replaced.
     pub issued_at: Instant,
-    /// The same by the wall clock, which may be corrected meanwhile.
+    /// When the certificate was issued by the wall clock, which may be corrected meanwhile.
     dated: SystemTime,
     read_at: Instant,
 }

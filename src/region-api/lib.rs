@@ -1,7 +1,7 @@
-//! Region API: calls between regions, on the web port but with a separate TLS server name (docs/internals/regions.md).
-//! Owns: connections to and from other regions, the encoding of calls, the introduction of two clusters to each other.
-//! Does not own: the execution of calls (`RegionAnswers`), what is sent and when (the users of `RegionLink`), the list
-//! of regions (services).
+//! The API for calls between regions, on the web port but with a separate TLS server name (docs/internals/regions.md).
+//! This crate has the connections to and from other regions, the encoding of calls, and the peering of two clusters.
+//! `RegionAnswers` executes the calls, the users of `RegionLink` decide what is sent and when, and the services keep
+//! the list of regions.
 
 mod client;
 mod connector;

@@ -1,6 +1,6 @@
-//! Peering: two clusters become regions of each other, in one exchange that a token authorizes.
-//! Owns: both sides of the exchange.
-//! After a crash or a lost response, only one side may know the other. Repeating the command completes the exchange.
+//! Peering makes two clusters regions of each other, in one exchange that a token authorizes. This file has both sides
+//! of the exchange. After a crash or a lost response, only one side may know the other, and repeating the command
+//! completes the exchange.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::route::{Message, Route, RouteOptions};
 use crate::throttle::Throttle;
 use crate::{Endpoints, KnownRegions, failed, wire};
 
-/// Cheap to clone.
+/// Runs both sides of the peering exchange. Cheap to clone.
 #[derive(Clone)]
 pub struct Peering {
     known: KnownRegions,

@@ -1,6 +1,6 @@
-//! Route: the connections to one region and the calls on them.
-//! Owns: the meaning of transport errors, and the timeout of stalled calls.
-//! Because of the long distance, a call waits for its response while others use further connections.
+//! A route holds the connections to one region and makes the calls on them. It classifies transport errors, and times
+//! out stalled calls. Because of the long distance, a call waits for its response while other calls use further
+//! connections.
 
 use std::error::Error as StdError;
 use std::pin::{Pin, pin};
@@ -28,8 +28,8 @@ use crate::{Endpoints, wire};
 
 /// A call without any progress for this long fails. Longer than a commit takes.
 const STALL_MAX: Duration = Duration::from_secs(30);
-/// Shorter than the server's limit (`gateway.idle_timeout`), so that this side closes idle connections and not the
-/// server.
+/// How long an idle connection is kept. It is shorter than the server's limit (`gateway.idle_timeout`), so that this
+/// side closes idle connections and not the server.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of calls without object data that are being written at once; any number may wait for responses. If
 /// all calls were written together, they would finish together, and the link would be idle until the responses arrive.
@@ -149,8 +149,8 @@ impl Progress {
     }
 }
 
-/// Errors of this crate are passed on: no connection was made, or the data of the object could not be read. After any
-/// other error, the outcome is unknown.
+/// Classifies a transport error. Errors of this crate are passed on, because they mean that no connection was made or
+/// the object's data could not be read. After any other error, the outcome is unknown.
 fn failure_on_the_way(error: &(dyn StdError + 'static)) -> Error {
     let chain = || std::iter::successors(Some(error), |error| (*error).source());
     if let Some(own) = chain().find_map(|cause| cause.downcast_ref::<Error>()) {

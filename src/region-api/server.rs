@@ -1,5 +1,4 @@
-//! Region server: executes the calls of other regions.
-//! Owns: the authorization of callers, and the limits of concurrent calls.
+//! Serves the calls of other regions. It authorizes callers, and limits concurrent calls.
 //! Invariant: a region may call the methods of `RegionMethod` and `check`. The holder of a token may only introduce a
 //! region. Everything else is refused.
 
@@ -19,15 +18,16 @@ use tokio_rustls::server::TlsStream;
 use crate::known_regions::Snapshot;
 use crate::{KnownRegions, Peering, wire};
 
-/// Each call may hold a head of 4 MiB and a few pieces of an object.
+/// The most concurrent calls. Each may hold a head of 4 MiB and a few pieces of an object.
 const CALLS_MAX: usize = 64;
 /// Responses with data of a drive that wait for the throttle, of up to 2 MB each. Enough for the requests of three
 /// nodes.
 const READS_MAX: usize = 96;
-/// A low memory limit lowers both to this at most: the batches and pieces that one node sends at once, and a few more.
+/// The least that a low memory limit reduces `CALLS_MAX` and `READS_MAX` to. It covers the batches and pieces that one
+/// node sends at once, and a few more.
 const PERMITS_MIN: usize = 16;
 
-/// Cheap to clone.
+/// The server side of calls between regions. Cheap to clone.
 #[derive(Clone)]
 pub struct RegionApi {
     known: KnownRegions,
@@ -44,7 +44,7 @@ pub struct HandshakeState {
 }
 
 impl RegionApi {
-    /// `fit` lowers a bound to what the memory limit allows.
+    /// Creates the API. `fit` lowers a bound to what the memory limit allows.
     pub fn new(
         known: KnownRegions,
         peering: Peering,

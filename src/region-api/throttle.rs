@@ -49,7 +49,8 @@ impl Throttle {
         Self { state: Mutex::new(State { free_at: Instant::now(), bytes_per_second }) }
     }
 
-    /// Delays each piece until the limit allows it. `moves` is called with that time in advance.
+    /// Delays each piece until the limit allows it. `moves` is called in advance with the time at which a piece will be
+    /// sent.
     pub fn pace(
         self: Arc<Self>,
         pieces: impl Stream<Item = Result<Bytes>> + Send,

@@ -1,5 +1,5 @@
-//! S3 API: handles a request from its headers to the response.
-//! Owns: the order of the steps: route, authenticate, run the operation, report errors.
+//! The S3 API's entry point. It takes each request through these steps in order: route, authenticate, run the
+//! operation, report errors.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub struct S3Options {
     pub ownership: Ownership,
     /// Which signatures are accepted.
     pub auth: AuthOptions,
-    /// A key that is denied the list of all buckets gets those that it may list.
+    /// Whether a key that may not list all buckets gets the buckets that it may list, instead of an error.
     pub always_lists_buckets: bool,
     /// Origins that may call buckets without CORS rules.
     pub cors_origins: Vec<String>,
@@ -103,7 +103,7 @@ impl RequestInfo {
     }
 }
 
-/// Tells the audit log that the request is about this object.
+/// Records in the audit log that the request concerns this object.
 pub fn note_object(bucket: &BucketName, key: &str, version: Option<&str>) {
     access::concerns(|| match version {
         None => format!("{bucket}/{key}"),
@@ -111,7 +111,7 @@ pub fn note_object(bucket: &BucketName, key: &str, version: Option<&str>) {
     });
 }
 
-/// Cheap to clone.
+/// The handler of S3 requests. It is cheap to clone.
 #[derive(Clone)]
 pub struct S3Api {
     services: Services,
@@ -128,7 +128,9 @@ impl S3Api {
     }
 
     /// Handles a request. Errors become responses. The extensions of the response hold the `Operation`, if it is known.
-    /// Boxed, because an async function is compiled in the crate that awaits it, with all that it calls.
+    ///
+    /// The future is boxed, because an async function is compiled in the crate that awaits it, together with everything
+    /// that it calls.
     #[inline(never)]
     pub fn handle(&self, request: http::Request<Incoming>, info: RequestInfo) -> BoxFuture<'_, Reply> {
         Box::pin(self.handle_logged(request, info))
@@ -139,7 +141,7 @@ impl S3Api {
             (RequestFacts::of(&request, &info), &self.services.access_logs, &self.options.region);
         let host = host_of(request.uri(), request.headers());
         let site = website::bucket_of_host(host, &self.options.website_domains).map(str::to_ascii_lowercase);
-        // Boxed, because the future of an operation is large, and each one that contains it would be, too.
+        // Boxed, because the future of an operation is large and would enlarge every future that contains it.
         match site {
             Some(bucket) => {
                 let answer = Box::pin(self.show(&bucket, &request, &info));
@@ -175,7 +177,7 @@ impl S3Api {
         stamp(reply, &info.id)
     }
 
-    /// Runs a request of the web page about buckets, and has it recorded in their access logs.
+    /// Runs a request that the web page makes about buckets, and records it in the access logs of those buckets.
     pub async fn logging_page<B>(
         &self,
         request: RequestFacts,
@@ -188,14 +190,16 @@ impl S3Api {
         &self.options.region
     }
 
-    /// Returns what a request is about. `None` for a website, and for an address that is not valid.
+    /// Returns the service, bucket or object that a request addresses. Returns `None` for a website and for an invalid
+    /// address.
     pub fn target_of(&self, uri: &Uri, headers: &HeaderMap) -> Option<Target> {
         let host = host_of(uri, headers);
         let is_website = website::bucket_of_host(host, &self.options.website_domains).is_some();
         Target::parse(uri.path(), host, &self.options.domains).ok().filter(|_| !is_website)
     }
 
-    /// Authenticates a signed request without a body, for an extension that answers it. Returns the secret key, too.
+    /// Authenticates a signed request without a body on behalf of the extension that answers it. Returns the sender and
+    /// the secret key.
     pub async fn signer_of(
         &self,
         head: &Parts,
@@ -222,7 +226,7 @@ impl S3Api {
         Ok((condition_keys::sender(Some(principal), info.origin(), Some(proven.signature), headers, latest), secret))
     }
 
-    /// Runs a call of IAM for a person on the web page.
+    /// Runs an IAM action for a user who is signed in to the web page.
     pub async fn call_iam_for(&self, caller: &Principal, form: &[u8], info: &RequestInfo) -> Reply {
         Box::pin(self.iam.answer_for(caller, form, info)).await
     }
@@ -259,7 +263,7 @@ impl S3Api {
         Ok(reply)
     }
 
-    /// Runs GetObject or HeadObject without credentials, whatever the request has.
+    /// Runs GetObject or HeadObject anonymously, even if the request carries credentials.
     async fn read_as_anybody(
         &self,
         bucket: &BucketName,
@@ -291,8 +295,8 @@ impl S3Api {
         refusal(error, request, &info.id)
     }
 
-    /// Runs the operation. The response gets the CORS headers of the bucket, even for errors, because browsers hide it
-    /// otherwise.
+    /// Runs the operation. Even an error response gets the bucket's CORS headers, because browsers hide a response
+    /// without them.
     async fn answer(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Reply {
         let is_head = request.method() == Method::HEAD;
         let is_of_control = route.operation.is_of_control();
@@ -434,7 +438,8 @@ impl S3Api {
     }
 }
 
-/// Authorizes a request, and then counts it for its bucket. An anonymous one is charged to the visitors of the owner.
+/// Authorizes a request, and then counts it against its bucket's limits. An anonymous request is charged to the
+/// allowance for the bucket owner's visitors.
 pub(crate) async fn authorize_and_count(
     services: &Services,
     sender: RequestSender,

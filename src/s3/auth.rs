@@ -1,6 +1,8 @@
 //! Authentication: identifies the sender of a request, and decides how its body must be verified.
-//! Owns: the methods (Signature Versions 4 and 2, each in the header and in the query, and POST policies)
-//! and the integrity of request bodies. Does not own: permissions (services), the storage of secrets.
+//!
+//! The methods are Signature Versions 4 and 2, each in the header and in the query, and POST policies. Permissions and
+//! the storage of secrets belong to the services.
+//!
 //! Invariant: a signature is accepted only if it matches. The comparison takes constant time.
 
 pub mod body;
@@ -61,7 +63,7 @@ pub struct SignedRequest<'a> {
     pub target: &'a Target,
     /// The wall clock, with which the client's clock must agree.
     pub now: SystemTime,
-    /// Presigned URLs expire by it.
+    /// The clock by which presigned URLs expire.
     pub latest: LatestTime,
 }
 
@@ -163,7 +165,7 @@ impl Proof {
             (true, false, false) if options.sigv2_headers && sigv2::in_header(request.headers).is_some() => {
                 Ok(Self::HeaderV2(ProofV2::in_header(request)?))
             }
-            // The other services never take Version 2.
+            // Services other than S3 never accept Version 2.
             (true, false, false) if options.service == "s3" && sigv2::in_header(request.headers).is_some() => {
                 Err(sigv2::turned_off("s3.sigv2_headers"))
             }
@@ -190,7 +192,7 @@ impl Proof {
 // Invariant: a request with any trace of credentials must authenticate. If an invalid signature made a request
 // anonymous, it would get access to public buckets, and the client would not notice that its key is wrong.
 
-/// Query parameters of Version 2. Those of Version 4 begin with `X-Amz-`.
+/// The query parameters that carry a Version 2 signature. The parameters of Version 4 begin with `X-Amz-`.
 const PARAMETERS_OF_PROOFS: &[&str] = &["awsaccesskeyid", "signature", "expires"];
 
 /// Returns whether the headers or the query contain any trace of credentials.
@@ -214,7 +216,7 @@ pub fn body_of_anonymous(request: &SignedRequest<'_>) -> Result<Option<BodyInteg
     unsigned_body(headers).map(Some)
 }
 
-/// Returns how a body is verified that no Version 4 signature covers.
+/// Returns how to verify a body that no Version 4 signature covers.
 fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
     let payload_hash = headers.get("x-amz-content-sha256").map(|value| value.to_str().unwrap_or(""));
     let payload_hash = payload_hash.unwrap_or(UNSIGNED_PAYLOAD);
@@ -227,8 +229,9 @@ fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
 
 // Credentials: looks up the secret of an access key, and the principal that it belongs to.
 
-/// Returns the secret of an access key that exists and is enabled. `token` is that of temporary credentials. `found` is only
-/// valid after the signature has been verified.
+/// Returns the secret of an access key that exists and is enabled. `token` is the session token of temporary
+/// credentials. The key's principal is stored in `found`, and may only be trusted after the signature has been
+/// verified.
 pub async fn secret_of(
     services: &Services,
     access_key: String,

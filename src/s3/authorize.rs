@@ -1,8 +1,10 @@
-//! Authorization: the accesses that an operation makes, where a policy, an ACL or a limited key decides
-//! (docs/internals/authorization.md).
-//! Does not own: the actions of each operation (`router::operation`), and the decision (`RestrictedCaller::verdict`).
-//! Invariant: before an operation runs in the owner's name, all of its accesses have been decided, but for a permission that
-//! the ACL of the object must give. Services check that one (`Principal::needs`).
+//! Authorization: works out which accesses an operation makes, when a policy, an ACL or a limited key restricts the
+//! caller (docs/internals/authorization.md).
+//!
+//! `router::operation` lists the actions of each operation, and `RestrictedCaller::verdict` makes each decision.
+//!
+//! Invariant: before an operation runs in the owner's name, all of its accesses have been authorized. The one exception
+//! is a permission that the object's ACL must grant, which the services check (`Principal::needs`).
 
 use http::HeaderMap;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
@@ -24,11 +26,12 @@ use onggi_services::objects::encryption::Encryption;
 use onggi_services::objects::multipart::UploadTarget;
 use onggi_services::{BucketName, ObjectKey, ObjectTarget, Principal, Services};
 
-/// Keys that were decided when an upload was created, and that its record does not keep.
+/// Condition keys that were evaluated when a multipart upload was created, and that the upload's record does not store.
 const OF_CREATED_UPLOADS: &[&str] =
     &["s3:x-amz-acl", "s3:x-amz-grant-", "s3:x-amz-storage-class", "s3:x-amz-website-redirect-location"];
 
-/// Determines the user in whose name the request runs, and decides it as far as its address says what it does.
+/// Determines the user in whose name the request runs, and authorizes the request as far as that is possible without
+/// its body.
 pub async fn admit(
     services: &Services,
     sender: RequestSender,
@@ -45,8 +48,8 @@ pub async fn admit(
     logging::note(&admission, route);
     if let Some(restricted) = &mut admission.restricted {
         Box::pin(admit_restricted(services, &mut admission.principal, restricted, route, headers)).await?;
-        // The headers are checked last, so that only restricted callers see errors in them. Others would learn from
-        // these errors that the bucket has a policy.
+        // The headers are checked last, so that only callers who were admitted see errors about them. Other callers
+        // would learn from these errors that the bucket has a policy.
         refuse_owners_headers(restricted, headers)?;
         refuse_chosen_headers(restricted, route)?;
     }
@@ -60,12 +63,12 @@ async fn admit_restricted(
     route: &Route,
     headers: &HeaderMap,
 ) -> Result<()> {
-    // The operation reports an invalid id to those who are admitted.
+    // An invalid version id is reported later by the operation, so only authorized callers see that error.
     let version = version_of(route);
     let rows = route.operation.row().policy;
     let actions = rows[if version == Some(VersionSelector::Latest) { 0 } else { rows.len() - 1 }];
     let Some(first) = actions.first() else {
-        // The keys of DeleteObjects are in the body, and each is decided when it is read.
+        // The keys of DeleteObjects are in the body, and each key is authorized when it is read.
         let may_delete = restricted.may_be_allowed(&[Action::DeleteObject, Action::DeleteObjectVersion]);
         return if may_delete { Ok(()) } else { Err(ErrorCode::AccessDenied.into()) };
     };
@@ -98,7 +101,8 @@ async fn admit_restricted(
     Ok(())
 }
 
-/// These do what operations of S3 do, too. An Allow of either action admits them, and a Deny of either holds.
+/// Returns the action of an S3 Control operation. Each of these operations duplicates an S3 operation: an Allow of
+/// either action permits it, and a Deny of either action forbids it.
 fn action_of_s3_control(operation: Operation) -> Option<Action> {
     match operation {
         Operation::ListTagsForResource => Some(Action::ListTagsForResource),
@@ -117,7 +121,7 @@ fn version_of(route: &Route) -> Option<VersionSelector> {
     versioning::parse_id(route.query.get("versionId").filter(|_| has_versions)).ok()
 }
 
-/// Returns the access, with what the address says about it.
+/// Builds the access for `action`, with the target and the condition keys that the URL provides.
 fn access_of(route: &Route, action: Action) -> Result<Access> {
     use Operation::{ListMultipartUploads, ListObjectVersions, ListObjects, ListObjectsV2};
     let is_listing = matches!(route.operation, ListObjects | ListObjectsV2 | ListObjectVersions | ListMultipartUploads);
@@ -146,7 +150,8 @@ fn access_of(route: &Route, action: Action) -> Result<Access> {
     Ok(access)
 }
 
-/// For the changes that `NewObject` does not decide. The operation reports an invalid condition to those who are admitted.
+/// Adds the condition keys of conditional writes and deletes, for the operations that `NewObject` does not authorize.
+/// An invalid condition is reported later by the operation, so only authorized callers see that error.
 fn add_facts_of_condition(facts: &mut Facts, operation: Operation, headers: &HeaderMap) {
     match operation {
         Operation::UploadPart | Operation::UploadPartCopy => {
@@ -162,7 +167,8 @@ fn add_facts_of_condition(facts: &mut Facts, operation: Operation, headers: &Hea
     }
 }
 
-/// Parts and completions do not repeat what their upload was created with. Returns the name of its key, if it has one.
+/// Adds the condition keys from the upload's record, because requests for parts and completions do not repeat the
+/// settings with which the upload was created. Returns the name of the upload's KMS key, if it has one.
 async fn add_facts_of_upload(
     services: &Services,
     bucket_owner: &Principal,
@@ -174,7 +180,8 @@ async fn add_facts_of_upload(
         return Ok(None);
     }
     let Some(upload) = find_upload(services, bucket_owner, route).await? else {
-        // Nothing can be written. A completion that is repeated gets the answer of the first.
+        // The upload does not exist, so nothing can be written. A repeated completion gets the same answer as the
+        // first.
         access.open = OF_WRITES;
         return Ok(None);
     };
@@ -191,8 +198,8 @@ async fn add_facts_of_upload(
     Ok(encryption.named_key().map(str::to_owned))
 }
 
-/// Lets conditions compare the tags of the object. `bucket_owner` then finds no object with other tags, which could
-/// replace it.
+/// Adds the object's current tags to the access, so that conditions can compare them. The tags are also recorded in
+/// `bucket_owner`, so that the operation does not find an object with other tags that has replaced this one meanwhile.
 pub async fn with_existing_tags(
     services: &Services,
     bucket_owner: &mut Principal,
@@ -205,7 +212,7 @@ pub async fn with_existing_tags(
     }
     let tags = match services.objects.find(bucket_owner, target, version).await {
         Ok(found) => found.object.tags,
-        // Only a sender who is admitted learns what is missing.
+        // Only an authorized sender may learn that the bucket or the object is missing.
         Err(Error::Refused(_) | Error::AccessDenied | Error::DeleteMarker { .. }) => Vec::new(),
         Err(error) => return Err(error.into()),
     };
@@ -219,14 +226,14 @@ async fn find_upload(services: &Services, bucket_owner: &Principal, route: &Rout
     let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
     let Ok(upload) = upload_id(route.query.get("uploadId").unwrap_or("")) else { return Ok(None) };
     match services.multipart.find(bucket_owner, &UploadTarget { target, upload }).await {
-        // Only a sender who is admitted learns that the bucket is missing.
+        // Only an authorized sender may learn that the bucket is missing.
         Err(Error::Refused(_) | Error::AccessDenied) => Ok(None),
         found => Ok(found?),
     }
 }
 
-/// Admits the sender of an operation that no bucket decides: ListBuckets, which leaves out what the access key does not
-/// reach, CreateBucket, and what is not implemented.
+/// Authorizes an operation that no bucket's policy governs: ListBuckets (which omits the buckets that the access key
+/// cannot reach), CreateBucket, and the operations that are not implemented.
 fn in_own_name(sender: RequestSender, route: &Route) -> Result<Admission> {
     let mut admission = sender.in_own_name(route.target.bucket().map_or("", BucketName::as_str))?;
     if let (Some(restricted), Operation::CreateBucket) = (&mut admission.restricted, route.operation) {
@@ -236,7 +243,7 @@ fn in_own_name(sender: RequestSender, route: &Route) -> Result<Admission> {
     Ok(admission)
 }
 
-/// Returns whether an operation needs no Allow of its action. A Deny still holds.
+/// Returns whether an operation is permitted even without an Allow of its action. A Deny still forbids it.
 async fn is_admitted_anyway(
     services: &Services,
     bucket_owner: &Principal,
@@ -244,7 +251,8 @@ async fn is_admitted_anyway(
     route: &Route,
 ) -> Result<bool> {
     match route.operation {
-        // The initiator of an upload may (Amazon S3 User Guide, "Multipart upload API and permissions").
+        // The initiator of an upload may abort it and list its parts (Amazon S3 User Guide, "Multipart upload API and
+        // permissions").
         Operation::AbortMultipartUpload | Operation::ListParts => {
             if restricted.user().is_none() || restricted.admitted.iter().any(|access| restricted.is_denied(access)) {
                 return Ok(false);
@@ -253,7 +261,7 @@ async fn is_admitted_anyway(
                 .await?
                 .is_some_and(|upload| upload.initiator == restricted.user()))
         }
-        // Programs look for the bucket before they use a key that is limited to a prefix.
+        // Clients check that the bucket exists before they use a key that is limited to a prefix.
         Operation::HeadBucket => Ok(restricted.sender.limits().is_some()
             && restricted.is_owner()
             && !restricted.admitted.iter().any(|access| restricted.has_deny(access))
@@ -265,7 +273,8 @@ async fn is_admitted_anyway(
     }
 }
 
-/// Programs ask for the object `a` before they list `a/`, and give up on 403.
+/// Returns whether a denied HeadObject names a missing object whose key the caller may list as a folder. The answer is
+/// then 404, because clients ask for the object `a` before they list `a/`, and give up on 403.
 async fn is_missing_folder(
     services: &Services,
     bucket_owner: &Principal,
@@ -292,7 +301,8 @@ fn refuse_owners_headers(restricted: &RestrictedCaller, headers: &HeaderMap) -> 
     }
 }
 
-/// Without this check, the author of a link could choose the type as which a browser interprets the owner's data.
+/// Refuses the `response-*` parameters in anonymous requests. Otherwise the author of a link could choose the content
+/// type as which a browser interprets the owner's data.
 fn refuse_chosen_headers(restricted: &RestrictedCaller, route: &Route) -> Result<()> {
     if restricted.sender.principal.is_none() && route.query.iter().any(|(name, _)| name.starts_with("response-")) {
         let message = "Request specific response headers cannot be used for anonymous GET requests.";
@@ -301,9 +311,9 @@ fn refuse_chosen_headers(restricted: &RestrictedCaller, route: &Route) -> Result
     Ok(())
 }
 
-// Decisions. Without `restricted`, the user acts in their own name and needs none.
+// Decisions. If `restricted` is `None`, the user acts in their own name, and everything is allowed.
 
-/// Returns the access by which the operation was admitted, with what has been learned of it since.
+/// Returns the access for which the operation was admitted, completed with the `facts` that have become known since.
 pub fn resolved(restricted: &RestrictedCaller, facts: &Facts) -> Result<Access> {
     let mut access = restricted.admitted.first().ok_or(ErrorCode::AccessDenied)?.clone();
     access.facts.overlay(facts);
@@ -311,7 +321,8 @@ pub fn resolved(restricted: &RestrictedCaller, facts: &Facts) -> Result<Access> 
     Ok(access)
 }
 
-/// Decides an operation that `is_decided_again`, and the `more` that it does to the same target. Returns what `need` does.
+/// Authorizes an operation that `is_decided_again` for the second time, now with all its `facts`, together with the
+/// further actions in `more` on the same target. Returns the same as `need`.
 pub fn decide_again(
     services: &Services,
     restricted: Option<&RestrictedCaller>,
@@ -338,7 +349,8 @@ pub fn decide(
     Ok(needed)
 }
 
-/// Like `decide_again`, for the source of a part. The rest was decided when the upload was created.
+/// Like `decide_again`, for the source of a copied part. The other condition keys were evaluated when the upload was
+/// created.
 pub fn decide_copied_part(services: &Services, restricted: Option<&RestrictedCaller>, facts: &Facts) -> Result<()> {
     let Some(restricted) = restricted else { return Ok(()) };
     let mut access = resolved(restricted, facts)?;
@@ -346,7 +358,8 @@ pub fn decide_copied_part(services: &Services, restricted: Option<&RestrictedCal
     decide(services, restricted, access, Vec::new()).map(drop)
 }
 
-/// Decides the completion of an upload for a caller who was admitted for a part of it, as on the web page.
+/// Authorizes the completion of an upload for a caller who was admitted to upload a part of it, as happens on the web
+/// page.
 pub fn decide_completion(
     services: &Services,
     restricted: Option<&RestrictedCaller>,
@@ -371,7 +384,7 @@ pub fn require(restricted: Option<&RestrictedCaller>, access: &Access) -> Result
     }
 }
 
-/// For an access that needs no Allow.
+/// Fails if a policy explicitly denies the access. Use it for an access that needs no Allow.
 pub fn refuse_denied(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<()> {
     match restricted.is_some_and(|restricted| restricted.has_deny(access)) {
         true => Err(ErrorCode::AccessDenied.into()),
@@ -379,8 +392,8 @@ pub fn refuse_denied(restricted: Option<&RestrictedCaller>, access: &Access) -> 
     }
 }
 
-/// Like `require`, but returns the permission that the ACL of the object must still give, if it can. Use it as
-/// `Principal::needs`.
+/// Like `require`, but if the object's ACL could still allow the access, returns the permission that the ACL must
+/// grant. Store the result in `Principal::needs`.
 pub fn need(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<Option<ObjectGrant>> {
     match restricted.map_or(Verdict::Allowed, |restricted| restricted.verdict(access)) {
         Verdict::Allowed => Ok(None),
@@ -389,7 +402,7 @@ pub fn need(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<Op
     }
 }
 
-/// Fails if accesses were refused because deciding them would have taken too long.
+/// Fails if accesses were refused because evaluating the policies would have taken too long.
 pub fn require_budget(restricted: Option<&RestrictedCaller>) -> Result<()> {
     match restricted.is_some_and(RestrictedCaller::has_spent_budget) {
         true => Err(S3Error::access_denied(
@@ -399,7 +412,7 @@ pub fn require_budget(restricted: Option<&RestrictedCaller>) -> Result<()> {
     }
 }
 
-/// An operation can depend on one permission of the object at most.
+/// Like `need`, for several accesses. At most one of them may depend on the object's ACL.
 fn need_all(restricted: &RestrictedCaller, accesses: &[Access]) -> Result<Option<ObjectGrant>> {
     let needed = accesses.iter().map(|access| need(Some(restricted), access)).collect::<Result<Vec<_>>>()?;
     let mut needed = needed.into_iter().flatten();
@@ -409,7 +422,8 @@ fn need_all(restricted: &RestrictedCaller, accesses: &[Access]) -> Result<Option
     }
 }
 
-/// Returns the access to a version: the first action for the latest, and the second for one that is named.
+/// Builds the access to a version of an object. It uses the first action for the latest version, and the second action
+/// for a version that is named by its id.
 pub fn of_version(actions: [Action; 2], key: &ObjectKey, version: VersionSelector) -> Access {
     let action = actions[usize::from(version != VersionSelector::Latest)];
     let mut access = Access::new(action, AskTarget::Object(key.clone()));
@@ -420,8 +434,8 @@ pub fn of_version(actions: [Action; 2], key: &ObjectKey, version: VersionSelecto
 pub const READ: [Action; 2] = [Action::GetObject, Action::GetObjectVersion];
 pub const READ_TAGS: [Action; 2] = [Action::GetObjectTagging, Action::GetObjectVersionTagging];
 
-/// Decides a `change` by the object that it replaces or deletes: a Deny may name its tags, and a `condition` that reveals
-/// something of its content needs `s3:GetObject`.
+/// Authorizes a `change` against the object that it replaces or deletes. A Deny may depend on that object's tags, and a
+/// `condition` that reveals something about its content needs `s3:GetObject`.
 pub async fn decide_by_existing(
     services: &Services,
     (bucket_owner, restricted): (&Principal, Option<&RestrictedCaller>),
@@ -443,7 +457,7 @@ pub async fn decide_by_existing(
     }
 }
 
-/// Decides the deletions of a request, each by itself.
+/// Authorizes each deletion of a request separately, and replaces the denied ones by their errors.
 pub async fn permitted<E: From<S3Error>>(
     services: &Services,
     (bucket_owner, restricted): (&Principal, Option<&RestrictedCaller>),
@@ -474,8 +488,8 @@ pub async fn permitted<E: From<S3Error>>(
     restricted.rest_on(services, allowed, None);
 }
 
-/// Refuses to delete a bucket with its objects where a policy or a limited key decides, because it would have to be
-/// asked for each version.
+/// Refuses a forced deletion if a policy or a limited key restricts the caller, because the policy would have to be
+/// evaluated for each version.
 pub fn require_unlimited(restricted: Option<&RestrictedCaller>) -> Result<()> {
     match restricted {
         Some(_) => Err(S3Error::access_denied("A policy limits this request: delete the objects first")),
@@ -487,10 +501,10 @@ pub fn refuse_denied_bucket_list(restricted: Option<&RestrictedCaller>) -> Resul
     refuse_denied(restricted, &Access::new(Action::ListAllMyBuckets, AskTarget::BUCKET))
 }
 
-/// Returns whether a listing of all buckets includes this one.
+/// Returns whether ListBuckets shows this bucket to the caller.
 pub fn may_see(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
     let asks = [("", Action::ListAllMyBuckets), (bucket, Action::ListBucket), (bucket, Action::GetBucketLocation)];
-    // Policies for home folders allow the top level in this form only.
+    // Policies for home folders allow listing the top level only with this prefix and delimiter.
     let top = || AskTarget::Bucket { prefix: Some(String::new()), delimiter: Some("/".to_owned()) };
     restricted.is_none_or(|restricted| {
         asks.into_iter().any(|(bucket, action)| restricted.key_allows(bucket, &Access::new(action, AskTarget::BUCKET)))
@@ -498,7 +512,8 @@ pub fn may_see(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
     })
 }
 
-/// Returns whether it must be hidden that this key is missing, because the caller could not find out by a listing.
+/// Returns whether the response must hide that this key is missing, because the caller could not learn that from a
+/// listing either.
 pub fn hides_missing(restricted: Option<&RestrictedCaller>, key: &str) -> bool {
     let Some(restricted) = restricted else { return false };
     let listing = |prefix| Access::new(Action::ListBucket, AskTarget::Bucket { prefix, delimiter: None });

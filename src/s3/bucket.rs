@@ -173,7 +173,7 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
     Ok(reply)
 }
 
-/// Decides whether a limited access key may create the bucket with these settings.
+/// Checks that a limited access key may create the bucket with these settings.
 fn decide_creation(
     restricted: &RestrictedCaller,
     new: &NewBucket,
@@ -281,7 +281,8 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let prefix = request.query.get("prefix").filter(|prefix| !prefix.is_empty());
     let after = request.query.get("continuation-token").map(listing::parse_token).transpose()?;
     let only_region = request.query.get("bucket-region").filter(|region| !region.is_empty());
-    // Buckets that a limited key does not see are left out before the page is cut, because its token names the last one.
+    // Buckets that a limited key may not see are removed before the page is truncated, because the continuation token
+    // names the page's last bucket.
     let read = if request.restricted.is_some() { BUCKETS_MAX } else { limit };
     let mut of_spaces = Box::pin(services.shares.buckets_of_spaces(&request.principal)).await?;
     of_spaces.retain(|bucket| {

@@ -1,6 +1,5 @@
-//! Checksums: the algorithms of S3, their names and the encoding of their values.
-//! Does not own: which checksum a request must have (checksum::request), the checksum of an object with several parts
-//! (`apply`).
+//! Checksums: the algorithms of S3, their names and the encoding of their values. `checksum::request` decides which
+//! checksum a request must have, and `apply` computes the checksum of a multipart object.
 
 pub mod request;
 

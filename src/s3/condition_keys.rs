@@ -1,5 +1,5 @@
-//! Condition keys: what the conditions of policies compare (docs/s3/access-control.md), made from the values that an
-//! operation runs with.
+//! Condition keys: the values that policy conditions compare (docs/s3/access-control.md). They are built from the same
+//! values that the operation runs with.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -28,12 +28,13 @@ const DAY_S: u64 = 24 * 60 * 60;
 pub struct Signature {
     /// `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
     pub place: &'static str,
-    /// When it was made. Only Version 4 says so.
+    /// The time of signing, in Unix seconds. It is only known for Version 4.
     pub made_s: Option<u64>,
     pub is_payload_unsigned: bool,
 }
 
-/// `headers` are those of HTTP, and not the fields of a form.
+/// Describes the sender of a request, with the condition keys of its signature and headers. `headers` must be the HTTP
+/// headers, not the fields of a form.
 pub fn sender(
     principal: Option<Principal>,
     origin: RequestOrigin,
@@ -73,7 +74,8 @@ pub fn add_version(facts: &mut Facts, version: VersionSelector) {
     }
 }
 
-/// `creates_object` is false for the beginning and the parts of an upload, which cannot have a condition.
+/// Adds the condition keys of a write. `creates_object` is false for CreateMultipartUpload and for parts, which cannot
+/// have a condition.
 pub fn add_write(facts: &mut Facts, creates_object: bool, condition: &WriteCondition) {
     facts.add("s3:objectcreationoperation", creates_object.to_string());
     add_condition(facts, condition);
@@ -81,11 +83,12 @@ pub fn add_write(facts: &mut Facts, creates_object: bool, condition: &WriteCondi
 
 pub fn add_condition(facts: &mut Facts, condition: &WriteCondition) {
     match condition {
-        // Amazon S3 takes only `*` in If-None-Match. With any tag, a client could overwrite what the policy protects.
+        // Amazon S3 accepts only `*` in If-None-Match. If an ETag set the key too, a client could overwrite what the
+        // policy protects.
         WriteCondition::None | WriteCondition::MustDiffer(_) => {}
         WriteCondition::MustNotExist => facts.add("s3:if-none-match", "*"),
         WriteCondition::MustExist => facts.add("s3:if-match", "*"),
-        // The tags of the request are those of no object.
+        // None of the request's ETags can belong to an object.
         WriteCondition::MustMatch(tags) if tags.is_empty() => facts.add("s3:if-match", ""),
         WriteCondition::MustMatch(tags) => tags.iter().for_each(|tag| facts.add("s3:if-match", etag::bare(tag))),
     }
@@ -96,7 +99,7 @@ pub fn add_new_tags(facts: &mut Facts, tags: &Pairs) {
     tags.iter().for_each(|(name, _)| facts.add("s3:requestobjecttagkeys", name));
 }
 
-/// For the tags of a new bucket or session.
+/// Adds the condition keys for the tags of a new bucket or session.
 pub fn add_request_tags(facts: &mut Facts, tags: &Pairs) {
     facts.add_named("aws:requesttag/", tags);
     tags.iter().for_each(|(name, _)| facts.add("aws:tagkeys", name));
@@ -116,7 +119,8 @@ pub fn add_lock(facts: &mut Facts, lock: ObjectLock) {
 
 pub const CUSTOMER_ALGORITHM: &str = "s3:x-amz-server-side-encryption-customer-algorithm";
 
-/// Without `names_key`, the request has left the named key to the default.
+/// Adds the condition keys for encryption. `names_key` is false if the request names no KMS key, so that the default
+/// key applies.
 pub fn add_encryption(facts: &mut Facts, encryption: &Encryption, names_key: bool) {
     match encryption {
         Encryption::None => {}

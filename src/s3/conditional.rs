@@ -100,7 +100,7 @@ pub fn write_condition(headers: &HeaderMap) -> Result<WriteCondition> {
     match (joined(headers, "if-match"), joined(headers, "if-none-match")) {
         (None, None) => Ok(WriteCondition::None),
         (Some(tags), None) => Ok(if_match(&tags)),
-        // AWS only accepts `*` here. RFC 9110 §13.1.2 allows tags, too.
+        // AWS accepts only `*` here. RFC 9110 §13.1.2 allows ETags, too.
         (None, Some(tags)) => Ok(match ETagList::parse(&tags) {
             ETagList::Any => WriteCondition::MustNotExist,
             ETagList::Tags(tags) => WriteCondition::MustDiffer(tags),
@@ -109,7 +109,8 @@ pub fn write_condition(headers: &HeaderMap) -> Result<WriteCondition> {
     }
 }
 
-/// Returns the condition of DeleteObject, which supports only If-Match. The others are for directory buckets.
+/// Returns the condition of DeleteObject, which supports only If-Match. The other conditional headers are refused,
+/// because they are for directory buckets.
 pub fn delete_condition(headers: &HeaderMap) -> Result<WriteCondition> {
     refuse(headers, &["if-none-match", "if-modified-since", "if-unmodified-since"])?;
     refuse(headers, &["x-amz-if-match-last-modified-time", "x-amz-if-match-size"])?;

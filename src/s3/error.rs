@@ -1,6 +1,5 @@
-//! S3 errors: the responses of failed requests.
-//! Owns: the error document and its headers. Does not own: the mapping from service errors to codes (operations), the
-//! request ID (gateway).
+//! S3 errors: the error document and the headers of a failed request's response. The operations map service errors to
+//! codes, and the gateway chooses the request ID.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -46,11 +45,12 @@ pub struct S3Error {
     pub message: Cow<'static, str>,
     /// Path of the request, `/bucket/key`, for the client.
     pub resource: Option<String>,
-    /// Further elements for SDKs and people, such as BucketName, Key, Region and Condition.
+    /// Further elements of the error document, such as BucketName, Key, Region and Condition.
     pub fields: Vec<(&'static str, String)>,
     /// Additional response headers, such as `x-amz-delete-marker`, `Content-Range` and `Retry-After`.
     pub headers: Vec<(HeaderName, HeaderValue)>,
-    /// S3 Control wraps errors in `<ErrorResponse>`, and its clients only look for the code there.
+    /// Whether the error answers an S3 Control request. S3 Control wraps errors in `<ErrorResponse>`, and its clients
+    /// look for the code only there.
     is_of_control: bool,
 }
 

@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 
 use crate::api::HOST_ID;
 
-/// Stands for the sender and for the address in the events of lifecycle rules.
+/// The principal and the source address in events that lifecycle rules cause.
 const SERVICE: &str = "s3.amazonaws.com";
 
-/// Returns what events say of a request.
+/// Returns the details of a request that event messages contain.
 pub fn event_request(sender: &RequestSender, request_id: &str) -> Arc<EventRequest> {
     let principal_id = match &sender.principal {
         None => "Anonymous".to_owned(),
@@ -47,7 +47,7 @@ pub fn event_message(event: &Event, region: &str) -> Value {
     message_of(&told, &record.rule, event.clock, region)
 }
 
-/// `rule` is the id of the rule that asked for the event.
+/// Builds the JSON message of an event. `rule` is the id of the notification rule that matched it.
 pub fn message_of(event: &BucketEvent, rule: &str, sequencer: u64, region: &str) -> Value {
     let (name, bucket, key) = (&event.name, &event.bucket, &event.key);
     let mut object = json!({"key": encoded(key), "sequencer": format!("{sequencer:016x}")});

@@ -1,5 +1,5 @@
-//! Headers of objects: which are stored, returned and overridden in a single response. Does not own: which are refused
-//! (`request_fields`).
+//! Headers of objects: which are stored, which are returned, and which a request may override in its response.
+//! `request_fields` decides which headers are refused.
 
 pub mod hoisted;
 pub mod user_metadata;
@@ -88,7 +88,7 @@ pub fn override_from_query(query: &Query, reply: &mut HeaderMap) -> Result<()> {
     ];
     for (parameter, header) in overrides {
         let Some(value) = query.get(parameter) else { continue };
-        // Control characters would allow to add headers to the response.
+        // Control characters would let a client inject headers into the response.
         let Ok(header_value) = HeaderValue::from_bytes(value.as_bytes()) else {
             return Err(S3Error::invalid_argument("The value is not valid in a header.", parameter, value));
         };
@@ -108,7 +108,7 @@ pub fn require_text(headers: &HeaderMap) -> Result<()> {
     }
 }
 
-/// Headers that verify the body or its sender. If one is empty, it is wrong and not missing, as on AWS.
+/// Headers that verify the body or its sender. As on AWS, an empty value counts as wrong, not as missing.
 const CLAIMS: &[&str] = &["authorization", "content-md5", "x-amz-content-sha256"];
 
 /// Returns whether an empty header is treated as missing. Applications often send optional settings as empty text. User

@@ -33,10 +33,10 @@ use crate::request_body::Incoming;
 use crate::router::target::virtual_host_bucket;
 use crate::router::{Query, Target};
 
-/// Enough for a policy of 20 KiB in a form, where a byte may take three.
+/// The largest request body. It fits a policy of 20 KiB, in which each byte may be percent-encoded as three.
 const BODY_BYTES_MAX: usize = 128 << 10;
 
-/// The body is read before the signature can be verified.
+/// The time limit for the body, which must be read before the signature can be verified.
 const BODY_TIME_MAX: Duration = Duration::from_secs(20);
 
 const CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
@@ -47,7 +47,7 @@ pub struct IamApi {
     sts: Authenticator,
 }
 
-/// Why a call is refused, with a code of AWS.
+/// An error response of IAM or STS, with the error code that AWS uses.
 #[derive(Debug, PartialEq, Eq)]
 struct Fault {
     status: StatusCode,
@@ -80,7 +80,7 @@ impl IamApi {
         reply_with(self.run(request, info).await, info)
     }
 
-    /// Runs a call of IAM for somebody who has proven who they are in another way.
+    /// Runs an IAM call for a caller who was authenticated by other means than a signature.
     pub async fn answer_for(&self, caller: &Principal, form: &[u8], info: &RequestInfo) -> Reply {
         let run = async {
             let call = Call::parse(Query::parse(form_text(form)?)?)?;
@@ -124,7 +124,7 @@ impl IamApi {
 
     async fn authenticate(&self, head: &Parts, body: &Bytes) -> Result<Principal> {
         let mut headers = head.headers.clone();
-        // Only clients of S3 send it. It is signed in any case.
+        // Only S3 clients send this header, but the body's hash is signed in any case.
         headers.insert(CONTENT_SHA256, HeaderValue::try_from(sha256_hex(body)).map_err(|_| ErrorCode::InternalError)?);
         let query = Query::parse(head.uri.query().unwrap_or(""))?;
         let signed = SignedRequest {

@@ -1,6 +1,7 @@
-//! S3 API: converts HTTP requests to service calls, and their results to responses.
-//! Owns: the wire protocol: routing, authentication, headers, XML, error codes. Does not own: the semantics of buckets
-//! and objects (services).
+//! The S3 API: converts HTTP requests to service calls, and their results to responses.
+//!
+//! This crate implements the wire protocol: routing, authentication, headers, XML and error codes. The services
+//! implement the semantics of buckets and objects.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]

@@ -21,7 +21,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// `limit_parameter` is `max-keys` or `max-uploads`.
+    /// Parses the parameters from the query. `limit_parameter` is `max-keys` or `max-uploads`.
     pub fn parse(query: &Query, limit_parameter: &'static str) -> Result<Self> {
         Ok(Self {
             prefix: query.get("prefix").unwrap_or("").to_owned(),
@@ -37,20 +37,21 @@ impl Listing {
     }
 }
 
-/// The part that listings of versions and of uploads have in common. A place in them is a key and an ID.
+/// The part that listings of versions and of uploads have in common. A position in these listings is a key and an ID.
 pub struct MarkedPage<'a> {
     pub bucket: &'a str,
     pub listing: &'a Listing,
     pub key_marker: &'a str,
     pub id_marker: &'a str,
-    /// `None` on the last page. After a common prefix, there is no ID.
+    /// The key and ID from which the next page continues, or `None` on the last page. After a common prefix, there is
+    /// no ID.
     pub next: Option<(&'a str, Option<String>)>,
     pub owner: &'a Owner,
     pub common_prefixes: &'a [String],
 }
 
 impl MarkedPage<'_> {
-    /// `id_marker` is the name of the element with the ID.
+    /// Writes the markers of this page and the next. The arguments are the names of the XML elements that hold the IDs.
     pub fn write_markers(&self, xml: &mut XmlWriter, id_marker: &'static str, next_id_marker: &'static str) {
         xml.text("KeyMarker", &self.listing.encoding.encode(self.key_marker));
         xml.text(id_marker, self.id_marker);

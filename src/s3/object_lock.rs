@@ -1,5 +1,5 @@
-//! Object Lock in headers, and the names of its values (docs/s3/lifecycle.md).
-//! Does not own: which operations accept these headers (`request_fields`).
+//! Object Lock: its headers, documents and operations (docs/s3/lifecycle.md). `request_fields` decides which operations
+//! accept the headers.
 
 use std::time::SystemTime;
 
@@ -68,7 +68,8 @@ pub fn is_enabled(headers: &HeaderMap) -> Result<bool> {
     is_true(headers, &BUCKET_ENABLED)
 }
 
-/// Returns whether governance retention is bypassed. Only the owner of the bucket gets this far with the header.
+/// Returns whether the request bypasses governance retention. Authorization has already refused this header for
+/// everyone but the bucket's owner.
 pub fn bypasses_governance(headers: &HeaderMap) -> Result<bool> {
     is_true(headers, &BYPASS_GOVERNANCE)
 }
@@ -126,7 +127,7 @@ pub fn status_name(is_on: bool) -> &'static str {
 
 // The documents of Object Lock: the configuration of a bucket, the retention and legal hold of a version.
 
-/// A hundred years, the maximum of Amazon S3.
+/// The longest default retention: a hundred years, as in Amazon S3.
 const DAYS_MAX: u32 = 36_500;
 
 const YEARS_MAX: u32 = 100;

@@ -1,4 +1,4 @@
-//! Byte ranges as S3 refuses them: the Range header of reads, and the range of UploadPartCopy.
+//! Byte ranges and their S3 errors: the Range header of reads, and the source range of UploadPartCopy.
 
 use std::ops::Range;
 

@@ -39,7 +39,7 @@ impl ReplyBody {
         Self::Whole(Bytes::new())
     }
 
-    /// `bytes` is the length of the range that was opened.
+    /// Returns the body for object data that was opened for reading. `bytes` is the length of the opened range.
     pub fn object(opened: ObjectBytes, bytes: u64) -> Self {
         let Some(rest) = opened.rest else {
             return Self::Whole(opened.first);
@@ -112,12 +112,14 @@ pub fn insert(headers: &mut HeaderMap, name: HeaderName, text: impl Into<String>
     }
 }
 
-// Header names of responses with the capitalization of AWS. HTTP ignores the case, but some clients search the text of
-// a response: htslib looks for `ETag: "`. In HTTP/2, all names are lower case.  hyper writes names in lower case unless
-// the extensions of a response contain their original spelling, in a type that only its own parser creates. Therefore,
-// the parser gets one response with all names, and its result is copied into each response.
+// The header names of responses are capitalized as in AWS. HTTP ignores the case, but some clients search the text of a
+// response: htslib looks for `ETag: "`. In HTTP/2, all names are lower case.
+//
+// hyper writes names in lower case unless the extensions of a response contain their original spelling, in a type that
+// only hyper's own parser creates. So the parser is given one response with all names, and its result is copied into
+// each response.
 
-/// All names that are not in lower case. Those of `x-amz-…` are.
+/// A response with every header name that is not written in lower case. The `x-amz-…` names are lower case.
 const ALL_NAMES: &[u8] = b"HTTP/1.1 204 No Content\r\n\
     Accept-Ranges:\r\n\
     Access-Control-Allow-Credentials:\r\n\
@@ -199,7 +201,8 @@ pub fn write_version(headers: &mut HeaderMap, versioned: bool, id: String) {
     }
 }
 
-/// Writes a checksum. `etag` is that of the same object, and has the number of parts for a composite checksum.
+/// Writes the checksum headers. `etag` belongs to the same object, and provides the number of parts for a composite
+/// checksum.
 pub fn write_checksum(headers: &mut HeaderMap, stored: Option<&Checksum>, etag: &ETag) {
     if let Some(stored) = stored {
         insert(headers, checksum::header_name(stored.algorithm), checksum::text(stored, etag.parts));

@@ -1,5 +1,4 @@
-//! Request: a routed and authenticated S3 request.
-//! Owns: the parsing of parameters that several operations share.
+//! A routed and authenticated S3 request, and the parsing of parameters that several operations share.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -25,10 +24,10 @@ pub struct Request {
     /// The user in whose name the operation runs: the caller, or the owner of the bucket if its policy admits the
     /// caller.
     pub principal: Principal,
-    /// Set if the caller is not the principal.
+    /// The caller, if a policy, an ACL or a limited key restricts what it may do.
     pub restricted: Option<RestrictedCaller>,
     pub origin: RequestOrigin,
-    /// Those of `RequestSender`.
+    /// The condition keys of the sender, as in `RequestSender`.
     pub facts: Arc<Facts>,
     pub target: Target,
     pub query: Query,
@@ -43,7 +42,7 @@ impl Request {
         self.target.bucket()
     }
 
-    /// Returns the caller, to check the access to another bucket.
+    /// Returns the caller, so that its access to another bucket can be checked.
     pub fn sender(&self) -> RequestSender {
         match &self.restricted {
             Some(restricted) => restricted.sender.clone(),
@@ -55,7 +54,7 @@ impl Request {
         }
     }
 
-    /// Returns the user in whose name the operation runs, and the caller if a policy decides.
+    /// Returns the user in whose name the operation runs, and the caller if it is restricted.
     pub fn actor(&self) -> (&Principal, Option<&RestrictedCaller>) {
         (&self.principal, self.restricted.as_ref())
     }

@@ -1,7 +1,10 @@
-//! Request bodies: converted to a stream for the services, or read as a document.
-//! Owns: limits and lengths. Does not own: framing and signatures (auth::body), the verification of checksums
-//! (services).
-//! Invariant: nothing is read from the connection before the body is polled, because hyper then sends `100 Continue`.
+//! Request bodies: converts a body to a stream for the services, or reads it as a document.
+//!
+//! This module enforces limits and lengths. `auth::body` handles framing and signatures, and the services verify the
+//! checksums of uploads.
+//!
+//! Invariant: nothing is read from the connection before the body is polled, because hyper sends `100 Continue` at the
+//! first read.
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -21,7 +24,7 @@ use onggi_services::{Body, BodyClaims, BodyPiece, BoxError, ChecksumClaim};
 
 /// Maximum size of a PUT or a part (Amazon S3 User Guide, "Uploading objects").
 pub const UPLOAD_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
-/// Enough for 10,000 parts with SHA-256, or 1,000 keys of 1,024 bytes.
+/// The largest XML document. It is enough for 10,000 parts with SHA-256, or 1,000 keys of 1,024 bytes.
 const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The unread body from the gateway.
@@ -55,8 +58,8 @@ impl RequestBody {
         let md5 = content_md5(headers)?;
         let decoder = BodyDecoder::new(self.integrity, headers)?;
         let bytes = decoder.payload_bytes();
-        // Chunks or an HTTP/2 stream may mark the end of a body without a length. An empty one without either was
-        // forgotten or lost on the way.
+        // A body needs no length if chunks or an HTTP/2 stream mark its end. If it is empty and has no length, the
+        // client forgot it or it was lost in transit.
         if bytes.is_none() && self.incoming.is_end_stream() {
             return Err(ErrorCode::MissingContentLength.into());
         }

@@ -1,8 +1,11 @@
 //! Request fields: the headers, parameters and document elements of all requests of Amazon S3, and how each is handled.
-//! Owns: the table of headers and parameters, and all checks. The elements of a document are listed next to its parser.
-//! docs/s3/requests.md shows them all, and `tests/clients/test_request_members.py` compares them with Amazon's own model.
-//! Invariant: what asks for an effect has it, or is refused. What asks for none is passed over, as Amazon S3 does.
-//! Document elements that are not listed are refused.
+//!
+//! This module has the tables of headers and parameters, and all checks. The elements of a document are listed next to
+//! its parser. docs/s3/requests.md shows them all, and `tests/clients/test_request_members.py` compares them with
+//! Amazon's own model.
+//!
+//! Invariant: a field that asks for an effect either has that effect or is refused. A field that asks for no effect is
+//! ignored, as in Amazon S3. Document elements that are not listed are refused.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -44,18 +47,19 @@ pub type Row = (&'static [Operation], &'static str, Treatment);
 
 const WRITES: &[Operation] = &[PutObject, CopyObject, CreateMultipartUpload];
 const READS: &[Operation] = &[GetObject, HeadObject];
-/// Parts and completions may repeat the encryption of their upload.
+/// The operations that accept encryption headers. Parts and completions may repeat the encryption of their upload.
 const ENCRYPTED: &[Operation] =
     &[PutObject, CopyObject, CreateMultipartUpload, UploadPart, UploadPartCopy, CompleteMultipartUpload];
 const COPIES: &[Operation] = &[CopyObject, UploadPartCopy];
 const LISTINGS: &[Operation] = &[ListObjects, ListObjectsV2, ListObjectVersions];
-/// Operations that give a key a new object.
+/// The operations that create a new object under a key.
 const CREATIONS: &[Operation] = &[PutObject, CopyObject, CreateMultipartUpload, RenameObject];
 
-/// Some clients, such as ClickHouse, send the headers of their uploads with every request.
+/// The treatment of a header in operations that it does not apply to. Some clients, such as ClickHouse, send the
+/// headers of their uploads with every request.
 const ELSEWHERE: Treatment = Harmless("other operations make nothing that it describes");
 
-/// The first row that has the operation and the name counts.
+/// The treatment of each header. The first row that matches the operation and the name applies.
 pub const HEADERS: &[Row] = &[
     (&[], "Content-Length Content-MD5 x-amz-sdk-checksum-algorithm x-amz-expected-bucket-owner", Done),
     (&[], "x-amz-request-payer", Harmless("no request costs anything")),
@@ -167,7 +171,7 @@ pub const HEADERS: &[Row] = &[
         "x-amz-skip-destination-validation",
         Harmless("no test message is sent to a destination"),
     ),
-    // Headers of the rows above, in all other operations.
+    // The headers of the rows above, in all other operations.
     (
         &[],
         "x-amz-acl x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp \
@@ -245,12 +249,12 @@ pub const PARAMETERS: &[Row] = &[
     (&[], "metadata", Harmless("`mc` reads the metadata where a listing has none")),
     (&[ListBuckets, ListObjects], "events replication-metrics max-directory-buckets", Refused),
     (READS, "lambdaArn", Refused),
-    // Ceph appends to the object, which a PUT would replace.
+    // In Ceph this parameter appends to the object. Ignoring it would replace the object.
     (&[PutObject], "append", Refused),
 ];
 
-/// An element, its supported child elements, and those that Amazon S3 supports but this server refuses, like all
-/// unknown ones. Only names with a `*` may be repeated.
+/// An XML element's name, its supported child elements, and the child elements that Amazon S3 supports but Onggi
+/// refuses, as it refuses all unknown elements. Only names with a `*` may be repeated.
 pub type DocumentElement = (&'static str, &'static str, &'static str);
 
 /// The elements of a document. The first one is the root.
@@ -284,7 +288,7 @@ pub fn check_headers(operation: Operation, headers: &HeaderMap) -> Result<()> {
     Ok(())
 }
 
-/// The rows of each header, by its name in lower case. Every header of every request is looked up.
+/// The rows of `HEADERS`, indexed by lower-case header name, because every header of every request is looked up.
 static ROWS_OF_HEADERS: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| {
     let mut rows: HashMap<String, Vec<&Row>> = HashMap::new();
     for row in HEADERS {
@@ -293,7 +297,7 @@ static ROWS_OF_HEADERS: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| 
     rows
 });
 
-/// `header` is in lower case.
+/// Returns how an operation treats a header, if the table lists it. `header` must be in lower case.
 fn treatment(operation: Operation, header: &str) -> Option<Treatment> {
     let is_of = |(operations, ..): &&&Row| operations.is_empty() || operations.contains(&operation);
     ROWS_OF_HEADERS.get(header)?.iter().find(is_of).map(|(_, _, treatment)| *treatment)
@@ -328,7 +332,8 @@ pub enum Off {
     Disabled,
 }
 
-/// Parents and elements of features that are not supported. Clients write them out even if they are off.
+/// The elements of unsupported features, each with its parent. They are accepted if they turn the feature off, because
+/// clients send them even then.
 pub const ACCEPTED_IF_OFF: &[(&str, &str, Off)] = &[
     ("VersioningConfiguration", "ExcludedPrefixes", Off::Text("")),
     ("VersioningConfiguration", "ExcludeFolders", Off::Text("false")),
@@ -339,8 +344,8 @@ pub const ACCEPTED_IF_OFF: &[(&str, &str, Off)] = &[
     ("Rule", "DeleteReplication", Off::Disabled),
 ];
 
-/// Checks a document whose root should be named `name`, and removes the features that it turns off.
-/// Like Amazon S3, it takes other names, which SDKs derive from their types (`CompletedMultipartUpload`).
+/// Checks a document whose root should be named `name`, and removes the elements that only turn a feature off. Like
+/// Amazon S3, it also accepts other root names, which SDKs derive from their types (`CompletedMultipartUpload`).
 pub fn check_document(root: &mut Element, name: &str) -> Result<()> {
     let with_root = |name: &str| {
         let mut documents = Operation::TABLE.iter().filter_map(|row| row.document);

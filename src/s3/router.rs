@@ -1,6 +1,8 @@
-//! Router: finds the S3 operation of a request.
-//! Owns: which query parameters select an operation, and which are ignored or refused. Does not own: authentication
-//! (auth), the other parameters (`request_fields`).
+//! The router finds the S3 operation of a request.
+//!
+//! It decides which query parameters select an operation, and which are ignored or refused. `auth` authenticates the
+//! request, and `request_fields` checks the other parameters.
+//!
 //! Invariant: a sub-resource that is not in the table is refused with status 501 and never handled by another
 //! operation, except by a plain read of an object.
 
@@ -55,8 +57,8 @@ pub fn route(method: &Method, uri: &Uri, headers: &HeaderMap, base_domains: &[St
     Ok(Route { operation, target, query })
 }
 
-/// Refuses a request with several hosts, because proxies could use another one than the signature covers (RFC 9112
-/// §3.2, RFC 9113 §8.3.1).
+/// Refuses a request that names several hosts, because a proxy could use a different host than the signature covers
+/// (RFC 9112 §3.2, RFC 9113 §8.3.1).
 fn require_one_host(uri: &Uri, headers: &HeaderMap) -> Result<()> {
     let mut headers = headers.get_all(HOST).iter();
     let (header, another) = (headers.next(), headers.next());
@@ -139,7 +141,8 @@ fn is_sub_resource(name: &str) -> bool {
     Operation::TABLE.iter().any(|row| row.marker.sub_resource() == Some(name))
 }
 
-/// The sub-resource of a bucket is an application's own parameter if an object has it with a value (`location=seoul`).
+/// Returns whether a query parameter selects an operation. In a request for an object, a bucket's sub-resource with a
+/// value (`location=seoul`) does not: it is the application's own parameter.
 fn selects_operation(scope: Scope, name: &str, value: &str) -> bool {
     let is_of_objects = |row: &Row| row.scope == Scope::Object && row.marker.sub_resource() == Some(name);
     if scope == Scope::Object && !value.is_empty() {
@@ -155,14 +158,16 @@ fn goes_with_sub_resource(name: &str, query: &Query) -> bool {
     Operation::TABLE.iter().any(|row| is_second(row.marker))
 }
 
-/// Applications add parameters of their own, which are passed over as in AWS. These are refused with status 501:
-/// - What could be an unknown sub-resource. Reads of objects ignore even that, because web sites append versions to file
-///   names (`site.css?v2`).
+/// Refuses unknown parameters that could change the meaning of a request. Other parameters that applications add are
+/// ignored, as in AWS. The following are refused with status 501:
+///
+/// - A name that could be an unknown sub-resource. Reads of objects ignore even such a name, because web sites append
+///   versions to file names (`site.css?v2`).
 /// - In a write, a header that only a presigned request of Version 4 can have in its query, and a misspelled parameter
 ///   without which the write would replace or delete something else.
 ///
-/// Names beginning with `x-` are reserved for clients (Amazon S3 User Guide, "Including additional information in access
-/// logs"), such as `x-id` and hoisted `X-Amz-*` headers.
+/// Names beginning with `x-` are reserved for clients (Amazon S3 User Guide, "Including additional information in
+/// access logs"), such as `x-id` and hoisted `X-Amz-*` headers.
 fn refuse_unknown_parameters(verb: Verb, scope: Scope, query: &Query) -> Result<()> {
     let only_reads = matches!(verb, Verb::Get | Verb::Head);
     if only_reads && scope == Scope::Object {
@@ -187,7 +192,7 @@ fn refuse_unknown_parameters(verb: Verb, scope: Scope, query: &Query) -> Result<
     Ok(())
 }
 
-/// Sub-resources are spelled like `policyStatus` or `object-lock`.
+/// Returns whether a name looks like a sub-resource, such as `policyStatus` or `object-lock`.
 fn could_be_sub_resource(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphabetic())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')

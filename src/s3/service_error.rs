@@ -1,6 +1,5 @@
-//! Converts service errors to S3 errors.
-//! Owns: the error code for each refusal and each kind of error. Errors that operators must look at are logged here and
-//! nowhere else.
+//! Converts service errors to S3 errors, by choosing an error code for each refusal and each kind of error. Errors that
+//! operators must investigate are logged here and nowhere else.
 
 use http::header::{ALLOW, LAST_MODIFIED, RETRY_AFTER};
 use http::{HeaderName, HeaderValue};
@@ -29,7 +28,7 @@ impl From<Error> for S3Error {
         match error {
             Error::Refused(refusal) => of_refusal(refusal),
             Error::AccessDenied => S3Error::new(ErrorCode::AccessDenied),
-            // Both have the same response, so that it does not reveal which keys exist.
+            // An unknown key and a disabled key get the same response, so that it does not reveal which keys exist.
             Error::UnknownAccessKey | Error::Disabled => S3Error::new(ErrorCode::InvalidAccessKeyId),
             Error::SessionExpired => S3Error::new(ErrorCode::ExpiredToken),
             Error::DeleteMarker { marker, named } => of_delete_marker(&marker, named),
@@ -95,7 +94,8 @@ impl From<Overload> for S3Error {
     }
 }
 
-/// Converts a refusal for which S3 has a code. The others should not occur, or their kind is sufficient.
+/// Converts a refusal to its S3 error. Refusals without a code of their own should not occur here, or are described
+/// well enough by their `ErrorKind`.
 fn of_refusal(refusal: Refusal) -> S3Error {
     match refusal {
         Refusal::NoSuchBucket => S3Error::new(ErrorCode::NoSuchBucket),
@@ -195,8 +195,8 @@ impl From<AclFault> for S3Error {
     }
 }
 
-/// Without a version ID, a delete marker means that the key does not exist (404). With its ID, it exists but cannot be
-/// read (405).
+/// Returns the error for a read that found a delete marker. Without a version ID, the key counts as missing (404). If
+/// the request names the marker by its ID, the version exists but cannot be read (405).
 fn of_delete_marker(marker: &VersionRecord, named: bool) -> S3Error {
     let error = S3Error::new(if named { ErrorCode::MethodNotAllowed } else { ErrorCode::NoSuchKey })
         .header(DELETE_MARKER, HeaderValue::from_static("true"));
@@ -224,8 +224,8 @@ fn of_digest(digest: Digest) -> S3Error {
         Digest::ContentHash => S3Error::new(ErrorCode::BadDigest),
         Digest::Checksum(algorithm) => {
             let (name, header) = (checksum::algorithm_name(algorithm), checksum::header_name(algorithm));
-            // The message contains the header, because SDKs add the checksum of an empty body to presigned URLs, which
-            // is hard to find.
+            // The message names the header, because SDKs add the checksum of an empty body to presigned URLs, and that
+            // mistake is hard to find.
             let message = format!("The {name} you specified did not match the calculated checksum. ({header})");
             S3Error::with_message(ErrorCode::BadDigest, message)
         }
@@ -239,7 +239,7 @@ fn of_kind(error: &Error) -> S3Error {
         ErrorKind::Unavailable => retry_later(ErrorCode::ServiceUnavailable),
         ErrorKind::Overloaded => retry_later(ErrorCode::SlowDown),
         ErrorKind::Full => S3Error::new(ErrorCode::InsufficientStorage),
-        // The client must check the result. Nobody else can do anything about it.
+        // The client must check whether the write happened. An operator cannot do anything about it.
         ErrorKind::OutcomeUnknown => {
             tracing::warn!(%error, "the outcome of a request is not known");
             S3Error::new(ErrorCode::InternalError)

@@ -1,6 +1,7 @@
 //! Webhooks: delivers events as HTTP requests to the targets that operators configured (docs/s3/notifications.md).
-//! Owns: which addresses are allowed, and which responses count as delivered. Does not own: the choice of events and
-//! their retries (the sender).
+//!
+//! This module checks which addresses are allowed, and decides which responses count as delivered. The notification
+//! sender chooses the events and retries them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -29,12 +30,12 @@ use tower_service::Service;
 
 use crate::event_message::{event_message, message_of};
 
-/// Limit from the start of the connection to the response.
+/// The time limit for a delivery, from the start of the connection to the response.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Time after which an idle connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// Cheap to clone.
+/// The HTTP client that delivers events. It is cheap to clone.
 #[derive(Clone)]
 pub struct Webhooks {
     http: Client<Bounded, Full<Bytes>>,
@@ -96,7 +97,7 @@ impl Webhooks {
     }
 }
 
-/// Decides what a response means for this event and for the next ones.
+/// Converts a target's response to the result of the delivery, which also says whether later events must wait or stop.
 fn judge(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
     let answers = format!("the target responded with {status}");
     match (status, rest_of(headers)) {
@@ -136,7 +137,8 @@ impl ReadEventLink for Webhooks {
         target: &'a NotificationTargetRecord,
         read: &'a ReadEvent,
     ) -> BoxFuture<'a, Result<(), DeliveryError>> {
-        // A read has no place in the log. This is the clock that a change at its time would have.
+        // A read has no entry in the Raft log, so its sequencer is the clock value that a change at the same time would
+        // have.
         let message = message_of(&read.event, &read.rule, read.event.time_ms << 16, &self.region);
         self.deliver(target, message.to_string()).boxed()
     }
@@ -148,8 +150,8 @@ fn connector(endpoints: Endpoints) -> anyhow::Result<Bounded> {
     Ok(Bounded(builder.wrap_connector(Connector { endpoints })))
 }
 
-/// Limits the time to connect, including the TLS handshake. The pool continues to connect even after the request has
-/// been dropped.
+/// A connector that limits the time to connect, including the TLS handshake. It is needed because the pool continues to
+/// connect even after the request has been dropped.
 #[derive(Clone)]
 struct Bounded(HttpsConnector<Connector>);
 

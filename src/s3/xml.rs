@@ -1,5 +1,5 @@
-//! XML: parses request documents and writes response documents, and has the elements that several of them share.
-//! Owns: the limits of parsed documents, and the escaping of text.
+//! XML: parses request documents within limits, writes response documents with escaped text, and has the elements that
+//! several documents share.
 
 pub mod reader;
 

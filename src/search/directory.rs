@@ -1,8 +1,9 @@
-//! Encrypted directory: the files of one index, for tantivy.
-//! A file is a random salt of 32 bytes, and then blocks in AES-256-GCM with their numbers as nonces. The last block is
-//! never full. The key of a file is derived from its salt and its name.
-//! Invariant: nothing is synced, because whatever a crash has torn fails its authentication and is built again. No
-//! file stays open between two reads.
+//! An encrypted tantivy directory, which holds the files of one index. A file consists of a random salt of 32 bytes,
+//! followed by blocks in AES-256-GCM with their numbers as nonces. The last block is never full. A file's key is
+//! derived from its salt and its name.
+//!
+//! Invariants: nothing is synced, because a file that a crash has torn fails authentication and is rebuilt. No file
+//! stays open between two reads.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -34,7 +35,8 @@ pub(crate) struct EncryptedDirectory {
 }
 
 impl EncryptedDirectory {
-    /// Files that were written for another `purpose` do not open.
+    /// Creates a directory whose key is bound to `purpose`. Files that were written for another purpose cannot be
+    /// decrypted.
     pub(crate) fn new(path: PathBuf, key: &[u8; 32], purpose: &str) -> Self {
         let own = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_bytes());
         Self { path, key: hmac::Key::new(hmac::HMAC_SHA256, own.as_ref()) }
@@ -104,7 +106,7 @@ impl Directory for EncryptedDirectory {
         self.path.join(name).try_exists().map_err(|error| not_read(error, name))
     }
 
-    /// Replaces what an interrupted commit has left under the name.
+    /// Creates a file, and replaces whatever an interrupted commit has left under that name.
     fn open_write(&self, name: &Path) -> Result<WritePtr, OpenWriteError> {
         let created = self.create(name, &self.path.join(name));
         let writer = created.map_err(|error| OpenWriteError::wrap_io_error(error, name.to_owned()))?;
@@ -137,7 +139,7 @@ impl Directory for EncryptedDirectory {
         Ok(())
     }
 
-    /// `Indexes` admits one writer, and a lock file would outlast a crash.
+    /// Takes no lock: `Indexes` already admits only one writer, and a lock file would outlast a crash.
     fn acquire_lock(&self, _: &Lock) -> Result<DirectoryLock, LockError> {
         Ok(DirectoryLock::from(Box::new(())))
     }
@@ -147,7 +149,7 @@ impl Directory for EncryptedDirectory {
     }
 }
 
-/// Decrypts consecutive blocks, from the number `first` on.
+/// Decrypts consecutive blocks, starting with block number `first`.
 fn decrypt(key: &LessSafeKey, first: usize, mut blocks: Vec<u8>) -> io::Result<Vec<u8>> {
     let mut plain_bytes = 0;
     for (number, start) in (0..blocks.len()).step_by(SEALED_BYTES).enumerate() {
@@ -166,7 +168,8 @@ struct Reader {
     key: LessSafeKey,
     bytes: usize,
     sealed_bytes: usize,
-    /// The blocks of the last small read, and their offset. Merges and prefixes read many short lists in a row.
+    /// Caches the blocks of the last small read, with their offset. Merges and prefix searches read many short posting
+    /// lists in a row.
     recent: Mutex<(usize, OwnedBytes)>,
 }
 
@@ -208,7 +211,7 @@ impl FileHandle for Reader {
 struct Writer {
     file: BufWriter<File>,
     key: LessSafeKey,
-    /// Never full between two calls.
+    /// The plaintext of the current block. It is never full between two calls.
     block: Vec<u8>,
     number: usize,
 }
@@ -233,7 +236,7 @@ impl Write for Writer {
         Ok(taken)
     }
 
-    /// Tantivy reads a file only after it has terminated it.
+    /// Does nothing, because tantivy reads a file only after it has terminated it.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

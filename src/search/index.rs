@@ -1,6 +1,9 @@
-//! Indexes: for each drive, which of its files have a term. They have neither the text, nor positions or counts.
-//! Owns: their folders, commits, merges, and the cache of term dictionaries. All calls wait for the disk.
-//! Invariant: an index has all that its cursor says, or it is removed, and then reads as empty and without a cursor.
+//! The search indexes: for each drive, which of its files contain a term. An index stores no text, positions or counts.
+//! This module manages the folders, commits and merges, and the cache of term dictionaries. All calls block on the
+//! disk.
+//!
+//! Invariant: an index contains everything up to its cursor. Otherwise it is removed, and then reads as empty and
+//! without a cursor.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
@@ -20,15 +23,16 @@ use tantivy::{DocId, IndexSettings, IndexWriter, SegmentMeta, SegmentReader, Tan
 use crate::directory::EncryptedDirectory;
 use crate::words::Query;
 
-/// Rises when the same file gets other terms, or the schema changes, so that all indexes are built again.
+/// The version of the index format. It is raised when the same file gets other terms or the schema changes, so that all
+/// indexes are rebuilt.
 const EDITION: u32 = 1;
 /// Tantivy refuses a writer with less than 15 MB.
 const WRITER_BYTES_MIN: u64 = 16 << 20;
 const WRITER_BYTES_MAX: u64 = 32 << 20;
-/// Limits the time of a merge, for which all other commits wait.
+/// The most bytes in one merge. This limits the time of a merge, for which all other commits wait.
 const MERGED_BYTES_MAX: u64 = 64 << 20;
 const MERGED_SEGMENTS_MIN: usize = 4;
-/// What an open segment takes besides its dictionary.
+/// The memory that an open segment takes besides its term dictionary.
 const SEGMENT_BYTES: u64 = 96 << 10;
 
 const ENTRY: &str = "entry";
@@ -44,7 +48,7 @@ pub struct Document {
     pub modified_ms: u64,
 }
 
-/// Documents in no order, and the cursor of the same commit.
+/// Documents in no particular order, and the cursor of the commit that they were read from.
 #[derive(Debug, Default)]
 pub struct Found {
     pub cursor: Option<String>,
@@ -69,7 +73,7 @@ pub struct Indexes {
     folder: PathBuf,
     free_bytes_min: u64,
     writer_bytes: usize,
-    /// A merge holds the term dictionaries of its segments in memory.
+    /// The most bytes in one merge, which holds the term dictionaries of its segments in memory.
     merged_bytes_max: u64,
     segments: Cache<SegmentKey, (SegmentReader, u64), ByBytes>,
     writing: Mutex<()>,
@@ -88,7 +92,7 @@ impl Weighter<SegmentKey, (SegmentReader, u64)> for ByBytes {
 }
 
 impl Indexes {
-    /// The folder is made at the first commit, if its parent exists.
+    /// Creates the set of indexes. Its folder is created at the first commit, if the parent exists.
     pub fn new(folder: PathBuf, limits: Limits) -> Self {
         // The other half is for the changes, and for the tables of the segment that is written.
         let half = limits.commit_bytes / 2;
@@ -120,7 +124,7 @@ impl Indexes {
     }
 }
 
-/// The index of one drive. Cheap to clone.
+/// The index of one drive. It is cheap to clone.
 #[derive(Clone)]
 pub struct Index {
     all: Arc<Indexes>,
@@ -221,7 +225,7 @@ impl Index {
         tantivy::Index::create(self.directory.clone(), schema(), IndexSettings::default())
     }
 
-    /// The writer and its threads last for one commit, so an idle index costs nothing.
+    /// Writes one commit. The writer and its threads exist only for this commit, so an idle index costs nothing.
     fn write(&self, before: Option<&str>, changes: &Changes, cursor: &str) -> tantivy::Result<bool> {
         let index = match self.open()? {
             Some(index) => index,
@@ -257,8 +261,9 @@ impl Index {
         Ok(true)
     }
 
-    /// Chooses the smallest segments, if the largest of them at least doubles by the merge. So there are few segments,
-    /// and a document is rewritten few times. Or else one of which a tenth was deleted.
+    /// Chooses the segments for the next merge. It takes the smallest segments if the merge at least doubles the
+    /// largest of them, so that there are few segments and a document is rarely rewritten. Otherwise it takes one
+    /// segment of which more than a tenth was deleted.
     fn next_merge(&self, index: &tantivy::Index) -> tantivy::Result<Option<Vec<SegmentId>>> {
         let mut segments = Vec::new();
         for meta in index.searchable_segment_metas()? {
@@ -294,7 +299,8 @@ fn schema() -> Schema {
     schema.build()
 }
 
-/// A prefix is expanded to all its terms: with a limit, files that somebody may not read could hide those they may.
+/// Returns the documents of a segment that have all terms of the query. A prefix is expanded to all its terms: with a
+/// limit, files that somebody may not read could hide files that they may read.
 fn matching(segment: &SegmentReader, query: &Query) -> tantivy::Result<Vec<DocId>> {
     let inverted = segment.inverted_index(segment.schema().get_field(TERMS)?)?;
     // For each document, how many of the query's terms it has before the first that it lacks.

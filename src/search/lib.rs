@@ -1,5 +1,5 @@
-//! The text of files, and an index of its words (docs/internals/file-tree.md).
-//! Does not own: which files are indexed, the sandbox, and who may find what (`onggi-services`).
+//! Extracts the text of files, and indexes its words (docs/internals/file-tree.md). `onggi-services` decides which
+//! files are indexed and who may find them, and provides the sandbox.
 
 pub mod index;
 pub mod office;

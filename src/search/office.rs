@@ -1,5 +1,8 @@
-//! Office files: the text of Office Open XML (docx, xlsx, pptx), OpenDocument and HWPX, which are ZIP files of XML.
-//! Invariant: neither the sizes that a file states nor its entities are believed. Run it in a sandbox all the same.
+//! Extracts the text of office files: Office Open XML (docx, xlsx, pptx), OpenDocument and HWPX, which are all ZIP
+//! files of XML.
+//!
+//! Invariant: neither the sizes that a file declares nor its XML entities are trusted. Run this code in a sandbox
+//! nevertheless.
 
 use std::borrow::Cow;
 
@@ -11,12 +14,12 @@ use rawzip::{CompressionMethod, ZipArchive};
 
 use crate::TEXT_BYTES_MAX;
 
-/// Unpacked bytes of one member, and of all.
+/// The limit on the unpacked bytes of one ZIP member. `UNPACKED_BYTES_MAX` is the limit for all members together.
 const MEMBER_BYTES_MAX: usize = 32 << 20;
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 const OPEN_DOCUMENT: &str = "content.xml";
-/// How the names of the members with text begin, in lower case. They are read in this order, so that the limits cut a
-/// workbook's numbers and not its words, which programs store after the sheets.
+/// The name prefixes of the members that contain text, in lower case. They are read in this order, so that the limits
+/// cut off a workbook's numbers and not its words, which programs store after the sheets.
 const MEMBERS: [&str; 16] = [
     OPEN_DOCUMENT,
     "word/document",
@@ -36,14 +39,14 @@ const MEMBERS: [&str; 16] = [
     "contents/section",
 ];
 
-/// Returns as much as can be read of a file that is damaged or too large.
+/// Returns the text of an office file. For a file that is damaged or too large, it returns as much as can be read.
 pub fn text(zip: &[u8]) -> String {
     let (mut text, mut bytes_left) = (String::new(), UNPACKED_BYTES_MAX);
     let Ok(archive) = ZipArchive::from_slice(zip) else { return text };
     'all: for beginning in MEMBERS {
         let mut members = archive.entries();
         while let Ok(Some(member)) = members.next_entry() {
-            // Names have no case, and some programs for Windows write backslashes.
+            // Member names are case-insensitive, and some Windows programs write backslashes.
             let path = member.file_path();
             let name = String::from_utf8_lossy(path.as_ref()).to_ascii_lowercase().replace('\\', "/");
             if !name.ends_with(".xml") || !name.starts_with(beginning) {
@@ -64,15 +67,16 @@ pub fn text(zip: &[u8]) -> String {
         }
     }
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-    // That is how Excel writes a carriage return.
+    // Excel writes a carriage return as `_x000D_`.
     text.replace("_x000D_", "\r")
 }
 
-/// Programs cut a word into several elements wherever its style or history changes, so only some elements end a word.
+/// Appends the text of one XML document. Programs split a word into several elements wherever its style or history
+/// changes, so only some elements end a word.
 fn append(xml: &str, is_open_document: bool, text: &mut String) {
     let has_text = |name: &str| if is_open_document { matches!(name, "p" | "h") } else { matches!(name, "t" | "v") };
     let mut reader = Reader::from_str(xml);
-    // The open elements that have text, and those from a skipped one on.
+    // The number of open elements that contain text, and the depth inside a skipped element.
     let (mut with_text, mut skipped, mut is_shared_string) = (0_usize, 0_usize, false);
     while text.len() < TEXT_BYTES_MAX {
         match reader.read_event() {
@@ -86,7 +90,7 @@ fn append(xml: &str, is_open_document: bool, text: &mut String) {
                 match name {
                     "c" => is_shared_string = names_shared_string(&start),
                     "v" if is_shared_string => skipped = 1,
-                    // Pronunciations, deleted text, pictures, and who wrote a comment when.
+                    // Skip pronunciations, deleted text, pictures, and the author and date of comments.
                     "rPh" | "rt" | "ruby-text" | "tracked-changes" | "binary-data" | "creator" | "date" => skipped = 1,
                     _ => with_text += usize::from(has_text(name)),
                 }
@@ -108,7 +112,7 @@ fn append(xml: &str, is_open_document: bool, text: &mut String) {
     }
 }
 
-/// The value of such a cell is only the number of its text.
+/// Returns whether a cell's value is only the index of a shared string.
 fn names_shared_string(cell: &BytesStart<'_>) -> bool {
     cell.try_get_attribute("t").ok().flatten().is_some_and(|kind| kind.value == "s")
 }

@@ -1,10 +1,10 @@
-//! Plain text: guesses the encoding of a file, in linear time.
+//! Decodes plain text files, guessing their encoding in linear time.
 
 use encoding_rs::{EUC_KR, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-/// Returns nothing for a binary file. The bytes may end in the middle of a character.
+/// Returns the decoded text, which is empty for a binary file. The bytes may end in the middle of a character.
 pub fn text(bytes: &[u8]) -> String {
-    // `decode` goes by a byte order mark, if there is one.
+    // `decode` follows a byte order mark, if there is one.
     encoding_of(bytes).map_or_else(String::new, |encoding| encoding.decode(bytes).0.into_owned())
 }
 
@@ -29,7 +29,8 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
     Some(if 4 * common_syllables(bytes) > high { EUC_KR } else { WINDOWS_1252 })
 }
 
-/// Spaces and Latin letters have a zero in the same half of their two bytes, and no character has two.
+/// Detects UTF-16 without a byte order mark. Spaces and Latin letters all have their zero byte in the same position,
+/// and no character has two zero bytes.
 fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     let units = bytes.as_chunks::<2>().0;
     let zeros = |half: usize| units.iter().filter(|unit| unit[half] == 0).count();
@@ -38,7 +39,7 @@ fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     is_text.then_some(if first > second { UTF_16BE } else { UTF_16LE })
 }
 
-/// Counts the Hangul of KS X 1001. Western text rarely has two accented letters in a row.
+/// Counts the byte pairs that are Hangul syllables in KS X 1001. Western text rarely has two accented letters in a row.
 fn common_syllables(mut bytes: &[u8]) -> usize {
     let mut count = 0;
     while let [first, second, ..] = bytes {

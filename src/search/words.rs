@@ -1,6 +1,6 @@
-//! Words: cuts texts and queries into the terms of the index, and finds the line that a query matches.
-//! Case, width, accents and Unicode forms are folded. Korean attaches particles to its words, and Chinese, Japanese and
-//! Thai have no spaces, so these scripts are indexed as overlapping pairs of characters (bigrams).
+//! Splits texts and queries into the terms of the index, and finds the line that a query matches. Case, width, accents
+//! and Unicode forms are folded. Korean attaches particles to its words, and Chinese, Japanese and Thai have no spaces,
+//! so these scripts are indexed as overlapping pairs of characters (bigrams).
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -9,12 +9,12 @@ use icu_normalizer::{ComposingNormalizer, DecomposingNormalizer};
 
 /// Longer words are cut.
 const WORD_BYTES_MAX: usize = 40;
-/// Shorter words of a query must match whole words, because too many begin with them.
+/// Query words with fewer characters must match whole words, because too many words begin with them.
 const PREFIX_CHARS_MIN: usize = 3;
-/// Of one text. It limits the memory of indexing.
+/// The most terms of one text. This limits the memory for indexing.
 const TERMS_MAX: usize = 200_000;
 const QUERY_WORDS_MAX: usize = 64;
-/// A line of context, and its part before the word, which must fit on a phone.
+/// The length of a context line, which must fit on a phone. `LEAD_CHARS_MAX` is the length of its part before the word.
 const LINE_CHARS_MAX: usize = 160;
 const LEAD_CHARS_MAX: usize = 20;
 
@@ -40,12 +40,12 @@ fn script_of(character: char) -> Option<Script> {
     }
 }
 
-/// Accents, soft hyphens and joiners.
+/// Returns whether a character is a combining accent, a soft hyphen or a joiner, which are ignored.
 fn is_ignored(character: char) -> bool {
     matches!(character, '\u{0300}'..='\u{036F}' | '\u{00AD}' | '\u{200C}' | '\u{200D}' | '\u{2060}')
 }
 
-/// Returns what is between spaces and punctuation, as it is written.
+/// Splits a text at spaces and punctuation, without folding it.
 fn runs(text: &str) -> impl Iterator<Item = &str> {
     text.split(|character| script_of(character).is_none() && !is_ignored(character)).filter(|run| !run.is_empty())
 }
@@ -85,7 +85,7 @@ fn each_term(word: &str, script: Script, visit: &mut dyn FnMut(&str)) {
     }
 }
 
-/// Returns each term of a text once, with a space after it.
+/// Returns the distinct terms of a text, each followed by a space.
 pub fn terms(text: &str) -> String {
     let (mut seen, mut terms) = (HashSet::<String>::new(), String::new());
     let mut add = |term: &str| {
@@ -98,7 +98,8 @@ pub fn terms(text: &str) -> String {
     for run in runs(text) {
         each_word(run, &mut |word, script| {
             each_term(word, script, &mut add);
-            // A query of one character finds the pairs that begin with it, and none begins with the last.
+            // A query of one character finds the pairs that begin with it. No pair begins with the last character, so
+            // add it alone.
             if script == Script::Paired {
                 add(&word[word.floor_char_boundary(word.len() - 1)..]);
             }
@@ -107,7 +108,7 @@ pub fn terms(text: &str) -> String {
     terms
 }
 
-/// Words that a text must all have. Nothing in a query is an operator.
+/// A search for texts that contain all of the given words. A query has no operators.
 #[derive(Clone, Debug)]
 pub struct Query {
     words: Vec<(String, Script)>,
@@ -150,8 +151,8 @@ impl Query {
         terms
     }
 
-    /// Returns the line with the first word of the query, or `None` unless the text has all words. That is stricter
-    /// than the index, which does not know whether two pairs of characters are neighbours.
+    /// Returns the line with the first word of the query, or `None` unless the text has all words. This is stricter
+    /// than the index, which does not know whether two pairs of characters are adjacent.
     pub fn line_in(&self, text: &str) -> Option<String> {
         let (mut missing, mut place) = (self.words.iter().enumerate().collect::<Vec<_>>(), 0);
         for run in runs(text) {

@@ -1,8 +1,9 @@
-//! Access: decides a request by the bucket's owner, its policy, the access control lists (ACLs) of bucket and object,
-//! the public access block and the object ownership (docs/s3/access-control.md).
-//! Owns: the decision, and which ACL a bucket accepts. Both are pure functions.
-//! Does not own: what a policy says (`policy`), finding the records (`admission`).
-//! Invariant: a request is refused unless one of them allows it, and a Deny of the policy always wins.
+//! Decides whether a request is allowed, from the bucket's owner, its policy, the access control lists (ACLs) of the
+//! bucket and the object, the public access block and the object ownership (docs/s3/access-control.md). It also decides
+//! which ACLs a bucket accepts. Both decisions are pure functions. `policy` evaluates policies, and `admission` reads
+//! the records.
+//!
+//! Invariant: a request is refused unless one of these settings allows it, and a Deny in the policy always wins.
 
 pub mod admission;
 pub mod key_limits;
@@ -34,9 +35,9 @@ pub struct BucketAccess {
     member: Option<(UserId, MemberRole)>,
     /// Set if requests for the bucket are logged.
     pub(super) log: Option<Arc<LoggedBucket>>,
-    /// The named key of new objects whose request names none.
+    /// The named encryption key for new objects whose request names no key.
     pub default_key: Option<String>,
-    /// Whether they get some encryption.
+    /// Whether the bucket encrypts new objects by default.
     pub encrypts: bool,
 }
 
@@ -44,7 +45,7 @@ pub struct BucketAccess {
 pub enum Verdict {
     Allowed,
     Refused,
-    /// Only the ACL of the object can allow it, which is known once the object was found.
+    /// Only the object's ACL can allow the request, so the decision waits until the object has been read.
     IfObjectAllows(ObjectGrant),
 }
 
@@ -80,7 +81,8 @@ impl Action {
         })
     }
 
-    /// As in the drive, viewers see only the present state, and only managers delete for good.
+    /// Returns whether a member of a team space with this role may do the action. As in the drive, viewers see only
+    /// current versions, and only managers delete permanently.
     fn is_for(self, role: MemberRole) -> bool {
         match self {
             Self::GetObject
@@ -120,7 +122,7 @@ impl BucketAccess {
         }
     }
 
-    /// A drive has neither a policy nor ACLs.
+    /// Returns the access settings of a drive, which has neither a policy nor ACLs.
     pub(super) fn of_drive(owner: UserId) -> Self {
         let record = BucketPolicyRecord { ownership: Ownership::BucketOwnerEnforced, ..BucketPolicyRecord::default() };
         Self::new(owner, None, record)
@@ -129,7 +131,7 @@ impl BucketAccess {
     /// Decides about a request, in the order of Amazon S3.
     pub fn decide(&self, asker: Requester<'_>, ask: &Access) -> Verdict {
         let is_owner = asker.user == Some(self.owner);
-        // Otherwise owners could lock themselves out for ever.
+        // The owner can always manage the policy. Otherwise owners could lock themselves out permanently.
         let is_of_policy =
             matches!(ask.action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy);
         if self.denies(asker, ask) && !(is_owner && is_of_policy) {
@@ -171,7 +173,7 @@ impl BucketAccess {
         self.policy.as_ref().is_some_and(|policy| policy.denies(asker, ask) || policy.denies_caller(asker, ask))
     }
 
-    /// Returns whether the policy allows it to an IAM user or role of the bucket's own account.
+    /// Returns whether the policy allows the access to an IAM user or role of the bucket's own account.
     pub fn allows_own_identity(&self, asker: Requester<'_>, ask: &Access) -> bool {
         asker.user == Some(self.owner) && self.policy.as_ref().is_some_and(|policy| policy.allows_identity(asker, ask))
     }
@@ -207,13 +209,13 @@ impl BucketAccess {
         }
     }
 
-    /// While `RestrictPublicBuckets` is set and the policy is public, only the owner has access.
+    /// Returns whether only the owner has access, because `RestrictPublicBuckets` is set and the policy is public.
     fn is_restricted(&self) -> bool {
         self.block.restrict_public_buckets && self.policy.as_ref().is_some_and(Policy::is_public)
     }
 
-    /// Returns whether the bucket admits everybody, or everybody with an account, to something. Single objects may be
-    /// public, too.
+    /// Returns whether the bucket allows some action to everybody, or to everybody with an account. Single objects can
+    /// be public even if the bucket is not.
     pub fn is_public(&self) -> bool {
         let by_policy = self.policy.as_ref().is_some_and(Policy::is_public);
         !self.is_restricted() && (by_policy || self.shown_of_bucket().is_public())
@@ -226,7 +228,7 @@ impl BucketAccess {
 }
 
 impl ObjectGrant {
-    /// Returns whether an ACL gives the permission. `None` is the private one of the bucket's owner.
+    /// Returns whether `acl` grants the permission. `None` means the private ACL of the bucket's owner.
     pub(super) fn is_in(self, acl: Option<&Acl>) -> bool {
         let Some(acl) = acl else { return false };
         let is_of_list = matches!(self.permission, Permission::ReadAcp | Permission::WriteAcp);
@@ -297,12 +299,12 @@ impl CannedAcl {
         CANNED_ACLS.iter().find(|(canned, _)| *canned == self).map_or("", |(_, name)| name)
     }
 
-    /// Returns whether the ACL gives nothing to others than the owners of object and bucket.
+    /// Returns whether the ACL grants access only to the owners of the object and the bucket.
     pub fn is_closed(self) -> bool {
         matches!(self, Self::Private | Self::BucketOwnerRead | Self::BucketOwnerFullControl)
     }
 
-    /// Returns what others than `owner` get.
+    /// Returns the grants for everybody except `owner`.
     fn grants(self, owner: UserId, bucket_owner: UserId) -> Vec<Grant> {
         let mut grants = match self {
             Self::Private => vec![],
@@ -323,7 +325,7 @@ impl CannedAcl {
 }
 
 impl BucketAccess {
-    /// The access of a bucket that is about to be created.
+    /// Returns the access settings of a bucket that is about to be created.
     pub fn of_new_bucket(owner: UserId, ownership: Ownership) -> Self {
         Self::new(owner, None, BucketPolicyRecord { ownership, ..BucketPolicyRecord::default() })
     }
@@ -332,13 +334,13 @@ impl BucketAccess {
         self.owner
     }
 
-    /// Returns the ACL of the bucket to store. `None` is the private one.
+    /// Validates a requested bucket ACL and returns the ACL to store. `None` means private.
     pub fn acl_of_bucket(&self, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
         self.accepted(self.owner, asked)
     }
 
-    /// Returns the ACL of a new object to store. `writer` is `None` if anonymous; the object then belongs to the owner
-    /// of the bucket.
+    /// Returns the ACL to store for a new object. `writer` is `None` if the request is anonymous; the object then
+    /// belongs to the owner of the bucket.
     pub fn acl_of_new_object(&self, writer: Option<UserId>, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
         let is_given_away = match self.ownership {
             Ownership::BucketOwnerEnforced => true,
@@ -350,7 +352,7 @@ impl BucketAccess {
         self.accepted(writer.filter(|_| !is_given_away).unwrap_or(self.owner), asked)
     }
 
-    /// Returns a new ACL for an existing object to store. Its owner stays the same.
+    /// Returns the new ACL to store for an existing object. The object's owner stays the same.
     pub fn acl_of_object(&self, existing: Option<&Acl>, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
         self.accepted(existing.map_or(self.owner, |acl| acl.owner), asked)
     }
@@ -380,12 +382,12 @@ impl BucketAccess {
         Ok(Some(acl).filter(|acl| *acl != Acl::private(self.owner)))
     }
 
-    /// Returns the ACL of the bucket as far as it has an effect.
+    /// Returns the bucket's ACL without the grants that have no effect.
     pub fn shown_of_bucket(&self) -> Acl {
         self.shown(self.acl.as_ref())
     }
 
-    /// Returns an ACL of the bucket or of an object in it, as far as it has an effect.
+    /// Returns an ACL of the bucket or of one of its objects, without the grants that have no effect.
     pub fn shown(&self, acl: Option<&Acl>) -> Acl {
         let mut acl = acl.filter(|_| self.has_acls()).cloned().unwrap_or_else(|| Acl::private(self.owner));
         acl.grants.retain(|grant| !(self.block.ignore_public_acls && grant.grantee.is_public()));

@@ -58,16 +58,16 @@ const REFRESH_TOKEN_LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// Lifetime of a browser session, which starts again at each use.
 pub const CONSOLE_LIFE: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 
-/// Lifetime of a code that a program takes from the redirect at once.
+/// Lifetime of an authorization code that a program takes directly from the redirect.
 const CODE_LIFE: Duration = Duration::from_secs(60);
 
-/// Lifetime of a code that a person copies.
+/// Lifetime of an authorization code that a person copies by hand.
 const SHOWN_CODE_LIFE: Duration = Duration::from_secs(10 * 60);
 
 /// Maximum number of concurrent updates of the last use of a grant. If one is skipped, the next request makes it.
 const TOUCHES_MAX: usize = 16;
 
-/// Cheap to clone.
+/// The service for sign-ins, tokens and app passwords. It is cheap to clone.
 #[derive(Clone)]
 pub struct AccountService {
     metadata: MetadataAccess,
@@ -100,7 +100,7 @@ impl AccountService {
         }
     }
 
-    /// Returns the time by which whatever grants access is dated and expires.
+    /// Returns the time that is used to date credentials and to decide whether they have expired.
     pub fn latest_time(&self) -> LatestTime {
         self.metadata.latest_time()
     }
@@ -139,7 +139,7 @@ impl AccountService {
         self.recent.clear();
     }
 
-    /// Clears the cached callers, so that a change takes effect on this node at once.
+    /// Commits a change to a user's grants, and clears the cached callers so that it takes effect on this node at once.
     async fn commit(&self, user: UserId, change: OwnerChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_grant(user.owner_key(), change).await;
         self.recent.clear();
@@ -188,7 +188,7 @@ pub enum AccountError {
     /// Only returned if the password is right.
     #[error("the user is disabled")]
     Disabled,
-    /// Like the next two, only returned if the password is right.
+    /// A second factor is required. This error and the next two are only returned if the password is right.
     #[error("the user has a second factor: send a code or use a passkey")]
     FactorNeeded(Offer),
     #[error("the code or the passkey is wrong, or was used before")]
@@ -230,7 +230,7 @@ pub enum AccountError {
 }
 
 impl AccountError {
-    /// Returns how the user can go on, if only the second factor is missing.
+    /// Returns the second factors that the user can present, if only the second factor is missing.
     pub fn offer(&self) -> Option<&Offer> {
         match self {
             Self::FactorNeeded(offer) | Self::WrongFactor(offer) => Some(offer),

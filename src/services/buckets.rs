@@ -1,6 +1,5 @@
-//! Buckets and their settings.
-//! Owns: who may see and change which bucket.
-//! Does not own: creating and deleting a name together with its bucket (cluster's metadata client).
+//! The bucket service manages buckets and their settings, and decides who may see and change which bucket. The
+//! cluster's metadata client creates and deletes a bucket together with its name.
 
 pub mod access_logs;
 pub mod lifecycle;
@@ -43,7 +42,7 @@ pub struct BucketPage {
     pub is_truncated: bool,
 }
 
-/// A bucket with its content and its access.
+/// A bucket with its counters, and whether it is public.
 pub struct BucketSummary {
     pub bucket: BucketRecord,
     pub counters: Counters,
@@ -60,7 +59,7 @@ impl BucketService {
     }
 
     pub async fn create(&self, principal: &Principal, name: &BucketName, new: NewBucket) -> Result<()> {
-        // A drive is created at its first use, which this is.
+        // A drive is created at its first use, and this request counts as one.
         if name.is_of_drive() && !drive::bucket_names(principal).contains(&name.to_string()) {
             return Err(Error::InvalidBucketName("the suffix --drive is reserved for the buckets of drives"));
         }
@@ -173,7 +172,7 @@ impl BucketService {
         Ok(BucketPage { buckets, is_truncated })
     }
 
-    /// Returns all buckets of the caller with what is in them.
+    /// Returns all buckets of the caller, with their counters.
     pub async fn summaries(&self, principal: &Principal) -> Result<Vec<BucketSummary>> {
         admission::authorize(principal, principal.user)?;
         let mut summaries: Vec<BucketSummary> = Vec::new();

@@ -1,5 +1,5 @@
-//! Nodes, and the tokens with which they join.
-//! Does not own: whether a change leaves enough redundancy (`apply`), moving groups (placement).
+//! The cluster service manages nodes and the tokens with which they join. `apply` decides whether a change leaves
+//! enough redundancy, and placement moves the groups.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ impl ClusterService {
         self.metadata.read_system(read_layout).await
     }
 
-    /// Returns the layout that this node knew last, for requests while no majority answers.
+    /// Returns the layout from this node's own copy, which may be stale. It serves requests while no majority answers.
     pub async fn layout_as_known_here(&self) -> Result<Layout> {
         self.metadata.read_system_as_known_here(read_layout).await
     }

@@ -1,9 +1,10 @@
-//! Drive service: a user's tree of files and folders, with one method for each operation, for all protocols.
-//! Owns: finding (or creating) the user's tree, and the order of steps of every operation.
-//! Does not own: the effect of a change on the tree (cluster's `apply`), protocols (the drive API).
-//! Invariant: nobody reaches another user's tree, because the caller determines the tree, not the request. Members of a
-//! shared folder only have access through `read_within` and `change`, which check their membership, their team and
-//! the folder. The records of WebDAV are the exception (`dav`).
+//! The drive service manages a user's tree of files and folders, with one method per operation for all protocols. It
+//! finds or creates the user's tree, and orders the steps of every operation. The cluster's `apply` changes the tree,
+//! and the drive API implements the protocols.
+//!
+//! Invariant: nobody reaches another user's tree, because the caller's identity determines the tree, not the request.
+//! Members of a shared folder have access only through `read_within` and `change`, which check their membership, their
+//! team and the folder. The WebDAV records are the exception (`dav`).
 
 pub mod across;
 pub mod activity;
@@ -63,7 +64,7 @@ use crate::drive::content_hash::LateHashes;
 use crate::drive::feed::ChangeNotifier;
 use crate::objects::found::ContentReader;
 
-/// Cheap to clone.
+/// The service for a user's files and folders. It is cheap to clone.
 #[derive(Clone)]
 pub struct DriveService {
     metadata: MetadataAccess,
@@ -103,7 +104,8 @@ impl DriveService {
         found.flatten().ok_or(Error::Refused(Refusal::NotAMember))
     }
 
-    /// The tree does not know who is in a team. A request may run for hours, so each of its reads and changes asks here.
+    /// Checks that a member who has access through a team is still in that team. The tree does not know a team's
+    /// members, and a request may run for hours, so each of its reads and changes calls this.
     async fn check_team(&self, member: &Member) -> Result<()> {
         let Some(team) = member.team else { return Ok(()) };
         let teams = TeamService::new(self.metadata.clone());
@@ -165,7 +167,8 @@ impl DriveService {
         self.change_from(actor, None, change).await
     }
 
-    /// The paths of the change start at the folder `top`, wherever it is at that time, or else at the root.
+    /// Commits a change whose paths are relative to the folder `top`, wherever that folder is at the time, or to the
+    /// root if `top` is `None`.
     async fn change_from(&self, actor: &Actor, top: Option<EntryId>, change: TreeChange) -> Result<Outcome> {
         let bucket = match &actor.member {
             // Membership is checked with the change, because a member who leaves may have no access to read with.
@@ -214,7 +217,8 @@ fn changed(outcome: Outcome) -> Result<EntryChanged> {
 }
 
 impl Principal {
-    /// Returns the key of the user's drive. Private, because a bucket may have another one.
+    /// Returns the owner key of the user's drive. The method is private, because a bucket may have a different owner
+    /// key.
     fn owner_key(&self) -> OwnerKey {
         self.user.owner_key()
     }

@@ -1,6 +1,5 @@
-//! Errors of the services, which each front end maps to its own protocol.
-//! Owns: the causes, and the kind of each of them.
-//! Does not own: codes and texts on the wire (the error module of each API).
+//! The errors of the services, and the kind of each error. The error module of each API maps them to the codes and
+//! texts of its own protocol.
 
 use std::sync::LazyLock;
 
@@ -84,12 +83,13 @@ pub enum Error {
     Name(#[from] NameRule),
     #[error(transparent)]
     DriveText(#[from] TextTooLong),
-    /// `of_user` is whether the limit of the caller's own drive is reached, and not that of all drives.
+    /// Too many folders are being downloaded. `of_user` is true if the limit of the caller's own drive was reached, and
+    /// false for the limit of all drives.
     #[error("too many folders are being downloaded: try again when a download has finished")]
     TooManyArchives { of_user: bool },
     #[error(transparent)]
     CustomerKey(#[from] CustomerKeyFault),
-    /// Not `KeyFault::Failed`, which is an error of the cluster.
+    /// A fault of a named key. It is never `KeyFault::Failed`, which becomes a cluster error.
     #[error(transparent)]
     NamedKey(KeyFault),
     #[error(
@@ -155,7 +155,8 @@ impl From<KeyFault> for Error {
 }
 
 impl Error {
-    /// For a body that comes from stored data: if it breaks off, that is no fault of the client.
+    /// Converts a body error for a body that was read from stored data. If such a body breaks off, that is not the
+    /// client's fault.
     pub(crate) fn of_source(self) -> Self {
         match self {
             Self::Body(source) => match source.downcast::<onggi_cluster::Error>() {
@@ -170,8 +171,8 @@ impl Error {
         Self::UnexpectedOutcome(Box::new(outcome))
     }
 
-    /// Logs the cause of an `Unavailable`, at most once a minute. Call it where the error is answered. It is no warning,
-    /// because every election may cause some.
+    /// Logs the cause of an `Unavailable` error, at most once a minute. Call it where the error becomes a response. It
+    /// is not logged as a warning, because every election may cause some.
     pub fn log_if_unavailable(&self) {
         static THROTTLE: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
         self.log_if_unavailable_with(&THROTTLE);

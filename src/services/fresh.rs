@@ -18,7 +18,8 @@ pub(super) fn fill(bytes: &mut [u8]) {
     rand::fill(bytes);
 }
 
-/// The wall clock, for dates that are only shown. What expires goes by `MetadataAccess::latest_time` or `earliest_ms`.
+/// Returns the wall clock in milliseconds, for dates that are only displayed. Expiry uses `MetadataAccess::latest_time`
+/// or `earliest_ms`.
 pub(super) fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
@@ -50,7 +51,8 @@ pub enum KeyPart {
 }
 
 impl KeyPart {
-    /// Says what is wrong, with these names for the two parts.
+    /// Returns the message for an invalid part. `access_key` and `secret` are the names by which the message refers to
+    /// the two parts.
     pub fn problem(self, access_key: &str, secret: &str) -> String {
         match self {
             Self::AccessKey => format!("{access_key} must have 3 to 128 letters, digits or -_.+=@"),
@@ -61,13 +63,13 @@ impl KeyPart {
 
 const UPPER: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-/// Returns an id in the form of AWS.
+/// Returns a random id for an IAM identity, in the form that AWS uses.
 pub(super) fn iam_id(prefix: &str) -> String {
     format!("{prefix}{}", text(UPPER, 17))
 }
 
 impl KeyPair {
-    /// Takes a key that an operator has chosen, or says what is wrong with it.
+    /// Validates a key that an operator has chosen. The error says which part is invalid.
     pub fn chosen(access_key: String, secret: String) -> Result<Self, KeyPart> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.+=@".contains(c);
         if !(3..=128).contains(&access_key.len()) || !access_key.chars().all(is_allowed) {

@@ -1,6 +1,5 @@
-//! Rules that users notice, which are the same for all front ends.
-//! Owns: authorization, and the order of steps of every operation.
-//! Does not own: protocols (the APIs), the effect of a change on the records (cluster).
+//! The services implement the user-visible rules that are the same for all APIs: authorization, and the order of the
+//! steps of every operation. The APIs implement the protocols, and the cluster applies changes to the records.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]
@@ -70,7 +69,7 @@ use replication::ReplicationService;
 use replication::outbox::OutboxService;
 use replication::regions::RegionService;
 
-/// Cheap to clone.
+/// All services of a node. It is cheap to clone.
 #[derive(Clone)]
 pub struct Services {
     pub access_logs: AccessLogService,
@@ -92,7 +91,7 @@ pub struct Services {
     pub listing: ListingService,
     pub identity: IdentityService,
     pub teams: TeamService,
-    /// `None` without a directory.
+    /// `None` if no LDAP directory is configured.
     pub ldap: Option<LdapService>,
     pub handovers: HandoverService,
     pub transfers: TransferService,
@@ -106,7 +105,7 @@ pub struct Services {
     pub single_sign_on: SingleSignOn,
 }
 
-/// What an operator has set.
+/// The operator's settings for the services.
 #[derive(Clone, Default)]
 pub struct ServiceOptions {
     pub key_service: Option<Arc<dyn KeyService>>,
@@ -117,12 +116,13 @@ pub struct ServiceOptions {
     pub live_events: Arc<LiveEvents>,
     /// The length of a day for new lifecycle rules, in tests.
     pub lifecycle_day: Option<Duration>,
-    /// New buckets start with `IgnorePublicAcls`.
+    /// Whether new buckets start with `IgnorePublicAcls`.
     pub ignores_public_acls: bool,
 }
 
 impl Services {
-    /// `master_keys` are the cluster's. They protect the secrets of access keys and the tokens of share links.
+    /// Creates the services. `master_keys` are the cluster's keys, which protect the secrets of access keys and the
+    /// tokens of share links.
     pub fn new(
         metadata: MetadataClient,
         data: DataClient,

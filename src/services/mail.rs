@@ -41,14 +41,14 @@ const TEXT_CHARS_MAX: usize = 500;
 const LINK_BYTES_MAX: usize = 1000;
 const NOT_IN_LINKS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
 
-/// Requests for a forgotten password that a node works on at once.
+/// The most requests for a forgotten password that a node processes concurrently.
 const FORGOTTEN_MAX: usize = 64;
 
-/// What an operator has set. By default, there is no server.
+/// The operator's mail settings. By default, there is no mail server.
 #[derive(Clone, Default)]
 pub struct MailOptions {
     smtp: Option<Arc<Smtp>>,
-    /// Empty if it is not set, and then there is no server.
+    /// The value of `mail.web_origin`. It is empty if that is not set, and then there is no mail server.
     origin: String,
 }
 
@@ -59,7 +59,7 @@ impl MailOptions {
     }
 }
 
-/// What a person is told of. Each `link` is a path on the web port, and begins with `/`.
+/// An event that a person is notified of. Each `link` is a path on the web port, and begins with `/`.
 #[derive(Clone, Debug)]
 pub enum Notice {
     Share { by: String, file: String },
@@ -68,14 +68,14 @@ pub enum Notice {
     Mention { by: String, file: String, text: String, link: String },
 }
 
-/// A person's own view of their mail.
+/// A person's own mail settings.
 pub struct OwnMail {
     pub recipient: Recipient,
     /// An address that waits for its confirmation.
     pub pending: Option<String>,
 }
 
-/// Cheap to clone.
+/// The service that queues and sends mail. It is cheap to clone.
 #[derive(Clone)]
 pub struct MailService {
     options: MailOptions,
@@ -120,7 +120,7 @@ impl MailService {
         Ok(read_recipient(&self.metadata, user).await?.and_then(|recipient| recipient.contact.address))
     }
 
-    /// For an operator: without a confirmation.
+    /// Sets a user's address on behalf of an operator, without a confirmation mail.
     pub async fn set_address(&self, user: UserId, address: Option<MailAddress>) -> Result<()> {
         let address = address.as_ref().map(MailAddress::text);
         commit(&self.metadata, MailChange::SetMailAddress { user, address, is_managed: false }).await
@@ -138,7 +138,7 @@ impl MailService {
         Ok(own.await?.ok_or(Error::Refused(Refusal::NoSuchUser))?)
     }
 
-    /// `None` keeps a choice.
+    /// Sets the caller's mail language and muted kinds of mail. `None` leaves a preference unchanged.
     pub async fn choose(
         &self,
         caller: &Caller,
@@ -149,8 +149,8 @@ impl MailService {
         Ok(commit(&self.metadata, MailChange::ChooseMail { user, language, muted }).await?)
     }
 
-    /// Makes the language of the web page that of the user's mail, unless the user has chosen one. Writes nothing if
-    /// it is known, without a server, or while some node has an older release.
+    /// Sets the user's mail language to the language of the web page, unless the user has chosen one. Writes nothing if
+    /// the language is unchanged, if there is no mail server, or while some node has an older release.
     pub async fn follow_language(&self, user: UserId, language: MailLanguage) -> Result<()> {
         if !self.has_server() {
             return Ok(());
@@ -173,8 +173,8 @@ impl MailService {
     }
 }
 
-/// Takes the address that an identity provider or a directory has for a person, who then cannot change it. Writes
-/// nothing if it is known, is no address, or while some node has an older release.
+/// Stores the address that an identity provider or a directory has for a person, who then cannot change it. Writes
+/// nothing if the address is unchanged or invalid, or while some node has an older release.
 pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, address: &str) -> Result<()> {
     let Ok(address) = MailAddress::parse(address) else { return Ok(()) };
     let address = Some(address.text());
@@ -186,7 +186,8 @@ pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, addr
     commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
 }
 
-/// Like `follow_address`, for all addresses that a directory has. The present one stays as long as it is among them.
+/// Like `follow_address`, for all addresses that a directory has. The current address is kept as long as it is among
+/// them.
 pub(crate) async fn follow_addresses(metadata: &MetadataAccess, user: UserId, addresses: &[String]) -> Result<()> {
     let valid: Vec<String> =
         addresses.iter().filter_map(|address| Some(MailAddress::parse(address).ok()?.text())).collect();
@@ -196,7 +197,7 @@ pub(crate) async fn follow_addresses(metadata: &MetadataAccess, user: UserId, ad
     follow_address(metadata, user, kept.unwrap_or(first)).await
 }
 
-/// Removes the address of a person for whom the directory has none any more. One that was set here stays.
+/// Removes the address of a person for whom the directory no longer has one. An address that was set in Onggi stays.
 async fn forget_followed_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
     if !read_recipient(metadata, user).await?.is_some_and(|known| known.contact.is_managed) {
         return Ok(());
@@ -214,7 +215,7 @@ async fn commit(metadata: &MetadataAccess, change: MailChange) -> Result<()> {
 }
 
 impl Notice {
-    /// Returns its kind, who has caused it, and a note that fits the outbox.
+    /// Returns the notice's kind, who caused it, and a note that is truncated to fit the outbox.
     fn bounded(self) -> (MailKind, String, Note) {
         let name = |name: &str| line(name, FILE_CHARS_MAX);
         match self {
@@ -237,7 +238,8 @@ impl Notice {
     }
 }
 
-/// Without its slash, a path would continue the name of the host.
+/// Returns the link as an encoded path, or `/` if it is too long or lacks its leading slash. Without the slash, a path
+/// would extend the host name.
 fn own_link(link: &str) -> String {
     let link = utf8_percent_encode(link, NOT_IN_LINKS).to_string();
     if link.starts_with('/') && link.len() <= LINK_BYTES_MAX { link } else { "/".to_owned() }

@@ -1,5 +1,6 @@
-//! Metadata access: what all services do with the metadata client. Resolves a bucket and authorizes the principal in
-//! one step, reads consistent snapshots, and commits changes.
+//! The services' access to the metadata client. It resolves a bucket and authorizes the principal in one step, reads
+//! consistent snapshots, and commits changes.
+//!
 //! Invariant: no service reaches an owner's records without passing `authorize` here.
 
 use std::sync::Arc;
@@ -36,18 +37,20 @@ use crate::short_cache::ShortCache;
 use onggi_base::admission::ticket;
 use onggi_base::observability::access;
 
-/// What a body holds besides its chunks: five batches that wait for their hash, and a piece that is being encrypted.
+/// The memory that a body needs besides its chunks: five batches that wait for their hash, and a piece that is being
+/// encrypted.
 const HASHING_BYTES: u64 = 3 << 20;
 
-/// Receiving a body of this size costs less than reading what its user has under other keys.
+/// Receiving a body up to this size costs less than reading how much its user stores under other owner keys.
 const SMALL_BODY_BYTES: u64 = 64 << 10;
 
 #[derive(Clone)]
 pub(super) struct MetadataAccess {
     client: MetadataClient,
-    /// Where buckets were found, and for whom. A stale entry leads to no other bucket, because keys are never reused.
+    /// A cache of each bucket's user and owner key. A stale entry cannot lead to another bucket, because owner keys are
+    /// never reused.
     keys: Arc<ShortCache<String, (UserId, OwnerKey)>>,
-    /// The teams of users. It is here so that every `TeamService` of a node has the same.
+    /// A cache of each user's teams. It is kept here so that all `TeamService` values of a node share it.
     pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
 }
 
@@ -73,14 +76,14 @@ impl MetadataAccess {
         self.client.leads_system()
     }
 
-    /// Returns the time that has come for certain, whatever this machine's clock says. Whatever deletes or unlocks goes
-    /// by it.
+    /// Returns a time that has certainly been reached, whatever this machine's clock says. Everything that deletes or
+    /// unlocks uses it.
     pub fn earliest_ms(&self) -> u64 {
         self.client.now_ms()
     }
 
-    /// Returns the time by which whatever grants access is dated and expires. It is after `earliest_ms` only while a
-    /// clock is in doubt.
+    /// Returns the time that is used to date credentials and to decide whether they have expired. It is later than
+    /// `earliest_ms` only while a clock is in doubt.
     pub fn latest_time(&self) -> LatestTime {
         self.client.latest_time()
     }
@@ -104,9 +107,9 @@ impl MetadataAccess {
         }
     }
 
-    /// Returns a writer for a new body. `is_encrypted` asks for encryption, which the node can choose for all.
-    /// `own_key` comes from `EncryptionService`, and replaces the key of the cluster. Waits until the request has the
-    /// memory for the body.
+    /// Returns a writer for a new body, after waiting until the request has the memory for it. `is_encrypted` asks for
+    /// encryption; the node may also be set to encrypt everything. `own_key` comes from `EncryptionService`, and
+    /// replaces the cluster's key.
     pub async fn blob_writer(
         &self,
         data: &DataClient,
@@ -127,7 +130,7 @@ impl MetadataAccess {
         Ok(writer)
     }
 
-    /// Fails if a new body cannot be encrypted, rather than store it as it is.
+    /// Fails if a new body cannot be encrypted, so that it is not stored in plain text.
     pub async fn require_encryption(&self, data: &DataClient) -> Result<()> {
         self.require_level(Level(2)).await?;
         match data.has_key() {
@@ -163,7 +166,8 @@ impl MetadataAccess {
         self.read_bucket_for_object(principal, name, query).await
     }
 
-    /// Like `read_bucket`, also for a principal who needs the permission of an object. The caller must check it.
+    /// Like `read_bucket`, but also accepts a principal whose access depends on an object's ACL. The caller must check
+    /// that ACL.
     pub async fn read_bucket_for_object<T, Q>(
         &self,
         principal: &Principal,
@@ -191,7 +195,7 @@ impl MetadataAccess {
         denied.err().unwrap_or(Error::Refused(Refusal::NoSuchBucket))
     }
 
-    /// Reads in a bucket of `user` without a principal. CORS preflights have none.
+    /// Reads in a bucket of `user` without authorizing a principal. CORS preflights, for example, have none.
     pub async fn read_bucket_of<T, Q>(&self, user: UserId, name: &BucketName, query: Q) -> Result<InBucket<T>>
     where
         T: Send + 'static,
@@ -222,7 +226,7 @@ impl MetadataAccess {
         }
     }
 
-    /// Returns the key under which the user has the bucket, if there is such a bucket.
+    /// Returns the owner key under which the user has the bucket, if there is such a bucket.
     fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
         let (is_drive, name) = (name.is_of_drive(), name.as_str().to_owned());
         Box::pin(async move {
@@ -236,7 +240,8 @@ impl MetadataAccess {
         })
     }
 
-    /// Saves the next requests for a bucket the read of its name, which began at `read_at`.
+    /// Caches a bucket's owner key, so that the next requests need not read its name. `read_at` is when the read of the
+    /// name began.
     pub fn note_key(&self, read_at: Instant, name: String, user: UserId, key: OwnerKey) {
         self.keys.put(read_at, name, (user, key));
     }
@@ -251,7 +256,7 @@ impl MetadataAccess {
         Ok(self.client.read_buckets(user, list, query).await?)
     }
 
-    /// Runs `query` for each key of a user.
+    /// Runs `query` for each owner key of a user.
     pub async fn read_keys<T, Q>(&self, user: UserId, query: Q) -> Result<Vec<T>>
     where
         T: Send + 'static,
@@ -261,7 +266,8 @@ impl MetadataAccess {
         Ok(self.client.read_keys(user, query).await?)
     }
 
-    /// Returns the bytes that the principal's user has under other keys than that of a bucket, or of the drive.
+    /// Returns the bytes that the principal's user stores under all owner keys except that of `bucket`, or that of the
+    /// drive if it is `None`.
     pub fn bytes_beside<'a>(
         &'a self,
         principal: &'a Principal,
@@ -276,13 +282,13 @@ impl MetadataAccess {
         })
     }
 
-    /// Prepares the early check of a body for a bucket, or for the drive.
+    /// Prepares the early quota check of a body for a bucket, or for the drive if `bucket` is `None`.
     pub async fn incoming(&self, principal: &Principal, bucket: Option<&BucketName>, bytes: Option<u64>) -> Incoming {
         let mut quota_bytes = principal.quota_bytes;
         if let Some(quota_bytes) = &mut quota_bytes
             && bytes.is_some_and(|bytes| bytes > SMALL_BODY_BYTES)
         {
-            // A split may get in the way of this read, which only saves work.
+            // A split may make this read fail. The error is ignored, because the early check only saves work.
             *quota_bytes = quota_bytes.saturating_sub(self.bytes_beside(principal, bucket).await.unwrap_or(0));
         }
         Incoming { bytes, quota_bytes }
@@ -323,7 +329,7 @@ impl MetadataAccess {
         }
     }
 
-    /// With `with_files`, deletes all buckets of the user and their content, too.
+    /// Deletes a user. With `with_files`, also deletes the user's buckets and their content.
     pub async fn remove_user(&self, user: UserId, with_files: bool) -> Result<()> {
         let _step = access::proposes();
         match self.client.remove_user(user, with_files).await? {
@@ -378,7 +384,8 @@ impl MetadataAccess {
         self.propose(Change::Owner { owner, change }, None, true)
     }
 
-    /// For changes of objects, whose events name the request. It is left out of the log if the bucket has no rules.
+    /// Commits a change of an object. Its events describe the request, which is left out of the log entry if the bucket
+    /// has no notification rules.
     pub fn commit_in_bucket<'a>(
         &'a self,
         principal: &'a Principal,
@@ -389,7 +396,8 @@ impl MetadataAccess {
         self.propose(Change::Owner { owner, change }, request, true)
     }
 
-    /// For changes of sign-ins, which may end the very one that asks for them.
+    /// Commits a change of a sign-in. It skips the recheck of the credentials, because the change may end the very
+    /// sign-in that requests it.
     pub fn commit_grant(&self, owner: OwnerKey, change: OwnerChange) -> BoxFuture<'_, Result<Outcome>> {
         self.propose(Change::Owner { owner, change }, None, false)
     }
@@ -427,20 +435,21 @@ fn decided(outcome: Outcome) -> Result<Outcome> {
     }
 }
 
-// Early quota check: refuses a body that cannot fit before its data is sent.
-// Does not own: the decision, which `apply` makes by the same rule at the time of the commit.
+// Early quota check: refuses a body that cannot fit, before its data is sent. `apply` makes the final decision by the
+// same rule when it commits.
 
 /// A body that is about to arrive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Incoming {
     /// `None` for a chunked body without a declared length, which only `apply` can check.
     bytes: Option<u64>,
-    /// What the user may have under the bucket's key. The quota of the bucket counts, too.
+    /// The bytes that the user may store under the bucket's owner key. The bucket's own quota applies as well.
     quota_bytes: Option<u64>,
 }
 
 impl Incoming {
-    /// `bucket` is `None` for a drive, which has no quota of its own. `replaced_bytes` is the size of the version or part that the body replaces, which will not be counted any more.
+    /// Refuses a body that would exceed a quota. `bucket` is `None` for a drive, which has no quota of its own.
+    /// `replaced_bytes` is the size of the version or part that the body replaces, which will no longer be counted.
     pub fn check_early(
         self,
         view: &dyn MetadataView,
@@ -469,8 +478,8 @@ impl Incoming {
     }
 }
 
-// Early check of write conditions: refuses a write that cannot succeed before its data is sent.
-// Does not own: the decision, which `apply` makes with the same function at the time of the commit.
+// Early check of write conditions: refuses a write that cannot succeed, before its data is sent. `apply` makes the
+// final decision with the same function when it commits.
 
 pub(crate) fn check_early(
     view: &dyn MetadataView,

@@ -1,5 +1,5 @@
-//! Names of buckets and keys, which users choose. They are parsed once when a request arrives.
-//! Owns: the length of a key. Does not own: the rules for names of buckets (cluster's `metadata`).
+//! The names of buckets and the keys of objects, which are parsed once when a request arrives. This module checks the
+//! length of a key; the rules for bucket names are in the cluster's `metadata`.
 
 use std::fmt;
 

@@ -1,7 +1,7 @@
-//! Object service: objects and their versions, with one method for each operation.
-//! Owns: the order of every write (authorize, check what can be checked, receive the data, commit) and of every read
-//! (resolve a version, then stream its data).
-//! Does not own: the effect of a write on the versions of a key (cluster's `apply`), conditions on reads (each API).
+//! The object service manages objects and their versions, with one method per operation. Every write authorizes, checks
+//! what can be checked early, receives the data, and commits. Every read resolves a version and then streams its data.
+//! The cluster's `apply` decides how a write changes the versions of a key, and each API evaluates the conditions on
+//! reads.
 
 pub mod body;
 pub(crate) mod bucket_view;
@@ -67,7 +67,7 @@ pub struct PutOptions {
     pub tags: Pairs,
     pub lock: ObjectLock,
     pub condition: WriteCondition,
-    /// `None`: private, and of the owner of the bucket.
+    /// `None` means that the object is private and belongs to the bucket's owner.
     pub acl: Option<Acl>,
     /// Kind of the event for notifications.
     pub event: EventKind,
@@ -82,7 +82,7 @@ pub struct Written {
     pub object: ObjectWritten,
     pub expiry: Option<Expiry>,
     pub encryption: Encryption,
-    /// Of an imported version. Clients see it instead of the id in `object`.
+    /// The alias of an imported version. Clients see it instead of the id in `object`.
     pub alias: Option<VersionAlias>,
 }
 
@@ -118,7 +118,8 @@ impl ObjectService {
         self.data.encrypts_all()
     }
 
-    /// Does not poll `body` before it has found the bucket, authorized the principal and checked the condition.
+    /// Stores an object. It does not poll `body` before it has found the bucket, authorized the principal and checked
+    /// the condition.
     pub async fn put(
         &self,
         principal: &Principal,
@@ -156,7 +157,8 @@ impl ObjectService {
             encryption = Encryption::of_stored(taken.content.content.is_encrypted(), None, None);
         }
         if matches!(encryption, Encryption::Customer(_)) {
-            // The MD5 would tell everybody who may list the bucket whether they know the body.
+            // Replace the MD5 by random bytes. It would let anybody who may list the bucket confirm a guess of the
+            // body.
             fresh::fill(&mut taken.md5);
         }
         let put = PutObject {
@@ -442,7 +444,7 @@ impl ObjectService {
         Ok(results)
     }
 
-    /// Replaces the ACL of a version. `None` makes it private, and the owner of the bucket its owner.
+    /// Replaces the ACL of a version. `None` makes it private and owned by the bucket's owner.
     pub async fn set_acl(
         &self,
         principal: &Principal,
@@ -519,8 +521,8 @@ fn key_to_be_locked(
     Ok(latest.and_then(|(version, _)| version.options.sealed_key))
 }
 
-/// Locked versions cannot be deleted for years, so require a checksum of the body: `is_proven`. The final decision on
-/// the lock is made by `apply`.
+/// Fails if the object will be locked and its body has no checksum (`is_proven`), because a locked version cannot be
+/// deleted for years. `apply` makes the final decision on the lock.
 fn check_lock(bucket: &BucketRecord, asked: ObjectLock, is_proven: bool) -> Result<()> {
     let lock = object::lock::of_new(bucket, asked, fresh::unix_ms()).map_err(Error::Refused)?;
     match lock != ObjectLock::NONE && !is_proven {

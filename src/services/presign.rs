@@ -18,7 +18,7 @@ use onggi_cluster::metadata::expiry::LatestTime;
 pub struct Presigner {
     /// For example `https://s3.example`. `None`: this node, with the host name of the client's request.
     pub public_url: Option<String>,
-    /// `http` or `https`, and the port, of this node.
+    /// The scheme of this node's S3 listener, `http` or `https`. `port` is its port.
     pub scheme: &'static str,
     pub port: u16,
     pub region: String,

@@ -1,5 +1,5 @@
-//! Rate limit service: the operator's limits on requests and bytes per second, as they are on record.
-//! Does not own: enforcing them (`onggi_base::admission`).
+//! The rate limit service stores the operator's limits on requests and bytes per second. `onggi_base::admission`
+//! enforces them.
 
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::rate_limit::{self, RateLimitRecord, RateSubject};

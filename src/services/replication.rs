@@ -1,6 +1,6 @@
-//! Replication service: which buckets receive copies of a bucket's versions (docs/internals/regions.md).
-//! Owns: who may set rules, and what the destination of a rule must be like.
-//! Does not own: the format of rules (the S3 API), which versions they match (cluster's `apply`).
+//! The replication service manages the rules that say which buckets receive copies of a bucket's versions
+//! (docs/internals/regions.md). It checks who may set rules, and validates their destinations. The S3 API parses the
+//! rules, and the cluster's `apply` matches them against versions.
 
 pub mod outbox;
 pub mod regions;
@@ -27,7 +27,8 @@ pub struct ReplicationService {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicationRules {
-    /// As sent by the client. It has no effect: copies are made with the permissions of the bucket's owner.
+    /// The role as the client sent it. It has no effect, because copies are made with the permissions of the bucket's
+    /// owner.
     pub role: String,
     pub rules: Vec<ReplicationRule>,
 }
@@ -50,7 +51,7 @@ impl ReplicationService {
         Self { metadata }
     }
 
-    /// Returns `None` if the bucket has no rules.
+    /// Returns the bucket's replication rules, or `None` if it has none.
     pub async fn rules(&self, principal: &Principal, bucket: &BucketName) -> Result<Option<ReplicationRules>> {
         let in_bucket = self
             .metadata

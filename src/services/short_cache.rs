@@ -1,7 +1,8 @@
-//! Short cache: remembers for a moment to whom an access key or a token belongs.
-//! Owns: how long an entry is valid. A change through this node takes effect at once (`clear`), and one through another
-//! node within `AGE_MAX`. This is how soon a disabled user is locked out everywhere.
-//! Invariant: only existing keys and tokens are remembered, never missing ones, and at most `ENTRIES_MAX` in total.
+//! A short-lived cache, for example of who owns an access key or a token. A change through this node takes effect at
+//! once (`clear`), and a change through another node within `AGE_MAX`. That is how soon a disabled user is locked out
+//! everywhere.
+//!
+//! Invariant: only existing keys and tokens are cached, never missing ones, and at most `ENTRIES_MAX` in total.
 
 use std::borrow::Borrow;
 use std::hash::Hash;
@@ -10,11 +11,11 @@ use std::time::{Duration, Instant};
 use quick_cache::sync::Cache;
 
 const AGE_MAX: Duration = Duration::from_millis(500);
-/// Entries have about 300 bytes each.
+/// The most entries, which have about 300 bytes each.
 const ENTRIES_MAX: usize = 4096;
 
 pub(super) struct ShortCache<K, V> {
-    /// Each entry has the time from which it is valid, because the crate does not know lifetimes.
+    /// Each entry stores the time at which it was read, because the cache crate has no expiry.
     entries: Cache<K, (Instant, V)>,
 }
 
@@ -33,7 +34,8 @@ impl<K: Hash + Eq, V: Clone> ShortCache<K, V> {
         (now.saturating_duration_since(read_at) < AGE_MAX).then_some(value)
     }
 
-    /// `read_at` is a time before the lookup began, so that the entry is not considered newer than its data.
+    /// Caches a value. `read_at` must be a time before the lookup began, so that the entry is not considered newer than
+    /// its data.
     pub fn put(&self, read_at: Instant, key: K, value: V) {
         self.entries.insert(key, (read_at, value));
     }

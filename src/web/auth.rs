@@ -26,13 +26,13 @@ use crate::error_json::ErrorJson;
 
 pub type Result<T> = std::result::Result<T, AuthError>;
 
-/// Browsers accept a cookie with this prefix only over HTTPS and for this host, whatever a subdomain or a page over
-/// HTTP sets (RFC 6265bis §4.1.3).
+/// The name of the session cookie. Browsers accept a cookie with this prefix only over HTTPS and for this host,
+/// whatever a subdomain or a page over HTTP sets (RFC 6265bis §4.1.3).
 pub const COOKIE_NAME: &str = "__Host-onggi";
 
 pub const CSRF_HEADER: HeaderName = HeaderName::from_static("x-onggi-csrf");
 
-/// The SDKs of Dropbox require account IDs of exactly 40 characters.
+/// Returns a user's account id. Dropbox's SDKs require exactly 40 characters.
 pub fn account_id(user: UserId) -> String {
     format!("onggi:{:034x}", user.0)
 }
@@ -41,8 +41,8 @@ pub fn account_id(user: UserId) -> String {
 #[derive(Clone, Copy, Debug)]
 pub struct PeerAddress(pub IpAddr);
 
-/// Authenticates the caller from the head of a request, so that none of its body has to be read before, and
-/// charges the request to them.
+/// Authenticates the caller from the head of a request, before any of its body is read, and counts the request against
+/// the caller's limits.
 pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Caller> {
     let address = PeerAddress::of(head)?.ip();
     let basic;
@@ -70,8 +70,9 @@ pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Cal
     Ok(caller)
 }
 
-/// Cookies go with the requests of pages on other ports of the host, such as HTML that somebody stored in a bucket. Such a
-/// page could embed the user's files, or run them as scripts. It may only link to them (Fetch Metadata Request Headers).
+/// Refuses the session cookie on requests from other pages, except navigations. Browsers also send cookies for pages on
+/// other ports of the host, such as HTML that somebody stored in a bucket. Such a page could embed the user's files, or
+/// run them as scripts. It may only link to them (Fetch Metadata Request Headers).
 fn refuse_other_pages(headers: &HeaderMap) -> Result<()> {
     let said = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
     let is_of_other_page = matches!(said("sec-fetch-site"), Some(b"same-site" | b"cross-site"));
@@ -112,7 +113,7 @@ pub fn session_cookie(headers: &HeaderMap) -> Result<Option<String>> {
     cookie(headers, COOKIE_NAME)
 }
 
-/// Refuses two cookies of the same name, because either could be ours.
+/// Returns the value of a cookie. Two cookies of the same name are refused, because either could be ours.
 pub fn cookie(headers: &HeaderMap, name: &str) -> Result<Option<String>> {
     let mut found = None;
     for header in headers.get_all(COOKIE) {
@@ -135,26 +136,26 @@ fn sole(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>> {
     Ok(value.map(|value| value.to_str().unwrap_or("")))
 }
 
-/// Scheme names are case-insensitive (RFC 9110 §11.1).
+/// Splits an `Authorization` header into its scheme, in lower case, and the rest. Scheme names are case-insensitive
+/// (RFC 9110 §11.1).
 fn split_scheme(authorization: &str) -> (&'static str, &str) {
     let (scheme, rest) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
     let known = ["bearer", "basic"].into_iter().find(|known| scheme.eq_ignore_ascii_case(known));
     (known.unwrap_or(""), rest.trim())
 }
 
-/// RFC 7617: a user name has no colon.
+/// Decodes Basic credentials. The user name contains no colon (RFC 7617).
 fn decode_basic(encoded: &str) -> Option<(String, String)> {
     let decoded = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;
     let (user, password) = decoded.split_once(':')?;
     Some((user.to_owned(), password.to_owned()))
 }
 
-// Auth error: the response to a request that is not authenticated or not allowed.
-// Owns: the mapping of account errors to status and code. An infrastructure fault is never reported as wrong
-// credentials, but as 503 with `Retry-After`.
+// The response to a request that is not authenticated or not allowed: maps account errors to a status and a code. An
+// infrastructure fault is never reported as wrong credentials, but as 503 with `Retry-After`.
 
 const UNAVAILABLE_FOR: Duration = Duration::from_secs(2);
-/// Even the lowest rate limit allows a request in each second.
+/// The `Retry-After` for a rate-limited request. Even the lowest rate limit allows one request per second.
 pub const RATE_LIMITED_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -226,7 +227,7 @@ impl AuthError {
         }
     }
 
-    /// Call this once, where the error is answered.
+    /// Logs the error if it needs attention. Call this once, where the error becomes a response.
     pub fn log(&self) {
         if let AccountError::Service(error) = &self.0 {
             error.log_if_unavailable();
@@ -246,7 +247,7 @@ impl AuthError {
     }
 }
 
-/// For `Retry-After`. Rounds up, because a client that returns a moment early is refused again.
+/// Formats a duration for `Retry-After`. It rounds up, because a client that returns a moment early is refused again.
 pub fn whole_seconds(wait: Duration) -> HeaderValue {
     (wait.as_millis().div_ceil(1000).max(1) as u64).into()
 }

@@ -12,7 +12,7 @@ pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).and_then(|value| value.to_str().ok()).map(str::trim)
 }
 
-/// `https://host:port`, as the client wrote it.
+/// Returns the origin `https://host:port`, with the host that the client sent.
 pub fn origin(uri: &Uri, headers: &HeaderMap) -> String {
     let host = uri.authority().map(|authority| authority.as_str()).or_else(|| text(headers, HOST.as_str()));
     format!("https://{}", host.unwrap_or("localhost"))

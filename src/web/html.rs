@@ -1,6 +1,7 @@
-//! HTML pages made by the server: text is escaped, and a page can do nothing but what it is for.
-//! Invariant: no images or external resources, and no scripts or frames but those of `with_frame` and
-//! `with_script`; the only style sheet is in the page itself.
+//! HTML pages that the server renders. Text is escaped, and a content security policy limits each page to its purpose.
+//!
+//! Invariant: a page has no images or external resources, and no scripts or frames except those of `with_frame` and
+//! `with_script`. The only style sheet is in the page itself.
 
 use std::fmt::Write as _;
 
@@ -28,7 +29,7 @@ impl Page<'_> {
         self.allowing(status, "")
     }
 
-    /// For a page whose script sends its form into a frame, which may show the sources of `form_action`.
+    /// Returns a page whose script submits its form into a frame. The frame may show the sources in `form_action`.
     pub fn with_frame(&self, script: &str) -> Response {
         let hash = STANDARD.encode(Sha256::digest(script));
         let body = format!("{}<script>{script}</script>", self.body);
@@ -45,7 +46,7 @@ impl Page<'_> {
         Page { body: &body, ..*self }.allowing(status, &format!("; script-src 'sha256-{hash}'"))
     }
 
-    /// `more` is added to the content security policy.
+    /// Renders the page, with `more` appended to the content security policy.
     fn allowing(&self, status: StatusCode, more: &str) -> Response {
         let Self { title, style, form_action, body } = self;
         let html = format!(
@@ -87,13 +88,14 @@ pub fn escaped(text: &str) -> String {
 
 // JSON for headers: everything except printable ASCII is written as `\uXXXX`, as Dropbox's SDKs do.
 
-/// `None` if the value cannot be converted to JSON.
+/// Returns a value as JSON for a header, or `None` if it cannot be serialized.
 pub fn header_value(value: &impl Serialize) -> Option<HeaderValue> {
     let text = serde_json::to_string(value).ok()?;
     HeaderValue::from_str(&ascii_json(&text)).ok()
 }
 
-/// Such characters occur only in strings, in which the escapes have the same meaning.
+/// Escapes all characters outside printable ASCII. They occur only in JSON strings, where the escapes have the same
+/// meaning.
 fn ascii_json(json: &str) -> String {
     let mut ascii_json = String::with_capacity(json.len());
     for c in json.chars() {

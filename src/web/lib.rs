@@ -1,4 +1,4 @@
-//! What the APIs on the web port share: who the caller is, the form of errors, and pages of the server.
+//! Code that the APIs on the web port share: authentication, the format of errors, routing, and server-rendered pages.
 
 pub mod auth;
 pub mod error_json;

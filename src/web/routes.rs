@@ -1,6 +1,7 @@
-//! Routes: from tables of operations, of which the API description is made too, or one at a time.
-//! Use `routes!`, `get`, `post` and the others of this file instead of those of utoipa and axum. Theirs compile a stack
-//! of services for each handler, and prove at each layer that its future is `Send`, which adds a minute to a build.
+//! Builds routes, either one at a time or from tables of operations, from which the API description is also generated.
+//! Use `routes!`, `get`, `post` and the other functions of this file instead of those of utoipa and axum. Theirs
+//! compile a stack of services for each handler, and prove at each layer that its future is `Send`, which adds a minute
+//! to a build.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 
 type Reply = Pin<Box<dyn Future<Output = Response> + Send>>;
 
-/// Any handler as one type.
+/// A type-erased handler.
 #[derive(Clone)]
 pub struct Erased<S>(Arc<dyn Fn(Request, S) -> Reply + Send + Sync>);
 

@@ -1,17 +1,17 @@
-//! The growth of a user's buckets, as users and admins get it.
+//! The JSON for the storage history of a user's buckets, which both users and admins get.
 
 use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::usage::{DAY_MS, History};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// Stored bytes at the end of each day (UTC), oldest first. The last ones are those of now.
+/// Stored bytes at the end of each day (UTC), oldest first. The last values are the current ones.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Usage)]
 pub struct UsageJson {
-    /// Up to 90; fewer if nothing is known of the first ones.
+    /// Up to 90 days; fewer if there is no data for the earliest days.
     days: Vec<String>,
-    /// Of all buckets, with those that were deleted since.
+    /// The total of all buckets, including those that were deleted since.
     bytes: Vec<u64>,
     buckets: Vec<BucketUsage>,
 }

@@ -49,10 +49,11 @@ pub use prefetch::PREFETCH_CHUNKS_MAX;
 pub use reader::DamagedChunk;
 pub use recovery::Recovery;
 
-/// On a hard disk, appends wait once so many times `early_sync_bytes` of an extent are only in the page cache.
+/// On a hard disk, appends wait while an extent has this many times `early_sync_bytes` that are only in the page cache.
 const EARLY_SYNCS_AHEAD_MAX: u64 = 3;
 
-/// A hard disk has one early sync in place of so many, because runs already keep the last sync of a body short.
+/// A hard disk does early syncs this many times less often, because write-back in runs already keeps the last sync of a
+/// body short.
 const EARLY_SYNCS_MERGED: u64 = 8;
 
 /// Cheap to clone. File operations run on blocking threads. Dropping the future of a call does not undo it.
@@ -112,7 +113,8 @@ impl ChunkStore {
         appended
     }
 
-    /// Waits for the runs or the sync in progress. The page cache would take far more than a hard disk can write in time.
+    /// Applies backpressure on a hard disk: waits for the write-back or sync in progress if too many bytes are only in
+    /// the page cache. The cache would accept far more than a hard disk can write in time.
     async fn wait_if_far_ahead(&self, appended: &Appended) {
         let options = &self.store.options;
         let cached_bytes = appended.end.saturating_sub(appended.extent.handed_over());
@@ -121,7 +123,8 @@ impl ChunkStore {
         }
     }
 
-    /// Syncs a long body while it arrives, or writes its runs, so that the sync at its end is short.
+    /// Starts a background sync or write-back while a long body is still arriving, so that the sync at its end is
+    /// short.
     fn sync_early(&self, appended: &Appended) {
         let options = &self.store.options;
         let merged = if options.rotates { EARLY_SYNCS_MERGED } else { 1 };
@@ -163,7 +166,7 @@ impl ChunkStore {
         self.store.acknowledge(appended)
     }
 
-    /// Returns payload bytes of a range of a chunk, all verified. What is cached is read by this thread, at once.
+    /// Returns the verified payload bytes of a range of a chunk. Cached data is read directly on the calling thread.
     pub async fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
         let caching = match self.store.recent_reads.note(chunk, &range, self.store.environment.clock.unix_ms()) {
             Caching::Only => match self.store.read_cached(chunk, range.clone()) {
@@ -179,7 +182,8 @@ impl ChunkStore {
         .await
     }
 
-    /// Like `read`, but from `start` to the end of the chunk, and past the page cache: repairs read each chunk once.
+    /// Like `read`, but reads from `start` to the end of the chunk and bypasses the page cache, because repairs read
+    /// each chunk once.
     pub async fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
         self.wake.was_read_by_repair.store(true, Ordering::Relaxed);
         self.blocking_as(Work::ChunkRead, move |store| store.read_from(chunk, start)).await
@@ -212,8 +216,8 @@ impl ChunkStore {
         freed
     }
 
-    /// Returns blobs after `after`, in order, with their payload bytes on this disk. The sweep compares them with the
-    /// names that exist.
+    /// Returns blobs after `after`, in order, with their payload bytes on this disk. The sweep checks which of them are
+    /// still referenced.
     pub async fn blobs(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<(BlobId, u64)>> {
         self.blocking(move |store| store.index.blobs(after, limit)).await
     }
@@ -264,7 +268,7 @@ impl ChunkStore {
 
 #[derive(Clone, Debug)]
 pub struct ChunkStoreOptions {
-    /// Contains the extents and nothing else.
+    /// The directory that contains the extents and nothing else.
     pub directory: PathBuf,
     /// Id of the disk, from its identity. Frames of another disk are refused.
     pub disk: DiskId,
@@ -276,8 +280,8 @@ pub struct ChunkStoreOptions {
     /// Size at which an extent is sealed, and the next one begun. Small enough for the garbage collector to rewrite it
     /// in one go, and large enough to keep the number of extents low.
     pub extent_bytes_max: u64,
-    /// Most space that is reserved at a time in an open extent. This keeps the file contiguous, and its size constant
-    /// during most syncs.
+    /// The most space that is preallocated at a time in an open extent. This keeps the file contiguous, and its size
+    /// constant during most syncs.
     pub preallocation_bytes: u64,
     /// Free space that is reserved for metadata and deletes. With less, appends fail with `Full`.
     pub reserve_bytes: u64,
@@ -290,7 +294,7 @@ pub struct ChunkStoreOptions {
     pub open_files_max: usize,
     /// An extent is compacted when at least this share of it, in percent, is dead, however much space there is.
     pub garbage_percent_min: u64,
-    /// Of compaction, while it keeps up and the disk has space.
+    /// The rate limit of compaction while it keeps up with new garbage and the disk has free space.
     pub garbage_bytes_per_second: u64,
     /// How often the garbage collector looks for dead extents when nothing wakes it.
     pub garbage_interval: Duration,
@@ -356,7 +360,7 @@ pub struct Status {
     pub extents: u64,
     pub extents_sealed: u64,
     pub chunks: u64,
-    /// Frame bytes that the index points at, and those of other frames that still take space.
+    /// Bytes of the frames that the index points at (live), and of the other frames that still take space (dead).
     pub live_bytes: u64,
     pub dead_bytes: u64,
     pub appends: u64,

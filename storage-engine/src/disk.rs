@@ -24,8 +24,8 @@ pub use threads::{Turn, Work};
 pub struct Disk {
     identity: Identity,
     health: Arc<Health>,
-    /// Released on drop, and when the process ends in any way. `None` for a simulated disk, which no other process can
-    /// use.
+    /// The lock on the directory. It is released on drop, and when the process ends in any way. `None` for a simulated
+    /// disk, which no other process can use.
     pub(crate) lock: Option<Arc<ProcessLock>>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn tolerated_garbage(live_bytes: u64, least_bytes: u64, available_byt
     (live_bytes / 16).max(least_bytes).min(available_bytes / 8)
 }
 
-/// Fails while an engine, or anything that reads its database, has the directory open.
+/// Locks a data directory. Fails while an engine, or anything that reads its database, has the directory open.
 pub fn lock(directory: &Path) -> Result<ProcessLock> {
     ProcessLock::take(&directory.join("LOCK")).map_err(|cause| {
         let is_held = cause.kind() == io::ErrorKind::ResourceBusy;
@@ -98,12 +98,12 @@ pub type DiskId = [u8; 16];
 
 pub type ClusterId = [u8; 16];
 
-/// The layout in docs/internals/data-layout.md. A release opens every format up to its own.
+/// The version of the layout in docs/internals/data-layout.md. A release opens every format up to its own.
 const FORMAT: u64 = 1;
 
 pub(crate) const NAME: &str = "drive.json";
 
-/// A longer file was not written by Onggi.
+/// The largest size of `drive.json`. A longer file was not written by Onggi.
 const BYTES_MAX: u64 = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

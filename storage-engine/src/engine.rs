@@ -1,6 +1,5 @@
-//! The storage engine of one node: one disk, and the stores on it.
-//! Owns: the order in which they open and close, and their background tasks.
-//! Does not own: what is stored.
+//! The storage engine of one node: one disk, and the stores on it. This module opens and closes the stores in the right
+//! order, and runs their background tasks. It does not interpret what is stored.
 
 use std::path::{Path, PathBuf};
 
@@ -57,7 +56,7 @@ pub struct StorageEngine {
     chunk_store: ChunkStore,
     disk: Disk,
     jobs: Jobs,
-    /// Run until everything is closed.
+    /// Monitoring jobs, which run until all stores are closed.
     watches: Jobs,
 }
 
@@ -88,7 +87,7 @@ impl StorageEngine {
         let _lock = disk::lock(directory)?;
         rocks::replace(directory, &options.rocks, |rocks| log_store::write_lost(rocks, lost))?;
         remove_snapshots(&*environment.fs, &directory.join(SNAPSHOTS))?;
-        // Until then, the mark refuses the new database like a damaged one.
+        // Until it is removed, the mark makes the new database look damaged.
         log_store::remove_mark(&*environment.fs, directory)
     }
 
@@ -134,7 +133,7 @@ impl StorageEngine {
         self.watches.spawn_resumable("disk health", health.clone(), move |health| health.watch(clock.clone()));
         self.log_store.spawn_watch(&self.watches);
         self.jobs.spawn("chunk store", self.chunk_store.background(), |background, stop| background.run(stop));
-        // It ends when the disk has failed.
+        // This job ends when the disk has failed.
         self.jobs.spawn_finite("compaction", self.rocks.clone(), move |rocks, stop| {
             let compactor = Compactor::new(rocks, health.clone());
             async move {
@@ -236,7 +235,8 @@ impl StorageEngine {
     }
 }
 
-/// A new database has no install to complete, and a damaged snapshot may be why the old one was replaced.
+/// Removes all staged snapshots. A new database has no snapshot install to complete, and a damaged snapshot may be why
+/// the old database was replaced.
 fn remove_snapshots(fs: &dyn FileSystem, directory: &Path) -> Result<()> {
     fs.create_directory(directory).context("create snapshot directory")?;
     for path in fs.list(directory).context("list snapshots")? {

@@ -1,6 +1,6 @@
 //! Environment: clock, random numbers and disk as traits. Production uses the real ones, and tests inject faults or
-//! simulate them.
-//! Owns: all direct use of clocks, random numbers, file operations and blocking threads in the engine.
+//! simulate them. All direct use of clocks, random numbers, file operations and blocking threads in the engine is in
+//! this module.
 
 pub mod allocator;
 mod blocking;

@@ -1,5 +1,6 @@
-//! Errors of the engine: what the caller may do about a failure, what was being done, and why it failed.
-//! Owns: the kinds of errors, and the faults that recovery decides by. Errors are cheap to clone, because many callers get that of one failed sync.
+//! Errors of the engine: what the caller may do about a failure, what was being done, and why it failed. An error may
+//! also carry a `DiskFault`, by which recovery decides what to do. Errors are cheap to clone, because many callers get
+//! the error of one failed sync.
 
 use std::any::Any;
 use std::error::Error as StdError;
@@ -11,7 +12,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
-    /// It does not exist on this disk.
+    /// The requested item does not exist on this disk.
     NotFound,
     /// The disk has no space. Nothing was changed, and the call works again once space is freed.
     Full,
@@ -28,7 +29,8 @@ pub enum ErrorKind {
     Internal,
 }
 
-/// A cause that can pass without an operator. It stays with an error whatever context is added, while the kind may change.
+/// A cause of failure from which a disk can recover without an operator. It stays with an error whatever context is
+/// added, while the kind may change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
     /// The process or the machine has no file descriptor, memory or thread left.
@@ -90,7 +92,7 @@ impl Error {
         Self::new(kind, "the database is damaged").with_source(cause).with_fault(DiskFault::DamagedDatabase)
     }
 
-    /// Takes over the fault of a source that is an error of the engine.
+    /// Sets the source. If the source is an error of the engine, its fault is inherited.
     pub fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
         if let Some(cause) = (&source as &dyn Any).downcast_ref::<Self>() {
             self.fault = cause.fault.or(self.fault);
@@ -108,8 +110,8 @@ impl Error {
         self.fault
     }
 
-    /// Chooses the kind by the error code. Errors that are not a missing file, a full disk, wrong data or a shortage
-    /// count as a failed disk.
+    /// Wraps an I/O error, and chooses the kind by its code. Errors other than a missing file, a full disk, wrong data
+    /// or exhausted resources count as a failed disk.
     pub fn io(context: impl Into<String>, source: io::Error) -> Self {
         Self::new(kind_of(&source), context).with_source(source)
     }
@@ -125,7 +127,7 @@ fn kind_of(error: &io::Error) -> ErrorKind {
     }
 }
 
-/// No descriptor in the process, none in the machine, no memory, no thread.
+/// Returns whether the process or the machine has run out of file descriptors, memory or threads.
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EAGAIN))
 }

@@ -1,7 +1,7 @@
-//! Format: our own encoding, for disks and between nodes.
-//! Owns: the encoding of numbers, bytes, options and lists, and the version byte in front of every record, which the
-//! format level determines.
-//! Does not own: the fields of a record, which are in its own module.
+//! Format: Onggi's binary encoding, for disks and between nodes. It covers numbers, bytes, options and lists, and the
+//! version byte in front of every record, which the format level determines. The fields of each record are defined in
+//! the record's own module.
+//!
 //! Invariant: decoding never panics, and never allocates more than the input justifies, whatever the bytes are.
 
 use bytes::Bytes;
@@ -28,7 +28,7 @@ impl Encoder {
         Self { level, ..Self::default() }
     }
 
-    /// For fields that were added later: `if encoder.level() >= Level(2)`.
+    /// Returns the format level, for fields that were added later: `if encoder.level() >= Level(2)`.
     pub fn level(&self) -> Level {
         self.level
     }
@@ -67,13 +67,13 @@ impl Encoder {
         self.u8(rest as u8)
     }
 
-    /// Bytes whose length the reader knows: ids, checksums.
+    /// Writes bytes without a length, for ids and checksums, whose length the reader knows.
     pub fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.buffer.extend_from_slice(bytes);
         self
     }
 
-    /// Bytes with their length in front.
+    /// Writes bytes with their length in front.
     pub fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.varint(bytes.len() as u64).raw(bytes)
     }
@@ -90,7 +90,8 @@ impl Encoder {
         self
     }
 
-    /// Every item must take at least one byte: the decoder bounds the count by the bytes that are left.
+    /// Writes the count and then the items. Every item must take at least one byte, because the decoder bounds the
+    /// count by the bytes that are left.
     pub fn list<T>(&mut self, items: &[T], mut encode: impl FnMut(&mut Self, &T)) -> &mut Self {
         self.varint(items.len() as u64);
         for item in items {
@@ -249,10 +250,9 @@ impl<'a> Decoder<'a> {
 }
 
 // Level: one number for all formats together, by which nodes of different releases agree on what they write
-// (docs/internals/data-layout.md).
-// Does not own: the level of a cluster, which is in the system group.
+// (docs/internals/data-layout.md). The current level of a cluster is stored in the system group.
 
-/// A release reads the formats of every level up to its newest, and can write each of them.
+/// A format level. A release reads the formats of every level up to its newest, and can write each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u8);
 
@@ -288,7 +288,7 @@ pub trait Record: Sized {
 
     fn encode_fields(&self, encoder: &mut Encoder);
 
-    /// `version` is between `OLDEST` and `VERSION`; an older one is migrated here.
+    /// Decodes the fields, and migrates those of an older version. `version` is between `OLDEST` and `VERSION`.
     fn decode_fields(version: u8, decoder: &mut Decoder<'_>) -> Result<Self>;
 
     /// Encodes the record in the format that every release reads.

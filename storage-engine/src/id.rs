@@ -1,6 +1,5 @@
-//! Ids: the names of users' data in keys, on disk and in memory.
-//! Owns: the encoding and order of `OwnerKey`, `BlobId` and `ChunkId` (docs/internals/data-layout.md).
-//! Does not own: who owns what, or which node stores it (`cluster`).
+//! Ids of user data in keys, on disk and in memory: the encoding and order of `OwnerKey`, `BlobId` and `ChunkId`
+//! (docs/internals/data-layout.md). `cluster` knows who owns what, and which node stores it.
 
 use std::fmt;
 
@@ -37,8 +36,8 @@ pub fn mix64(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// A volume: some disks that have the same blobs (docs/internals/volumes.md). Numbers start at 1, have 22 bits and are
-/// never reused.
+/// The id of a volume: a set of disks that store the same blobs (docs/internals/volumes.md). Numbers start at 1, have
+/// 22 bits and are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VolumeId(pub u32);
 
@@ -55,19 +54,19 @@ pub struct BlobId([u8; BlobId::BYTES]);
 
 /// The bit that is set in the first byte of the time if the blob is in a volume.
 const IN_VOLUME: u8 = 0x80;
-/// The place of the shard's number in that byte.
+/// The bits of the shard number in the first byte of the time.
 const SHARD: u8 = 0x78;
 const SHARD_SHIFT: u32 = 3;
-/// The place of the multiple of 15 in the first byte of the volume.
+/// The bits in the first byte of the volume that add a multiple of 15 to the shard number.
 const SHARD_HIGH: u8 = 0xC0;
 const SHARD_HIGH_SHIFT: u32 = 6;
 const ENCRYPTED: u8 = 0x04;
 
 impl BlobId {
     pub const BYTES: usize = 22;
-    /// How many shard numbers an ID has room for.
+    /// The most shards that an ID can number.
     pub const SHARDS_MAX: u8 = 60;
-    /// The same for an ID that does not name its volume.
+    /// The most shards that an ID without a volume can number.
     pub const OLD_SHARDS_MAX: u8 = 15;
 
     pub fn new(owner: OwnerKey, created_ms: u64, random: u64) -> Self {
@@ -86,7 +85,7 @@ impl BlobId {
         Self(bytes)
     }
 
-    /// Returns the ID of the blob if its bytes are encrypted.
+    /// Returns this ID with the flag set that marks its bytes as encrypted.
     pub fn encrypted(self) -> Self {
         let Self(mut bytes) = self;
         bytes[8] |= ENCRYPTED;
@@ -101,7 +100,8 @@ impl BlobId {
         if self.is_encrypted() { moved.encrypted() } else { moved }
     }
 
-    /// Returns what a restore does not change in the ID of a blob of chunks. It is as unique as the ID.
+    /// Returns the ID of a chunked blob without its volume, which is the only part that a restore changes. The result
+    /// is as unique as the ID.
     pub fn lasting(self) -> Self {
         self.moved_to(VolumeId(0))
     }
@@ -118,7 +118,8 @@ impl BlobId {
         &self.0
     }
 
-    /// `None`: the blob was stored by a release without volumes, or in the command that referenced it.
+    /// Returns the volume, or `None` if the blob was stored by a release without volumes, or inline in the command that
+    /// referenced it.
     pub fn volume(&self) -> Option<VolumeId> {
         let number = u32::from_be_bytes([0, self.0[14] & !SHARD_HIGH, self.0[15], self.0[16]]);
         (self.0[8] & IN_VOLUME != 0).then_some(VolumeId(number))
@@ -132,7 +133,7 @@ impl BlobId {
         Self(bytes)
     }
 
-    /// Returns the ID of the blob to which this shard belongs. It is the same for a whole blob.
+    /// Returns the ID of the blob to which this shard belongs. The ID of a whole blob is returned unchanged.
     pub fn whole(self) -> Self {
         let Self(mut bytes) = self;
         bytes[8] &= !SHARD;
@@ -146,12 +147,13 @@ impl BlobId {
         Some(low + ((self.0[14] & self.shard_high_bits()) >> SHARD_HIGH_SHIFT) * Self::OLD_SHARDS_MAX)
     }
 
-    /// Without a volume, these bits are random.
+    /// Returns the mask of the high bits of the shard number. It is 0 without a volume, because those bits are then
+    /// random.
     fn shard_high_bits(&self) -> u8 {
         if self.0[8] & IN_VOLUME != 0 { SHARD_HIGH } else { 0 }
     }
 
-    /// Returns a number that differs between the blobs of an owner and looks random.
+    /// Returns a well-mixed hash that differs between the blobs of an owner.
     pub fn spread(&self) -> u64 {
         let mut last = [0; 8];
         last.copy_from_slice(&self.0[14..]);

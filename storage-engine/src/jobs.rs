@@ -1,6 +1,5 @@
-//! Jobs: the supervised background work of the server (docs/internals/jobs.md).
-//! Owns: restarting a job that has failed, the order in which jobs stop, and the record of failures in this process.
-//! Does not own: the alarm and the metric that show the failures (`onggi-node`).
+//! Jobs: the supervised background work of the server (docs/internals/jobs.md). This module restarts failed jobs, stops
+//! jobs in order, and records the failures in this process. `onggi-node` shows the failures as an alarm and a metric.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -64,7 +63,7 @@ pub struct Failures {
 }
 
 impl Jobs {
-    /// Returns jobs that go on when the value is dropped, for an owner whose clients may outlive it.
+    /// Returns a set of jobs that keep running when the value is dropped, for an owner whose clients may outlive it.
     pub fn detached() -> Self {
         Self { is_detached: true, ..Self::default() }
     }
@@ -80,7 +79,8 @@ impl Jobs {
         self.spawn_restarted(name, End::AtStop, Box::new(move || Box::pin(run(state.clone(), stop.clone()))));
     }
 
-    /// Like `spawn`, for a job that a crash may interrupt at any point, and that is therefore dropped at the stop.
+    /// Like `spawn`, for a job that is safe to interrupt at any point, as a crash would. Its future is simply dropped
+    /// at the stop.
     pub fn spawn_resumable<S, F>(&self, name: &'static str, state: S, run: impl Fn(S) -> F + Send + 'static)
     where
         S: Clone + Send + 'static,
@@ -118,7 +118,7 @@ impl Jobs {
         self.push(Box::pin(run_vital(name, work, self.stop.clone(), self.vital_failure.clone())));
     }
 
-    /// Waits until a vital job has failed, and returns a sentence about it.
+    /// Waits until a vital job has failed, and returns a message that describes the failure.
     pub async fn vital_failure(&self) -> String {
         self.vital_failure.has_happened.cancelled().await;
         self.vital_failure.message.get().cloned().unwrap_or_default()
@@ -158,7 +158,8 @@ impl Drop for Running {
     }
 }
 
-/// Like `Jobs::spawn`, but in the caller's task. It is for the loops of one job, so that each fails alone.
+/// Like `Jobs::spawn`, but runs in the caller's task. Use it for the separate loops of one job, so that each fails and
+/// restarts independently.
 pub async fn supervise<'a, F>(name: &'static str, stop: &CancellationToken, mut start: impl FnMut() -> F + Send + 'a)
 where
     F: Future<Output = ()> + Send + 'a,
@@ -177,7 +178,8 @@ pub async fn supervise_finite<'a, F>(
     run_restarted(name, End::WhenDone, stop, &mut || -> BoxFuture<'a> { Box::pin(start()) }).await;
 }
 
-/// Wraps a task that a job starts, and starts again by itself. A panic counts as a failure of the job, and is passed on.
+/// Wraps a task that a job starts and restarts itself. A panic in the task is counted as a failure of the job, and then
+/// resumed.
 pub async fn count_panic<T>(name: &'static str, task: impl Future<Output = T>) -> T {
     let mut task = Box::pin(task);
     let ended = poll_fn(|context| catch_poll(|| task.as_mut().poll(context))).await;
@@ -196,7 +198,7 @@ pub fn record_failure(name: &'static str, why: &str) {
     failures.last_at = Some(Instant::now());
 }
 
-/// Lists the job with no failures, because Prometheus sees no increase in the first sample of a counter.
+/// Registers the job with zero failures, because Prometheus sees no increase in the first sample of a counter.
 pub fn register(name: &'static str) {
     FAILURES.lock().entry(name).or_default();
 }
@@ -246,7 +248,7 @@ async fn run_vital(name: &'static str, work: BoxFuture<'static>, stop: Cancellat
     }
 }
 
-/// Returns why the run counts as a failure.
+/// Runs a job once. Returns an error with the reason if it panics or ends too early.
 async fn run_once(mut work: BoxFuture<'_>, end: End, stop: &CancellationToken) -> Result<(), String> {
     let ended = poll_fn(|context| catch_poll(|| work.as_mut().poll(context))).await;
     ended.map_err(|panic| describe_panic(&*panic))?;

@@ -1,8 +1,8 @@
 //! Storage engine of Onggi: everything that one node keeps on its disk. It knows nothing of other nodes or HTTP.
 //!
-//! Suggested reading order: the environment (`env`), the names of data (`id`), the encoding (`format`), errors
-//! (`error`), the disk (`disk`), RocksDB (`rocks`), the stores on the disk, and all of them together (`engine`). `md5` hashes
-//! the bodies on their way, and `jobs` supervises the background work of this crate and of all above it.
+//! Suggested reading order: the environment (`env`), the ids of data (`id`), the encoding (`format`), errors (`error`),
+//! the disk (`disk`), RocksDB (`rocks`), the stores on the disk, and all of them together (`engine`). `md5` hashes
+//! bodies as they stream through, and `jobs` supervises the background work of this crate and of all crates above it.
 
 pub mod chunk_store;
 pub mod disk;

@@ -1,14 +1,14 @@
 //! Log store: the Raft logs and votes of all groups of a node, in one database, with one writer and one sync per round.
-//! Owns: order, durability and completeness of logs (no holes), recent entries in memory, and detecting a lost end of
-//! the log.
-//! Does not own: the meaning of entries, votes and markers (`cluster::raft`), and when a log is purged (its snapshot
-//! policy).
+//! It keeps each log ordered, durable and free of holes, caches recent entries in memory, and detects a lost end of the
+//! log. `cluster::raft` defines the meaning of entries, votes and markers, and its snapshot policy decides when a log
+//! is purged.
+//!
 //! Invariant: completed changes survive a crash, in the order of the calls of their group (docs/internals/storage.md).
 //!
-//! When a call returns, or first waits after getting room in the queue, it has changed the group's state in memory and
-//! is queued for the writer. Only one task at a time may change a group, as is the case with openraft. Calls are not
-//! cancel-safe: one that is dropped while it waits for room in the queue does nothing, but one that is dropped later
-//! still takes effect.
+//! A call first waits for capacity in the queue. By the time it returns or waits again, it has changed the group's
+//! state in memory and is queued for the writer. Only one task at a time may change a group, as is the case with
+//! openraft. Calls are not cancel-safe: a call that is dropped while it waits for capacity does nothing, but one that
+//! is dropped later still takes effect.
 
 mod group_commit;
 mod group_log;
@@ -55,7 +55,7 @@ pub use group_log::LogState;
 pub struct LogStore {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
-    /// Bytes that may still be put into the queue, in units of `QUEUE_UNIT_BYTES`.
+    /// The free capacity of the queue, in units of `QUEUE_UNIT_BYTES`.
     room: Arc<Semaphore>,
     room_max: u32,
 }
@@ -67,9 +67,9 @@ struct Shared {
     options: LogStoreOptions,
     groups: Mutex<HashMap<u32, Arc<Mutex<GroupLog>>>>,
     counters: Counters,
-    /// Entries that were queued since the start.
+    /// The number of entries that were queued since startup.
     appended: AtomicU64,
-    /// The changes of the current round.
+    /// The completions of the changes in the current round.
     waiting: Mutex<Vec<WeakCompletion>>,
 }
 
@@ -130,8 +130,8 @@ impl LogStore {
         .await
     }
 
-    /// Returns when the change is queued. It does not wait for a sync, so an older value may come back after a power
-    /// loss.
+    /// Saves the committed position, and returns when the change is queued. It does not wait for a sync, so an older
+    /// value may come back after a power loss.
     pub async fn save_committed(&self, group: u32, committed: Bytes) -> Result<()> {
         let room = self.room(committed.len()).await?;
         self.change(group, room, Completion::ignored(), |log, _| {
@@ -187,7 +187,8 @@ impl LogStore {
         self.shared.counters.read()
     }
 
-    /// Fails all changes that wait for the writer once the disk hangs, and with it the writer. Never returns.
+    /// Starts a watchdog job. Once the disk hangs, and the writer with it, the job fails all changes that wait for the
+    /// writer.
     pub(crate) fn spawn_watch(&self, jobs: &Jobs) {
         let state = (self.shared.poison.clone(), Arc::downgrade(&self.queue));
         jobs.spawn_finite("log watchdog", state, |(poison, queue), stop| async move {
@@ -196,7 +197,7 @@ impl LogStore {
                 while let (Err(error), Some(queue)) = (&hangs, queue.upgrade()) {
                     queue.fail_all(error);
                     drop(queue);
-                    // A change that was checked before may still have been on its way to the queue.
+                    // Repeat, because a change that passed the poison check earlier may reach the queue only now.
                     tokio::time::sleep(FAIL_AGAIN).await;
                 }
             };
@@ -227,7 +228,7 @@ impl LogStore {
     }
 
     /// Changes a group in memory and queues the same change, so that both have the same order. A call that changes
-    /// nothing is queued, too, so that it completes in its turn.
+    /// nothing is queued too, so that it completes in order.
     fn change(
         &self,
         group: u32,
@@ -244,7 +245,8 @@ impl LogStore {
         self.queue.send(Message::Request(request))
     }
 
-    /// Waits until the queue has room. A request that is larger than the whole queue waits until the queue is empty.
+    /// Waits until the queue has capacity for `bytes`. A request that is larger than the whole queue waits until the
+    /// queue is empty.
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
         let units = u32::try_from(bytes.div_ceil(QUEUE_UNIT_BYTES)).unwrap_or(u32::MAX).clamp(1, self.room_max);
         self.room.clone().acquire_many_owned(units).await.map_err(|_| queue::writer_stopped())
@@ -256,7 +258,8 @@ impl Shared {
         self.groups.lock().entry(group).or_default().clone()
     }
 
-    /// All groups together have one limit, which is divided evenly.
+    /// Returns how many bytes of recent entries one group may keep in memory: an equal share of the limit for all
+    /// groups.
     fn tail_bytes_max(&self) -> usize {
         self.options.tail_bytes_max / self.groups.lock().len().max(1)
     }
@@ -307,7 +310,8 @@ pub(crate) fn add(counter: &AtomicU64, count: usize) {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogStoreOptions {
-    /// Bytes of recent entries kept in memory, for all groups together. Followers and state machines read them next.
+    /// Bytes of recent entries kept in memory, for all groups together. Followers and state machines are about to read
+    /// these entries.
     pub tail_bytes_max: usize,
     /// Bytes of entries that may wait for the writer, for all groups together. With more, callers wait.
     pub queue_bytes_max: usize,

@@ -1,7 +1,10 @@
-//! MD5 of several bodies at once. One MD5 cannot use more than a part of a core, because each block depends on the one
-//! before. AVX2 computes eight of them in the time of one and a half, so bodies that arrive together are hashed together.
-//! Owns: which thread hashes, and when. Without AVX2 (`lanes`), and for a body that arrives alone, `md5-simd` does it.
-//! Invariant: a body is with one thread at a time, and holds at most `BATCHES_MAX` batches and one that is being filled.
+//! MD5 of several bodies at once. One MD5 can use only part of a core, because each block depends on the one before.
+//! AVX2 computes eight hashes in the time of one and a half, so bodies that arrive together are hashed together. This
+//! module decides which thread hashes, and when. Without AVX2 (`lanes`), and for a body that arrives alone, `md5-simd`
+//! does the hashing.
+//!
+//! Invariant: only one thread at a time hashes a body, and a body holds at most `BATCHES_MAX` batches plus one that is
+//! being filled.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,16 +22,18 @@ const BLOCK_BYTES: usize = 64;
 /// Bodies that are hashed at once: an AVX2 register has eight numbers of 32 bits.
 const LANES: usize = 8;
 
-/// Up to this size, hashing takes less time than waking another thread and being woken by it.
+/// Bodies up to this size are hashed by the caller, which takes less time than waking another thread and being woken by
+/// it.
 const IN_PLACE_BYTES_MAX: usize = 128 << 10;
 
-/// Batches have one size, so that those of several bodies end together.
+/// All batches have the same size, so that the batches of several bodies end together.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// Batches wait until one body has so many, which gives the other bodies time to fill their lanes.
+/// Hashing begins when one body has this many batches, which gives the other bodies time to fill their lanes.
 const BATCHES_DUE: usize = 3;
 
-/// One more, so that the body goes on arriving while they are hashed.
+/// The most queued batches of a body. One more than `BATCHES_DUE`, so that the body keeps arriving while they are
+/// hashed.
 const BATCHES_MAX: u32 = BATCHES_DUE as u32 + 1;
 
 fn compress(state: &mut [u32; 4], blocks: &[[u8; BLOCK_BYTES]]) {
@@ -76,7 +81,7 @@ impl Md5State {
         (self.bytes % BLOCK_BYTES as u64) as usize
     }
 
-    /// Takes the bytes that complete the block that was begun, and returns the others.
+    /// Fills the partial block from `input`, hashes it if it is complete, and returns the remaining bytes.
     fn complete_partial<'a>(&mut self, input: &'a [u8]) -> &'a [u8] {
         let used = self.partial_bytes();
         if used == 0 {
@@ -90,7 +95,7 @@ impl Md5State {
         rest
     }
 
-    /// `input` must fit into the block that was begun.
+    /// Appends `input` to the partial block, into which it must fit.
     fn keep(&mut self, input: &[u8]) {
         let used = self.partial_bytes();
         self.partial[used..used + input.len()].copy_from_slice(input);
@@ -116,7 +121,8 @@ struct Body {
 #[derive(Default)]
 struct Work {
     md5: Md5State,
-    /// The first one may be with a thread. The body is there, or in the queue, unless this is empty.
+    /// Batches that are not hashed yet. A thread may be hashing the first. Unless this is empty, the body is either
+    /// held by a thread or in the queue.
     batches: VecDeque<Vec<Bytes>>,
     has_ended: bool,
 }
@@ -144,7 +150,7 @@ impl Md5Stream {
         Self { hashers, body, batch: Vec::new(), batch_bytes: 0, bytes: 0 }
     }
 
-    /// Waits only while a batch is full and the ones before it are not hashed yet.
+    /// Adds bytes. Waits only while a batch is full and the ones before it are not hashed yet.
     pub async fn update(&mut self, mut piece: Bytes) -> Result<()> {
         self.bytes += piece.len() as u64;
         while !piece.is_empty() {
@@ -198,7 +204,7 @@ impl Md5Stream {
     }
 }
 
-/// The batches of a body that broke off must not wait for another one.
+/// Marks an aborted body as ended, so that its batches do not wait for more.
 impl Drop for Md5Stream {
     fn drop(&mut self) {
         self.end();
@@ -254,7 +260,8 @@ impl Hashers {
         Ok(())
     }
 
-    /// Takes the lock, so that no thread is between its look at the bodies and its sleep.
+    /// Wakes a hashing thread. Takes the lock first, so that no thread is between checking the bodies and going to
+    /// sleep.
     fn wake(&self) {
         let _queue = self.queue.lock();
         self.filled.notify_one();
@@ -273,8 +280,8 @@ impl Hashers {
         }
     }
 
-    /// Puts these bodies at the end of the queue, and waits for the next ones. Idle threads get their share, because a
-    /// body is hashed faster alone.
+    /// Puts unfinished bodies at the end of the queue, and waits for the next bodies to hash. Leaves a share for idle
+    /// threads, because a body is hashed faster alone.
     fn exchange(&self, unfinished: Vec<Arc<Body>>) -> Vec<Arc<Body>> {
         let mut queue = self.queue.lock();
         queue.ready.extend(unfinished);
@@ -297,7 +304,7 @@ impl Body {
         Job::new(work.md5, work.batches.front_mut().map(std::mem::take).unwrap_or_default())
     }
 
-    /// Returns whether another batch waits.
+    /// Stores the result of a hashed batch. Returns whether another batch is queued.
     fn end_batch(&self, job: Job) -> bool {
         let mut work = self.work.lock();
         work.md5 = job.md5;
@@ -323,7 +330,7 @@ impl Job {
         Self { md5, pieces, piece: 0, done: 0 }
     }
 
-    /// Hashes what does not fill a block, and returns the number of whole blocks that follow each other then.
+    /// Consumes bytes that do not fill a whole block, and returns the number of contiguous whole blocks that follow.
     fn blocks(&mut self) -> usize {
         while let Some(piece) = self.pieces.get(self.piece) {
             let rest = self.md5.complete_partial(&piece[self.done..]);

@@ -1,9 +1,9 @@
 //! Metadata store: the replicated state of all groups of a node, as records by key, and the payloads of small objects.
-//! Owns: the column families for them, and writing a batch over both at once.
-//! Does not own: the meaning of keys and records (`cluster::metadata`), the order of the batches of a group (its state
-//! machine).
+//! Each has a column family, and one batch can change both. `cluster::metadata` defines the keys and records, and each
+//! group's state machine orders its batches.
+//!
 //! Invariant: batches are not in the write-ahead log (docs/internals/storage.md). After a crash, all column families
-//! are as of the last flush, and the Raft logs write the rest again.
+//! are as of the last flush, and the rest is applied again from the Raft logs.
 
 use bytes::Bytes;
 
@@ -32,7 +32,8 @@ impl MetadataStore {
         self.rocks.is_degraded()
     }
 
-    /// Has the disk opened again if `error`, which stops a Raft group for good, comes from a shortage of the process.
+    /// Handles an error that stopped a Raft group for good. If its cause is exhausted process resources, this poisons
+    /// the disk so that it is opened again.
     pub fn note_fatal(&self, error: &(dyn std::error::Error + 'static)) {
         if DiskFault::find(error) == Some(DiskFault::Shortage) {
             self.rocks.poison().set(Error::new(ErrorKind::Exhausted, error.to_string()));
@@ -111,7 +112,7 @@ impl MetadataStore {
         MetadataSnapshot::new(self.rocks.snapshot())
     }
 
-    /// When it returns, everything applied before the call survives a crash.
+    /// Flushes the database. Everything that was applied before the call then survives a crash.
     pub async fn flush(&self) -> Result<()> {
         self.rocks.blocking(Rocks::flush).await.context("flush metadata")
     }
@@ -153,8 +154,8 @@ impl MetadataBatch {
         self.batch.delete(ColumnFamily::InlinePayload, blob.as_bytes());
     }
 
-    /// Notes that a blob in chunks has lost its last reference, so that a restart does not forget to free it. The note is
-    /// this node's own, and no part of a snapshot.
+    /// Records that a chunked blob has lost its last reference, so that it is still freed after a restart. The note is
+    /// local to this node, and not part of a snapshot.
     pub fn note_freed(&mut self, blob: BlobId) {
         self.batch.put(ColumnFamily::ChunkIndex, &freed_key(blob), &[]);
     }
@@ -202,7 +203,7 @@ impl MetadataSnapshot {
         self.snapshot.get(ColumnFamily::InlinePayload, blob.as_bytes()).context("read inline payload")
     }
 
-    /// Scans forward, for a reader of many records that should push nothing out of the block cache.
+    /// Scans forward without filling the block cache, for a reader of many records that should evict nothing.
     pub fn scan_past_cache(&self, range: &KeyRange) -> Scan<'_> {
         self.snapshot.scan_past_cache(ColumnFamily::Metadata, range)
     }

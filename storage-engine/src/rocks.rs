@@ -1,6 +1,7 @@
-//! RocksDB: the only module that uses it. Each disk has one database, which all its stores share.
-//! Owns: column families, options, the durability of a write, and the meaning of RocksDB errors.
-//! Does not own: keys and values (the stores), when to flush or purge (their callers).
+//! The only module that uses RocksDB. Each disk has one database, which all its stores share. This module defines the
+//! column families, the options, the durability of a write, and the meaning of RocksDB's errors. The stores define keys
+//! and values, and their callers decide when to flush or purge.
+//!
 //! Invariant: after a failed write or sync, nothing more is written (`disk::Poison`).
 //!
 //! All methods that are not async block. `get_async` looks in memory first, and leaves the async thread only to read
@@ -60,7 +61,7 @@ pub use simulated::MemoryDatabase;
 pub use snapshot::Snapshot;
 pub(crate) use verification::Verification;
 
-/// State of a batch when the write returns.
+/// How durable a batch is when the write returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
     /// It is in the write-ahead log, which is synced. It survives a power loss.
@@ -84,11 +85,11 @@ struct RocksState {
     database: Database,
     poison: Poison,
     activity: Activity,
-    /// Only on a hard disk, where the file system overwrites in place.
+    /// Writes zeros ahead of the write-ahead log. `Some` only on a hard disk whose file system overwrites in place.
     zeros: Option<Mutex<WalZeros>>,
     /// Set if the database is read-only for lack of space.
     degraded: Option<Degraded>,
-    /// Whether the journal has its space.
+    /// Whether the space for the journal has been allocated.
     has_journal: bool,
     /// With less free space, the database is opened read-only.
     free_bytes_needed: u64,
@@ -121,7 +122,7 @@ impl Rocks {
             zeros.lock().wrote(bytes);
         }
         // This does not use `set_sync`, because RocksDB holds its write queue during such a sync, and every state
-        // machine would wait for every sync of the log. Other writes can pass a separate sync.
+        // machine would wait for every sync of the log. Other writes can proceed during a separate sync.
         if durability == Durability::Synced { self.sync_log() } else { Ok(()) }
     }
 
@@ -193,8 +194,8 @@ impl Rocks {
         self.inner.database.get(cf, key, tier).map_err(|error| self.read_failed(fault("read from rocksdb", error)))
     }
 
-    /// Poisons the disk after a failed write, because it leaves an unknown state behind. This includes a full disk: it
-    /// is unknown how much of the batch RocksDB has written until the database is opened again.
+    /// Checks the result of a write, and poisons the disk if it failed, because the state is then unknown. This
+    /// includes a full disk: how much of the batch RocksDB has written is unknown until the database is opened again.
     fn written(&self, result: std::result::Result<(), rocksdb::Error>) -> Result<()> {
         result.map_err(|error| self.write_failed(fault("write to rocksdb", error)))
     }
@@ -247,7 +248,8 @@ impl Rocks {
         .await
     }
 
-    /// Returns `None` if the answer needs the disk, and after an error, which a blocking read meets again and reports.
+    /// Reads a value without blocking. The outer `None` means that the answer needs the disk, or that there was an
+    /// error, which a blocking read meets again and reports.
     pub fn get_in_memory(&self, cf: ColumnFamily, key: &[u8]) -> Option<Option<Bytes>> {
         match self.get_changed(cf, key) {
             Lookup::Unchanged => self.inner.database.get(cf, key, ReadTier::BlockCache).ok(),

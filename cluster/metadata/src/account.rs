@@ -82,9 +82,10 @@ pub type TokenHash = [u8; 32];
 pub struct PasswordRecord {
     pub hash: PasswordHash,
     pub changed_ms: u64,
-    /// Raised by every change of the password, which ends sign-ins that were made under another number.
+    /// The generation of sign-ins. Every password change increments it, which revokes the sign-ins of other
+    /// generations.
     pub sign_ins: u64,
-    /// The same for app passwords; raised when an operator sets the password.
+    /// The generation of app passwords. It is incremented when an operator sets the password.
     pub app_passwords: u64,
 }
 
@@ -100,13 +101,13 @@ impl fmt::Debug for PasswordHash {
     }
 }
 
-/// Lets its owner in without a password, until it expires or is revoked.
+/// A credential that authenticates its owner without a password, until it expires or is revoked.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("grant record")]
 pub struct GrantRecord {
     pub grant: GrantId,
     pub kind: GrantKind,
-    /// Tells its owner which grant this is: the name of an app password, the device of a sign-in.
+    /// The label that its owner sees: the name of an app password, or the device of a sign-in.
     pub name: String,
     /// The OAuth client that it was made for; empty for first-party clients.
     pub client: String,
@@ -115,12 +116,12 @@ pub struct GrantRecord {
     pub used_ms: u64,
     /// `None`: valid until it is revoked.
     pub expires_ms: Option<u64>,
-    /// The number in the password record (`sign_ins` or `app_passwords`) under which it is valid.
+    /// The generation in the password record (`sign_ins` or `app_passwords`) in which the grant is valid.
     pub under: u64,
     /// Hash of the refresh token, the code, the cookie or the app password.
     pub token: TokenHash,
-    /// Hash of the part that all refresh tokens of the grant, and the code before them, have in common. Whoever does
-    /// not know it never had one of them.
+    /// Hash of the part that all refresh tokens of the grant, and the code before them, have in common. A caller who
+    /// does not know that part never had a token of this grant.
     pub lineage: TokenHash,
     /// The previous refresh token, accepted for a moment more, because the answer with the new one may have been lost.
     pub replaced: Option<ReplacedToken>,
@@ -170,24 +171,26 @@ pub struct AccessToken {
     pub expires_ms: u64,
 }
 
-/// Ends every sign-in of the user.
+/// Sets a user's password and revokes all of the user's sign-ins.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct SetPassword {
     pub user: UserId,
     pub hash: PasswordHash,
     /// Ends the user's app passwords, too.
     pub ends_app_passwords: bool,
-    /// Refused unless the current record has this number of `sign_ins`: the old password was checked against it.
+    /// If set, the change is refused unless the password record still has this `sign_ins` generation, against which the
+    /// old password was checked.
     pub expected: Option<u64>,
 }
 
-/// Exchanges a refresh token or a code for an access token. If the presented one was replaced before, two parties have
-/// used it, and the grant ends.
+/// Exchanges a refresh token or a code for an access token. If the presented token has already been replaced, two
+/// parties have used it, and the grant is revoked.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct RenewGrant {
     pub grant: GrantId,
     pub presented: TokenHash,
-    /// The lineage of the presented token. If it is not the grant's, the token was made up, and the grant stays.
+    /// The lineage of the presented token. If it differs from the grant's, the token was forged, and the grant is not
+    /// revoked.
     pub lineage: TokenHash,
     /// The new refresh token; `None`: the presented one stays valid.
     pub token: Option<TokenHash>,
@@ -200,7 +203,7 @@ pub struct RenewGrant {
 pub struct TouchGrant {
     pub grant: GrantId,
     pub expires_ms: Option<u64>,
-    /// Lets the grant outlive the change of the password that its owner made with it.
+    /// The grant's new generation, so that the grant with which its owner changed the password stays valid.
     pub under: Option<u64>,
 }
 

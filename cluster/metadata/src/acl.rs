@@ -1,7 +1,6 @@
-//! Access control lists (ACLs) of buckets and of versions of objects: whom they name, and with which permission
-//! (docs/s3/access-control.md).
-//! Owns: the lists and their encoding, and the change of a version's list.
-//! Does not own: who may set a list, and what it allows together with policy and settings (`services::access`).
+//! Access control lists (ACLs) of buckets and object versions, their encoding, and the command that replaces a
+//! version's ACL (docs/s3/access-control.md). `services::access` decides who may set an ACL, and what it allows
+//! together with policies and settings.
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
@@ -11,10 +10,12 @@ use crate::object::command::VersionSelector;
 use crate::object::query;
 use crate::outcome::{Outcome, Refusal};
 
-/// "Access control list overview" (Amazon S3 User Guide). The services check it for each new list.
+/// The most grants in one ACL, from "Access control list overview" (Amazon S3 User Guide). The services check it for
+/// each new ACL.
 pub const GRANTS_MAX: usize = 100;
 
-/// Records have `None` instead of a list that gives `FullControl` to the owner of the bucket, and nothing to others.
+/// An access control list. Records store `None` instead of an ACL that gives `FullControl` to the bucket's owner and
+/// nothing to others.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct Acl {
     /// The owner of the bucket, or the user who wrote the object. The owner can always read and change the list.
@@ -63,7 +64,7 @@ impl Acl {
         Self { owner, grants: vec![Grant { grantee: Grantee::User(owner), permission: Permission::FullControl }] }
     }
 
-    /// Returns whether the list gives something to others than `users`.
+    /// Returns whether the ACL grants anything to somebody who is not in `users`.
     pub fn admits_others_than(&self, users: &[UserId]) -> bool {
         let is_other = |grant: &Grant| !matches!(grant.grantee, Grantee::User(user) if users.contains(&user));
         self.grants.iter().any(is_other)
@@ -81,7 +82,7 @@ impl Grantee {
     }
 }
 
-/// Replaces the list of a version, and nothing else of it.
+/// Replaces the ACL of a version and leaves the rest of the version unchanged.
 pub(crate) fn set_object_acl(
     draft: &mut Draft<'_>,
     owner: OwnerKey,

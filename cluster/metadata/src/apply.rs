@@ -1,6 +1,6 @@
-//! Apply: decides commands. It is pure: the same state and command give the same writes and outcome on every node.
-//! Owns: every rule that concurrent requests could break: conditions, versions, quotas, counters, reference counts.
-//! Does not own: authorization (services), storing the writes (`raft::state_machine`).
+//! Applies commands to the metadata. It is pure: the same state and command give the same writes and outcome on every
+//! node. Every rule that concurrent requests could break is enforced here: conditions, versions, quotas, counters and
+//! reference counts. The services authorize requests, and `raft::state_machine` stores the writes.
 //! Invariant: a refused command changes no record. Time and random numbers come from the command alone.
 
 use bytes::Bytes;
@@ -442,7 +442,8 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
 /// Why a decision ends early.
 pub(crate) enum Stop {
     Refused(Refusal),
-    /// The decision needs more work than one command may do. Only these rows are written, and let the next one go on.
+    /// The decision needs more work than one command may do. Only these rows are written, so that the next command can
+    /// continue.
     Unfinished(Vec<(Vec<u8>, Bytes)>),
     /// The state cannot be read.
     Failed(Error),

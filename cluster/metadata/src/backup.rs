@@ -1,9 +1,9 @@
-//! Backup: the commands that put the records of a backup into a new cluster (docs/internals/backup.md).
-//! Does not own: which records a backup has (`key::table::Backup`), moving the bytes, and the order of the steps
-//! (`onggi_cluster::backup`).
-//! Cost: commands are linear in their rows, and `derived_rows` in the buckets that the user ever had.
-//! Invariant: while a restore is under way, nobody else creates a user or a bucket. The records of owners are written only
-//! while no name leads to them.
+//! The commands that restore the records of a backup into a new cluster (docs/internals/backup.md).
+//! `key::table::Backup` says which records a backup has, and `onggi_cluster::backup` moves the data and orders the
+//! steps.
+//! Cost: commands are linear in their rows, and `derived_rows` is linear in the buckets that the user ever had.
+//! Invariant: while a restore is under way, nobody else creates a user or a bucket. An owner's records are written only
+//! while no name refers to them.
 
 use std::ops::ControlFlow;
 
@@ -50,7 +50,7 @@ pub struct Pack {
     pub rows: Vec<StoredRow>,
 }
 
-/// The inline payloads that the records of a pack name: another file.
+/// The inline payloads to which the records of a pack refer. They are a separate file of the backup.
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("payloads of a pack")]
 pub struct PackPayloads {
@@ -80,10 +80,10 @@ pub enum RestoreCluster {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum RestoreOwner {
-    /// References bytes that were stored in a volume. The record of their count follows with the others.
+    /// References a blob that was stored in a volume. Its reference count arrives later, with the other rows.
     #[tag(1)]
     RestoreBlob { content: NewContent },
-    /// `clock`: of the latest version among them.
+    /// Writes rows and inline payloads. `clock` is that of the latest version among the rows.
     #[tag(2)]
     RestoreRows { rows: Vec<StoredRow>, payloads: Vec<InlinePayload>, clock: u64 },
 }
@@ -109,7 +109,7 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
     let key = |blob| OwnerSpace(BlobId::owner(&blob)).reference(&Referent::Blob(blob));
     let mut to = key(blob.moved_to(VolumeId::MAX));
     to.push(0);
-    // Between the two are only the blobs of the same millisecond.
+    // The range between the two keys has only blobs of the same millisecond.
     let (range, mut found) = (KeyRange { from: key(blob.moved_to(VolumeId(1))), to }, None);
     view.scan(range.bounds(), &mut |key, _| {
         if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(named)))) = key::parse(key)
@@ -136,7 +136,7 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
         {
             row.key = OwnerSpace(owner).reference(&Referent::Blob(restored)).into();
         }
-        // A backup has no transfers, so nothing would end a seal.
+        // A backup has no transfers, so nothing would ever unseal a tree that was sealed for one.
         if let Key::Bucket(_, BucketKey::Tree(TreeKey::Tree)) = key::parse(&row.key)? {
             let mut tree = <TreeRecord as format::Record>::from_bytes(&row.value)?;
             if tree.departure.take().is_some() {
@@ -157,7 +157,7 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
     Ok(clock)
 }
 
-/// `None`: it keeps its ID, as inline payloads do.
+/// Returns the ID that the blob has in this cluster, or `None` if it keeps its ID, as inline payloads do.
 fn id_here(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
     Ok(restored_blob(view, blob)?.or_else(|| blob.volume().map(|_| blob.lasting())))
 }
@@ -215,7 +215,7 @@ fn has_any(view: &dyn MetadataView, range: &KeyRange) -> Result<bool> {
 
 // ---- decisions ----
 
-/// Refused while a restore is under way.
+/// Refuses the command if a restore is under way.
 pub(crate) fn check_idle(draft: &Draft<'_>) -> Decision<()> {
     match draft.exists(&SystemSpace.restore())? {
         true => Err(Refusal::Restoring.into()),
@@ -245,7 +245,7 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
     Ok(Outcome::Done)
 }
 
-/// The numbers of users and of root's buckets must be free for those of the backup.
+/// Frees the numbers of users and of root's buckets for those of the backup. Refused if the cluster is in use.
 fn free_numbers(draft: &mut Draft<'_>) -> Decision<()> {
     let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::ClusterInUse)?;
     let has_buckets = account::query::owns_bucket_name(draft.view(), UserId::ROOT)?
@@ -257,7 +257,7 @@ fn free_numbers(draft: &mut Draft<'_>) -> Decision<()> {
 }
 
 fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
-    // What cannot be read is refused: an error would stop the group.
+    // A row that cannot be decoded is refused, because an error would stop the group.
     fn read<R: format::Record>(row: &StoredRow) -> Decision<R> {
         Ok(R::from_bytes(&row.value).map_err(|_| Refusal::InvalidRestore)?)
     }
@@ -270,7 +270,7 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
             draft.put(row.key.to_vec(), &cluster);
             return Ok(());
         }
-        // The keys that this cluster had before its own change would be lost.
+        // If this cluster has changed its own master key, overwriting the record would lose its earlier keys.
         SystemKey::MasterKeys => {
             let restored = read::<MasterKeysRecord>(row)?;
             if draft.get::<MasterKeysRecord>(&row.key)?.is_some_and(|standing| standing != restored) {
@@ -287,7 +287,7 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
         {
             return Ok(());
         }
-        // The account may have got an IAM index in this cluster, which lacks these.
+        // The account may have got an IAM index in this cluster, which lacks the restored rows.
         SystemKey::IamUser { account, .. } | SystemKey::UserLimitedKey { user: account, .. } => {
             draft.delete_if_present(SystemSpace.iam_index(*account))?;
         }
@@ -319,7 +319,7 @@ pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &Rest
     match change {
         RestoreOwner::RestoreBlob { content } => match content.content {
             Content::Blob { blob, .. } if blob.owner() == owner && blob.volume().is_some() => {
-                // The bytes of a second attempt are left to the sweep.
+                // The blob of a second attempt stays unreferenced, and the sweep frees it.
                 if restored_blob(draft.view(), blob)?.is_none() {
                     references::name_new(draft, owner, content)?;
                 }

@@ -1,5 +1,5 @@
-//! Buckets, and what their owner has as a whole. A setting of a bucket is here: its record, its command and the decision
-//! about it.
+//! Records of buckets, and the totals of their owner. Each bucket setting has its record, its command and its decision
+//! in this file.
 
 pub(crate) mod apply;
 pub(crate) mod draft;
@@ -75,9 +75,10 @@ pub struct BucketRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct BucketEncryption {
     pub default_key: DefaultKey,
-    /// Told to clients as they chose it. Every named key saves the calls that a bucket key does.
+    /// S3's `BucketKeyEnabled`, which is only reported back to clients. Every named key already saves the calls that a
+    /// bucket key saves.
     pub has_bucket_key: bool,
-    /// New objects with a key of the client are refused.
+    /// Whether new objects with a customer-provided key (SSE-C) are refused.
     pub blocks_customer_keys: bool,
 }
 
@@ -121,7 +122,7 @@ pub enum LogKeys {
     /// Folders for account, region, bucket and day of the requests.
     #[tag(1)]
     ByDayOfRequest,
-    /// The same with the day of delivery.
+    /// Folders for account, region, bucket and day of delivery.
     #[tag(2)]
     ByDayOfDelivery,
 }
@@ -201,9 +202,9 @@ pub enum Ownership {
 /// Restrictions of public policies and public access control lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub struct PublicAccessBlock {
-    /// Requests with a public list are rejected.
+    /// Requests with a public ACL are rejected.
     pub block_public_acls: bool,
-    /// Lists give nothing to everybody.
+    /// Public grants in ACLs have no effect.
     pub ignore_public_acls: bool,
     /// Public policies are rejected.
     pub block_public_policy: bool,
@@ -219,7 +220,7 @@ pub struct PublicAccessBlock {
 /// setting gets a new number, and needs a format level (docs/internals/data-layout.md).
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum BucketSetting {
-    /// Can be suspended, but not turned off again.
+    /// Versioning can be suspended, but not turned off again.
     #[tag(3)]
     Versioning(Versioning),
     /// An empty list removes all tags.
@@ -242,10 +243,10 @@ pub enum BucketSetting {
     /// The default for new versions. Also enables Object Lock, which cannot be disabled again.
     #[tag(41)]
     ObjectLock(Option<DefaultRetention>),
-    /// Applies to new objects.
+    /// The default encryption, which applies to new objects.
     #[tag(88)]
     Encryption(BucketEncryption),
-    /// In bytes; `None` removes it.
+    /// The quota in bytes. `None` removes it.
     #[tag(89)]
     Quota(Option<u64>),
     /// `None` ends the access logs.
@@ -336,7 +337,8 @@ fn is_replicated(bucket: &BucketDraft<'_, '_>) -> bool {
     bucket.rules.as_ref().is_some_and(|rules| !rules.rules.is_empty())
 }
 
-/// `level` is that of the wildcards (`BucketPolicyRecord::policy_level`).
+/// Stores the bucket policy. `level` determines the actions that its wildcards cover
+/// (`BucketPolicyRecord::policy_level`).
 pub(crate) fn set_policy(bucket: BucketDraft<'_, '_>, document: &str, level: Level) -> Decision<Outcome> {
     change_access(bucket, |access| {
         access.document = document.to_owned();
@@ -390,7 +392,7 @@ pub struct BucketNameRecord {
 }
 
 impl BucketNameRecord {
-    /// Returns the key under which the bucket lies.
+    /// Returns the owner key under which the bucket is stored.
     pub fn key(&self) -> OwnerKey {
         self.spread.map_or(self.owner.owner_key(), |bucket| self.owner.key_of(bucket))
     }

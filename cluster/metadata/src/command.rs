@@ -1,6 +1,5 @@
-//! Command: every replicated change, as the proposer sends it and `apply` decides it.
-//! Owns: the types of changes. The proposer chooses the time and random numbers and sends them along, so that `apply`
-//! gives the same result on every node.
+//! The types of all replicated changes, as the proposer sends them and `apply` decides them. The proposer chooses the
+//! time and random numbers and sends them along, so that `apply` gives the same result on every node.
 
 pub mod effects;
 
@@ -29,7 +28,7 @@ pub struct Command {
     /// Whether an earlier attempt with this ID may have been applied. If `apply` neither remembers it nor can prove
     /// that it was not applied, it refuses with `RequestTooOld` (`request_ring`).
     pub retry: bool,
-    /// The time that had come for certain at the first attempt, in Unix ms. A retry keeps it.
+    /// A lower bound of the time of the first attempt, in Unix ms. A retry keeps it.
     pub time_ms: u64,
     pub change: Change,
 }
@@ -43,13 +42,13 @@ pub enum Change {
     /// A change of the group that applies it, which must be `group`.
     #[tag(3)]
     Group { group: GroupId, change: GroupChange },
-    /// `Owner`, from level 3 on, while the time is in doubt: it may be as late as `date_ms`.
+    /// Like `Owner`, for when the time is uncertain and may be as late as `date_ms`. Needs format level 3.
     #[tag(4)]
     DatedOwner { owner: OwnerKey, date_ms: u64, change: OwnerChange },
-    /// `DatedOwner`, from level 4 on, with the request that the events of the change name.
+    /// Like `DatedOwner`, with the request that the events of the change name. Needs format level 4.
     #[tag(5)]
     RequestedOwner { owner: OwnerKey, date_ms: u64, request: EventRequest, change: OwnerChange },
-    /// `System`, from level 4 on, while the time is in doubt: grants expire as if it were `latest_ms`.
+    /// Like `System`, for when the time is uncertain: grants expire as if it were `latest_ms`. Needs format level 4.
     #[tag(6)]
     DatedSystem { latest_ms: u64, change: SystemChange },
 }
@@ -70,7 +69,7 @@ pub struct Split {
 }
 
 impl Change {
-    /// Whether the outcome can be `Unfinished`.
+    /// Returns whether the outcome can be `Unfinished`.
     pub fn may_be_unfinished(&self) -> bool {
         match self {
             Self::System(change) | Self::DatedSystem { change, .. } => matches!(
@@ -108,7 +107,7 @@ impl Change {
 }
 
 impl Command {
-    /// Returns the date of what the command writes. It is never before `time_ms`.
+    /// Returns the timestamp of what the command writes. It is never before `time_ms`.
     pub fn date_ms(&self) -> u64 {
         match self.change {
             Change::DatedOwner { date_ms, .. } | Change::RequestedOwner { date_ms, .. } => date_ms.max(self.time_ms),

@@ -1,5 +1,5 @@
-//! Contents: the records that reference stored bytes, for those who walk all records of an owner.
-//! Does not own: which tables these are. Each table says so itself (`key::table::References`).
+//! Decodes the records that reference stored bytes, for code that scans all records of an owner. Each table declares
+//! whether it has such records (`key::table::References`).
 
 use bytes::Bytes;
 use onggi_storage_engine::format::{Level, Record};
@@ -21,7 +21,7 @@ pub enum Naming {
 }
 
 impl Naming {
-    /// Returns `None` for a record of another kind.
+    /// Decodes a stored row. Returns `None` if records of its table cannot reference bytes.
     pub fn read(key: &[u8], value: &[u8]) -> Result<Option<Self>> {
         Ok(Some(match key::parse(key)?.table().bytes {
             References::None => return Ok(None),

@@ -1,5 +1,5 @@
-//! Error of the cluster crate. Its kind tells the caller what to do, and its source is the cause.
-//! Owns: the kinds that services may see, and how the storage engine's kinds map onto them.
+//! The error type of the cluster crates. Its kind tells the caller what to do, and its source is the cause. The storage
+//! engine's error kinds are mapped to the kinds that services may see.
 
 use std::error::Error as StdError;
 use std::fmt;

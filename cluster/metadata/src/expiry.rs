@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-/// Two machines that serve clients may each be 15 minutes off.
+/// The largest allowed clock skew: two machines that serve clients may each be 15 minutes off.
 const CLOCKS_DIFFER_MS: u64 = 30 * 60_000;
 
-/// The latest time that it may be. It is a type of its own, so that no check of a grant takes the wall clock, which may
-/// have been set back, or the earliest time, which lags after downtime.
+/// An upper bound of the current time. It is a type of its own, so that no check of a grant uses the wall clock, which
+/// may have been set back, or the earliest time, which lags after downtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatestTime {
     pub unix_ms: u64,
@@ -23,13 +23,13 @@ impl LatestTime {
         self.unix_ms.saturating_add(millis(life))
     }
 
-    /// Checks an end that somebody has chosen as a date.
+    /// Returns whether an expiry that was chosen as an absolute date has been reached.
     pub fn has_reached(self, expires_ms: u64) -> bool {
         expires_ms <= self.unix_ms
     }
 
-    /// Checks a grant that was issued for `life`. With far more than that left, a wrong clock has dated it, and its age
-    /// is unknown.
+    /// Returns whether a grant that was issued for `life` is still valid. A grant with far more than `life` left is
+    /// invalid, because a wrong clock has dated it and its age is unknown.
     pub fn is_within(self, expires_ms: u64, life: Duration) -> bool {
         let left_max_ms = millis(life).saturating_mul(2).saturating_add(CLOCKS_DIFFER_MS);
         (1..=left_max_ms).contains(&expires_ms.saturating_sub(self.unix_ms))

@@ -1,7 +1,6 @@
-//! Field: the encoding of the parts of records, commands and outcomes.
-//! Owns: the bytes of everything inside a versioned record (docs/internals/data-layout.md, "Values").
-//! Does not own: version bytes (`storage_engine::format::Record`).
-//! Invariant: an encoding never changes. A part that needs a different one becomes a new type, in a new version of the
+//! The binary encoding of the fields inside records, commands and outcomes (docs/internals/data-layout.md, "Values").
+//! The version byte of a record is written by `storage_engine::format::Record`.
+//! Invariant: an encoding never changes. A field that needs a different one becomes a new type, in a new version of the
 //! records that contain it.
 
 use bytes::Bytes;
@@ -67,7 +66,7 @@ macro_rules! no_samples {
 #[cfg(not(test))]
 pub use no_samples as in_own_tests;
 
-/// For a `Result` without a value.
+/// Encodes as nothing, for a `Result` without a value.
 impl Field for () {
     fn write(&self, _encoder: &mut Encoder) {}
 

@@ -1,5 +1,5 @@
-//! IDs of users, buckets, versions, uploads, groups and nodes. They are newtypes, so that they cannot be confused.
-//! Owns: their binary form in keys and their text form on the wire (docs/internals/data-layout.md).
+//! IDs of users, buckets, versions, uploads, groups and nodes, with their binary form in keys and their text form on
+//! the wire (docs/internals/data-layout.md). They are newtypes, so that they cannot be confused.
 
 use std::fmt;
 
@@ -22,8 +22,8 @@ impl UserId {
     }
 }
 
-/// Number of a bucket among those of its user, which also tells its key (`spread`). Numbers start at 1 and are never
-/// reused. In a key, 0 stands for the owner as a whole.
+/// The number of a bucket among those of its user. It also determines the bucket's owner key (`spread`). Numbers start
+/// at 1 and are never reused. In a key, 0 stands for the owner as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field, Record)]
 #[record("bucket id")]
 pub struct BucketId(pub u64);

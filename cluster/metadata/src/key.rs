@@ -1,8 +1,6 @@
-//! Keys: the place of each record (docs/internals/data-layout.md).
-//! Owns: the bytes of every metadata key, their order, and parsing them. Each kind of key is one row in
+//! Encodes and parses the key of every metadata record (docs/internals/data-layout.md). Each kind of key is one row in
 //! `key/owner_tables.rs` or `key/system_tables.rs`.
-//! Does not own: the records under the keys (`record`).
-//! Invariant: byte order of keys is the order of their parts; numbers are big endian, text is its UTF-8 bytes.
+//! Invariant: the byte order of keys is the order of their parts. Numbers are big endian, and text is its UTF-8 bytes.
 
 mod owner_tables;
 mod part;
@@ -23,12 +21,12 @@ pub use system_tables::SystemKey;
 #[cfg(test)]
 mod key_test;
 
-/// The first byte of a key. None is 0xFF, so that every prefix has an upper bound.
+/// The first byte of a key. It is never 0xFF, so that every prefix has an upper bound.
 mod space {
     pub(super) const GROUP: u8 = 0x01;
     pub(super) const OWNER: u8 = 0x02;
     pub(super) const SYSTEM: u8 = 0x03;
-    /// No record is stored here: `inline_payload`.
+    /// A virtual space in which no record is stored. See `inline_payload`.
     pub(super) const PAYLOAD: u8 = 0x04;
 }
 
@@ -62,7 +60,7 @@ impl GroupSpace {
 }
 
 impl OwnerSpace {
-    /// The owner of the record under `key`; `None` if it belongs to no owner.
+    /// Returns the owner of the record under `key`, or `None` if it belongs to no owner.
     pub fn owner_of(key: &[u8]) -> Option<OwnerKey> {
         OwnerKey::read(&mut key.strip_prefix(&[space::OWNER])?)
     }
@@ -94,12 +92,13 @@ impl SystemSpace {
     }
 }
 
-/// The key under which a view of a disk shows an inline payload, so that it is of the same state as the records.
+/// Returns the virtual key under which a view of a disk exposes an inline payload, so that the payload is read from the
+/// same snapshot as the records.
 pub fn inline_payload(blob: BlobId) -> Vec<u8> {
     start(&[&[space::PAYLOAD], blob.as_bytes()])
 }
 
-/// The blob of a key that `inline_payload` made.
+/// Returns the blob of a key that `inline_payload` made.
 pub fn payload_of(key: &[u8]) -> Option<BlobId> {
     key.strip_prefix(&[space::PAYLOAD])?.try_into().ok().map(BlobId::from_bytes)
 }
@@ -158,7 +157,7 @@ fn read(key: &[u8]) -> Option<Key> {
     }
 }
 
-/// The error for a key in a table where it does not belong.
+/// Returns the error for a key that was found in a table where it does not belong.
 pub fn out_of_place(key: &Key) -> Error {
     Error::new(ErrorKind::Corrupt, format!("metadata key {key:?} is out of place"))
 }

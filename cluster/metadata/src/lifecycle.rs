@@ -1,7 +1,6 @@
-//! Lifecycle: decides when the rules of a bucket expire a version or an upload. It is pure.
-//! Owns: matching rules, and counting days, which end at midnight UTC (Amazon S3 User Guide, "Lifecycle configuration
-//! elements").
-//! Does not own: finding what has expired (`jobs::lifecycle`), deleting it (`apply`).
+//! Decides when the lifecycle rules of a bucket expire a version or an upload. It is pure: it matches rules and counts
+//! days, which end at midnight UTC (Amazon S3 User Guide, "Lifecycle configuration elements"). `jobs::lifecycle` finds
+//! what has expired, and `apply` deletes it.
 //! Invariant: what has expired stays expired, as long as nothing but the time changes.
 
 pub(crate) mod apply;
@@ -68,7 +67,7 @@ impl LifecycleRecord {
         self.first(key, None, |rule| rule.upload_days.map(|days| midnight_after(initiated_ms, days, self.day_ms())))
     }
 
-    /// Whether the version has expired and may be deleted.
+    /// Returns whether the version has expired and may be deleted.
     pub(crate) fn lets_go(&self, key: &str, version: &VersionRecord, place: Place, now_ms: u64) -> bool {
         let object = match &version.kind {
             VersionKind::Object(object) => Some(ObjectTraits { bytes: object.bytes, tags: &object.tags }),
@@ -90,7 +89,8 @@ impl LifecycleRecord {
         expiry.is_some_and(|expiry| expiry.at_ms <= now_ms) && !is_locked && !is_awaited(version.replication.state)
     }
 
-    /// Returns how many noncurrent versions of a key have to be counted at most.
+    /// Returns the largest number of noncurrent versions that a rule keeps. No more versions of a key have to be
+    /// counted.
     pub(crate) fn kept_max(&self) -> u32 {
         self.rules.iter().filter_map(|rule| rule.noncurrent?.kept).max().unwrap_or(0)
     }
@@ -152,7 +152,8 @@ impl LifecycleRule {
 }
 
 impl LifecycleFilter {
-    /// `object` is `None` for delete markers and uploads, which have neither tags nor a size.
+    /// Returns whether the filter matches. `object` is `None` for delete markers and uploads, which have neither tags
+    /// nor a size.
     fn matches(&self, key: &str, object: Option<ObjectTraits<'_>>) -> bool {
         let Self { form: _, prefix, tags, larger_than_bytes, smaller_than_bytes } = self;
         let matches_traits = match object {
@@ -167,12 +168,13 @@ impl LifecycleFilter {
     }
 }
 
-/// For example, 3 days from the 15th, 10:30, is the 19th, 00:00.
+/// Adds `days` and rounds up to the next midnight. For example, 3 days from the 15th, 10:30, is the 19th, 00:00.
 fn midnight_after(from_ms: u64, days: u32, day_ms: u64) -> u64 {
     (from_ms / day_ms + u64::from(days) + 1).saturating_mul(day_ms)
 }
 
-/// Whether replication still has to send the version, or has given up. Then this may be the only copy.
+/// Returns whether replication still has to send the version, or has given up on it. In both cases this may be the only
+/// copy.
 fn is_awaited(state: ReplicationState) -> bool {
     matches!(state, ReplicationState::Sent { rows: 1.., .. } | ReplicationState::Sent { dead_letters: 1.., .. })
 }
@@ -191,7 +193,7 @@ pub struct LifecycleRecord {
 pub enum LifecycleOptions {
     #[tag(of = small_objects)]
     Usual { small_objects: SmallObjects },
-    /// For tests of applications. Needs format level 2.
+    /// Days of a shorter length, for testing applications. Needs format level 2.
     #[tag(2)]
     ShortDays { small_objects: SmallObjects, day_ms: u64 },
 }
@@ -230,7 +232,7 @@ pub struct LifecycleRule {
     pub upload_days: Option<u32>,
 }
 
-/// All criteria that are given must match.
+/// Selects the objects to which a rule applies. All criteria that are given must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct LifecycleFilter {
     pub form: FilterForm,
@@ -242,7 +244,7 @@ pub struct LifecycleFilter {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum FilterForm {
-    /// The first form: `Prefix` in the rule itself.
+    /// The legacy form, with `Prefix` in the rule itself.
     #[tag(0)]
     OfRule,
     /// `Filter`, with one criterion or none.
@@ -254,7 +256,7 @@ pub enum FilterForm {
     And,
 }
 
-/// For the latest version of a key.
+/// When the latest version of a key expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum Expiration {
     #[tag(1)]
@@ -268,26 +270,26 @@ pub enum Expiration {
     DeleteMarkers(bool),
 }
 
-/// For versions that are not the latest of their key.
+/// When the noncurrent versions of a key expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct NoncurrentExpiration {
     /// Days since the version stopped being the latest.
     pub days: u32,
-    /// This many of the newest ones stay, whatever their age.
+    /// How many of the newest noncurrent versions are kept, whatever their age.
     pub kept: Option<u32>,
 }
 
-/// Says in the system group that a bucket has or had rules.
+/// Records in the system group that a bucket has or had lifecycle rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("lifecycle mark record")]
 pub struct LifecycleMarkRecord {
-    /// Changes with the rules.
+    /// A clock value that changes whenever the rules change.
     pub clock: u64,
 }
 
 // Changes of lifecycle: the rules of a bucket, and the versions that they expire.
 
-/// Without rules, the record is removed.
+/// Replaces the lifecycle rules of a bucket. With no rules, the record is removed.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct SetLifecycle {
     pub bucket: BucketId,

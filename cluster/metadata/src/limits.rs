@@ -1,6 +1,5 @@
-//! Limits: the maximum length of every stored text, in one table.
-//! Owns: the numbers, and the check of a whole command, which the services do for each one. An API can check a text
-//! earlier, to answer with an error of its own protocol.
+//! The maximum length of every stored text, in one table, and the check that the services run on each command. An API
+//! can check a text earlier, to answer with an error of its own protocol.
 //! Invariant: each text of each command has a row, and records are changed only by commands. Nothing is checked on
 //! reading, so longer texts from an older release can still be read.
 
@@ -19,12 +18,12 @@ pub const DESCRIPTION_BYTES: usize = 256;
 pub const CLIENT_NAME_CHARACTERS: usize = 100;
 /// Users, groups, roles and managed policies of one account, together.
 pub const IAM_USERS: usize = 5_000;
-/// Limited keys of an account at which its IAM users get no further ones. AWS allows two for each IAM user.
+/// Once an account has this many limited keys, its IAM users get no further keys. AWS allows two for each IAM user.
 pub const IAM_KEYS: usize = 2 * IAM_USERS;
 pub const IAM_POLICIES: usize = 100;
 /// Groups of an IAM user and policies attached to it, together.
 pub const IAM_LINKS: usize = 20;
-/// As on AWS, where each version can have 6,144 characters.
+/// The most versions of a managed policy, as on AWS, where each version can have 6,144 characters.
 pub const IAM_POLICY_VERSIONS: usize = 5;
 pub const IAM_VERSIONS_BYTES: usize = 32 << 10;
 /// Limit for all policies of an IAM user together, and for that of a limited key.
@@ -32,12 +31,12 @@ pub const IAM_POLICY_BYTES: usize = 20 << 10;
 pub const IAM_NAME_BYTES: usize = 128;
 pub const IAM_PATH_BYTES: usize = 512;
 pub const NAMED_KEY_NAME_BYTES: usize = 128;
-/// Enough for a rotation each week in twenty years.
+/// The most versions of a named key: enough for weekly rotation over twenty years.
 pub const NAMED_KEY_VERSIONS: usize = 1000;
 const WRAPPED_KEY_BYTES: usize = 512;
-/// In Base64.
+/// The longest encryption context, measured in Base64.
 pub const ENCRYPTION_CONTEXT_BYTES: usize = 2048;
-/// Some identity providers issue whole JSON Web Tokens.
+/// The longest refresh token of an identity provider. Some providers issue whole JSON Web Tokens.
 pub const REFRESH_TOKEN_BYTES: usize = 8 << 10;
 pub const REDIRECT_URI_BYTES: usize = 2000;
 pub const ACCESS_KEY_BYTES: usize = 128;
@@ -57,7 +56,7 @@ pub const DAV_PROPERTIES_BYTES: usize = 8 << 10;
 pub const DAV_LOCKS: usize = 200;
 
 pub const BUCKET_NAME_BYTES: usize = 63;
-/// Names of regions of Amazon S3 are a quarter as long.
+/// The longest location constraint. Names of regions of Amazon S3 are a quarter as long.
 pub const LOCATION_BYTES: usize = 128;
 /// "General purpose bucket quotas" (Amazon S3 User Guide).
 pub const BUCKETS_PER_USER: usize = 10_000;
@@ -84,8 +83,8 @@ pub const CORS_BYTES: usize = 64 << 10;
 pub const ENTRY_NAME_BYTES: usize = 255;
 pub const ENTRY_PATH_BYTES: usize = 4096;
 pub const ENTRY_PATH_NAMES: usize = 100;
-/// A page of a listing ends early when its paths have this many bytes. Only the overlong paths that moves made before
-/// format level 3 get there.
+/// A page of a listing ends early when its paths have this many bytes. Only overlong paths, which moves could create
+/// before format level 3, reach the limit.
 pub const PAGE_PATH_BYTES: usize = 8 << 20;
 pub const REVISION_LABEL_CHARACTERS: usize = 200;
 pub const COMMENT_CHARACTERS: usize = 2000;
@@ -105,7 +104,7 @@ const fn row(what: &'static str, bytes: usize, fields: &'static [&'static str]) 
     Row { what, bytes, fields }
 }
 
-/// UTF-8 has up to four bytes per character.
+/// Returns the most bytes that `count` characters take in UTF-8.
 const fn characters(count: usize) -> usize {
     4 * count
 }
@@ -416,7 +415,7 @@ pub struct TooLong {
 
 /// Checks the length of one text. `field` is its name in the table.
 pub fn check_text(field: &'static str, bytes: usize) -> Result<(), TooLong> {
-    // A field without a row has a limit, too. A test ensures that there is none.
+    // A field without a row still gets a limit. A test ensures that there is no such field.
     let (what, bytes_max) = ROWS.get(field).map_or((field, UNLISTED_BYTES), |row| (row.what, row.bytes));
     match bytes <= bytes_max {
         true => Ok(()),

@@ -1,7 +1,7 @@
-//! Mail: people's addresses, the links that are mailed to them, and the outbox (docs/internals/mail.md).
-//! Owns: the records and commands, all of the system group and of format level 3.
-//! Does not own: the words of a mail, and sending it (services).
-//! Invariant: a user has one link and one queued mail of each kind at most. Only the hash of a token is readable.
+//! Records and commands for users' mail addresses, the links that are mailed to them, and the outbox
+//! (docs/internals/mail.md). All belong to the system group and need format level 3. The services write and send the
+//! mails.
+//! Invariant: a user has at most one link and one queued mail of each kind. Only the hash of a token is readable.
 
 pub(crate) mod apply;
 mod outbox;
@@ -31,7 +31,7 @@ pub enum MailKind {
     Mentions,
     #[tag(6)]
     Alarms,
-    /// A link has replaced the password. It cannot be turned off.
+    /// The notice that the password was replaced through a link. It cannot be turned off.
     #[tag(7)]
     PasswordSet,
 }
@@ -46,7 +46,7 @@ impl MailKind {
         Self::LINKS.contains(&self)
     }
 
-    /// Its part of a key.
+    /// Returns the number of this kind in stored keys.
     fn number(self) -> u16 {
         Variants::tag(&self).into()
     }
@@ -71,7 +71,7 @@ pub struct ContactRecord {
     pub is_invited: bool,
     pub language: MailLanguage,
     pub muted: Vec<MailKind>,
-    /// Until then, `language` follows the web page.
+    /// Whether the user has chosen a language. Until then, `language` follows the web page.
     pub has_chosen_language: bool,
 }
 
@@ -79,17 +79,18 @@ pub struct ContactRecord {
 #[record("mail link record")]
 pub struct MailLinkRecord {
     pub token: TokenHash,
-    /// Where it is sent.
+    /// The address to which the link is sent.
     pub address: String,
-    /// It is valid while the password record has this number. `None`: while there is no password.
+    /// The link is valid while the password record has this `sign_ins` generation. With `None`, it is valid while there
+    /// is no password.
     pub sign_ins: Option<u64>,
     pub expires_ms: u64,
 }
 
-/// One event that a mail tells of.
+/// One event that a mail reports.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct MailNote {
-    /// Who caused it, so that nobody crowds out the notes of others. Empty for the server itself.
+    /// Who caused the event, so that one person cannot crowd out the events of others. Empty for the server itself.
     pub by: String,
     pub sealed: Bytes,
 }
@@ -101,14 +102,14 @@ pub struct QueuedMailRecord {
     pub kind: MailKind,
     /// Changes whenever notes are taken out, so that a late or repeated `SettleMail` does nothing.
     pub number: u64,
-    /// Oldest first.
+    /// The events that the mail reports, oldest first.
     pub notes: Vec<MailNote>,
     /// Events that did not fit, and are only counted.
     pub more: u64,
     /// When the first attempt was due, and when the next one is.
     pub first_due_ms: u64,
     pub due_ms: u64,
-    /// How often the server has deferred it, and its last reason.
+    /// How often the mail server has deferred the mail. `problem` is its last reason.
     pub deferrals: u32,
     pub problem: Option<String>,
 }
@@ -132,9 +133,9 @@ pub struct MailBudgetRecord {
 pub struct MailStateRecord {
     pub sent: u64,
     pub refused: u64,
-    /// The latest ones, oldest first.
+    /// The most recent refused mails, oldest first.
     pub refusals: Vec<RefusedMail>,
-    /// Why the server takes no mail at all.
+    /// Why the mail server accepts no mail at all.
     pub problem: Option<String>,
     /// Host and name of the alarms that were announced as raised.
     pub alarms: Vec<(u64, String)>,
@@ -151,7 +152,7 @@ pub struct RefusedMail {
 pub enum MailResult {
     #[tag(0)]
     Sent,
-    /// The user no longer gets this mail, or its link has ended.
+    /// The user no longer gets this kind of mail, or its link was revoked.
     #[tag(1)]
     Obsolete,
     #[tag(2)]
@@ -168,16 +169,16 @@ pub struct AlarmNews {
     pub host: u64,
     pub name: String,
     pub is_raised: bool,
-    /// `None`: the admins have been told already.
+    /// The sealed notice for the admins. `None` if they have been notified already.
     pub sealed: Option<Bytes>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum MailChange {
-    /// Another address ends the user's links.
+    /// Sets the user's address. A different address revokes the user's links.
     #[tag(0)]
     SetMailAddress { user: UserId, address: Option<String>, is_managed: bool },
-    /// `None` keeps a choice.
+    /// Sets the user's mail preferences. `None` leaves a preference unchanged.
     #[tag(1)]
     ChooseMail { user: UserId, language: Option<MailLanguage>, muted: Option<Vec<MailKind>> },
     /// Creates the user, or replaces an invitation that was not accepted. Without `sealed`, nothing is mailed.
@@ -191,7 +192,8 @@ pub enum MailChange {
         token: TokenHash,
         sealed: Option<Bytes>,
     },
-    /// For a forgotten password or a new address. Refused unless the password record has `sign_ins`.
+    /// Creates and mails a link for a forgotten password or a new address. Refused unless the password record has
+    /// `sign_ins`.
     #[tag(3)]
     SendMailLink {
         user: UserId,
@@ -201,18 +203,19 @@ pub enum MailChange {
         token: TokenHash,
         sealed: Bytes,
     },
-    /// Sets the password or the address, and ends the link.
+    /// Sets the password or the address, and invalidates the link.
     #[tag(4)]
     UseMailLink { user: UserId, token: TokenHash, password: Option<PasswordHash> },
-    /// Does nothing if the user does not get this kind.
+    /// Queues a notice. Does nothing if the user does not get this kind of mail.
     #[tag(5)]
     QueueNote { to: UserId, kind: MailKind, note: MailNote },
-    /// Ends an attempt with a mail that had so many `notes`, and `more`. Events that came meanwhile stay.
+    /// Records the result of an attempt to send a mail that had this many `notes` and `more`. Events that were added
+    /// meanwhile stay queued.
     #[tag(6)]
     SettleMail { to: UserId, kind: MailKind, number: u64, notes: u32, more: u64, result: MailResult },
     #[tag(7)]
     ReportMailProblem { problem: String },
-    /// Tells all admins of those that are not on record yet.
+    /// Notifies all admins of the alarm changes that are not on record yet.
     #[tag(8)]
     AnnounceAlarms { news: Vec<AlarmNews> },
     /// The user has opened the web page in this language. Does nothing once the user has chosen one.

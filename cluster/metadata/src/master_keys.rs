@@ -1,7 +1,8 @@
-//! Master keys: the one that counts, and those before it, which still open what they sealed (docs/internals/master-key.md).
-//! Owns: the record of a change, and what a node learns from it. Does not own: where a node keeps its key.
-//! Invariant: no key is ever dropped. The newest opens all earlier ones; an earlier one opens the newest only while a change
-//! is under way.
+//! The current master key and the earlier ones, which still decrypt what they sealed (docs/internals/master-key.md).
+//! This module defines the record of a key change and how a node learns the keys from it. Where a node stores its key
+//! is decided elsewhere.
+//! Invariant: no key is ever dropped. The newest key decrypts all earlier ones. An earlier key decrypts the newest only
+//! while a change is under way.
 
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -21,14 +22,14 @@ use crate::view::{MetadataView, record};
 
 pub type KeyBytes = [u8; MASTER_KEY_BYTES];
 
-/// A read may have to try each.
+/// The most earlier master keys. A read may have to try each of them.
 pub const EARLIER_KEYS_MAX: usize = 100;
 
 // The names under which keys are sealed.
 const EARLIER: &str = "earlier master keys";
 const NEWEST: &str = "newest master key";
 
-/// There is none until the master key is changed for the first time.
+/// The history of master keys. The record does not exist until the master key is changed for the first time.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("master keys record")]
 pub struct MasterKeysRecord {
@@ -36,20 +37,20 @@ pub struct MasterKeysRecord {
     pub step: u64,
     /// The earlier keys, oldest first, sealed under the newest.
     pub earlier: Bytes,
-    /// The `check` of each of them.
+    /// The fingerprint (`check`) of each earlier key.
     pub checks: Bytes,
     /// While a change is under way: the newest key, sealed under the one before it.
     pub handover: Option<Bytes>,
 }
 
 impl MasterKeysRecord {
-    /// Returns whether another key has followed this one.
+    /// Returns whether `key` is an earlier master key that has been replaced.
     pub fn has_replaced(&self, key: &KeyBytes) -> bool {
         self.checks.as_chunks().0.contains(&check(key))
     }
 }
 
-/// Tells whether two keys are the same, and nothing else about them.
+/// Returns a fingerprint that shows whether two keys are the same, and reveals nothing else about them.
 pub fn check(key: &KeyBytes) -> KeyBytes {
     mac(key, "onggi backup check v1")
 }
@@ -77,10 +78,11 @@ struct Known {
     newest: KeyBytes,
     /// Oldest first.
     earlier: Vec<KeyBytes>,
-    /// The newest key seals and signs nothing yet, because other nodes may not have it.
+    /// Whether a key change is under way. The newest key then seals and signs nothing yet, because other nodes may not
+    /// have it.
     is_changing: bool,
     step: u64,
-    /// The key does not open the cluster's secrets, unless it turns out to be a newer one.
+    /// Whether the key failed to decrypt the cluster's secrets. It may still turn out to be a newer master key.
     is_doubted: bool,
 }
 
@@ -90,7 +92,8 @@ impl MasterKeys {
         Self { purpose: Some(purpose), ..self.clone() }
     }
 
-    /// For what a client holds: nobody must be able to make that with a key that was replaced.
+    /// Returns keys that leave out the replaced master keys. Use them for what a client presents, so that nobody can
+    /// forge it with a replaced key.
     pub fn without_earlier(self) -> Self {
         Self { has_earlier: false, ..self }
     }
@@ -117,12 +120,12 @@ impl MasterKeys {
         })
     }
 
-    /// Returns the key that a node keeps.
+    /// Returns the newest key, which is the one that a node stores.
     pub fn newest(&self) -> MasterKey {
         MasterKey(self.read(|known| known.newest))
     }
 
-    /// Notes that the key may not be the cluster's. A record that it opens ends the doubt.
+    /// Marks the key as possibly not the cluster's. Learning a record that the key decrypts clears the mark.
     pub fn doubt(&self) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         known.is_doubted = known.step == 0;
@@ -147,7 +150,7 @@ impl MasterKeys {
         true
     }
 
-    /// Returns the record that begins a change to `new`. All that is on record must have been learned.
+    /// Returns the record that begins a change to `new`. The stored record must have been passed to `learn` first.
     pub fn changed_to(&self, new: &MasterKey) -> Result<MasterKeysRecord> {
         let Known { newest, mut earlier, step, .. } = self.read(Known::clone);
         earlier.push(newest);
@@ -197,7 +200,7 @@ pub fn on_record(view: &dyn MetadataView) -> Result<Option<MasterKeysRecord>> {
     record(view, &SystemSpace.master_keys())
 }
 
-/// Refused unless the record follows the standing one.
+/// Stores the record. Refused unless its `step` is one more than that of the stored record.
 pub(crate) fn set(draft: &mut Draft<'_>, record: &MasterKeysRecord) -> Decision<Outcome> {
     backup::check_idle(draft)?;
     if record.step != on_record(draft.view())?.map_or(0, |standing| standing.step) + 1 {

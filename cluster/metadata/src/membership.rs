@@ -16,7 +16,7 @@ use onggi_storage_engine::format::{Decoder, Encoder, Level};
 use crate::field::{Field, Record};
 use crate::id::{DiskId, GroupId, HostId, NodeId, OwnerKey, TokenId};
 
-/// From so many hosts on, copies are on different hosts. With fewer, they are on different disks of one host.
+/// With at least this many hosts, replicas are on different hosts. With fewer, they are on different disks of one host.
 pub const HOSTS_MIN: usize = 3;
 
 /// Properties that a node reports about itself when it joins.
@@ -47,8 +47,8 @@ pub struct NodeUpdate {
     pub release: Option<String>,
 }
 
-/// The owners that a group decides about, from first to last. A group that was never split has no such record, because
-/// its range is still the original one.
+/// The inclusive range of owner keys that a group is responsible for. A group that was never split has no such record,
+/// because its range is still the original one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("range record")]
 pub struct RangeRecord {
@@ -82,10 +82,10 @@ pub struct NodeRecord {
     pub node: NodeId,
     /// The host of the node. All nodes of a host fail together.
     pub host: HostId,
-    /// The disk with which the node was admitted. The number is refused with another disk, which lacks what the node
-    /// confirmed.
+    /// The disk with which the node was admitted. The node's number is refused with any other disk, which would lack
+    /// what the node has acknowledged.
     pub disk: DiskId,
-    /// `host:port` at which other nodes reach it. The next two have the same form.
+    /// `host:port` at which other nodes reach the node. `web_address` and `s3_address` have the same form.
     pub peer_address: String,
     pub web_address: String,
     pub s3_address: String,
@@ -99,7 +99,7 @@ pub struct NodeRecord {
     pub release: String,
 }
 
-/// The form in messages. It lacks the host, which then is the node's own.
+/// The encoding in messages. It omits the host, so a decoded node counts as the first node of its own host.
 impl Field for NodeRecord {
     fn write(&self, encoder: &mut Encoder) {
         let Self {
@@ -145,7 +145,7 @@ impl Field for NodeRecord {
     }
 }
 
-/// The host follows the fields that messages have.
+/// The stored encoding: the fields that messages have, followed by the host.
 impl Record for NodeRecord {
     const NAME: &'static str = "node record";
     const VERSION: u8 = 2;
@@ -178,7 +178,7 @@ pub enum NodeState {
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("levels record")]
 pub struct LevelsRecord {
-    /// Never decreases.
+    /// The cluster's format level. It never decreases.
     pub cluster: Level,
     /// The newest level that each node can write, by ascending node. A missing node has not reported one, and counts as
     /// the first level.
@@ -225,18 +225,18 @@ impl std::fmt::Debug for AuthorityRecord {
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupRecord {
     pub group: GroupId,
-    /// In ascending order.
+    /// The current voters, in ascending order.
     pub voters: Vec<NodeId>,
-    /// In ascending order. Equal to `voters` if the group is not being moved.
+    /// The desired voters, in ascending order. Equal to `voters` if the group is not being moved.
     pub target: Vec<NodeId>,
     /// Increases with every change, so that two movers never undo each other's steps.
     pub step: u64,
-    /// Nodes of targets that were abandoned on the way, which may have become voters. Empty if the group is not being
-    /// moved.
+    /// Nodes of targets that were abandoned during the move, and that may have become voters. Empty if the group is not
+    /// being moved.
     pub former_targets: Vec<NodeId>,
 }
 
-/// The form in commands: a proposer does not say which targets were given up.
+/// The encoding in commands. It omits `former_targets`, which a proposer does not set.
 impl Field for GroupRecord {
     fn write(&self, encoder: &mut Encoder) {
         let Self { group, voters, target, step, former_targets: _ } = self;
@@ -257,7 +257,7 @@ impl Field for GroupRecord {
     }
 }
 
-/// The former targets follow the fields that commands have.
+/// The stored encoding: the fields that commands have, followed by the former targets.
 impl Record for GroupRecord {
     const NAME: &'static str = "group record";
     const VERSION: u8 = 2;
@@ -280,7 +280,7 @@ impl GroupRecord {
         Self { group, voters: nodes.clone(), target: nodes, step: 0, former_targets: Vec::new() }
     }
 
-    /// Whether the group is not being moved.
+    /// Returns true if the group is not being moved.
     pub fn is_settled(&self) -> bool {
         self.voters == self.target && self.former_targets.is_empty()
     }

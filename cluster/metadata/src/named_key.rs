@@ -31,9 +31,9 @@ pub struct NamedKeyRecord {
     pub enabled: bool,
     /// Only buckets of this user get new objects under the key. `None`: those of all users.
     pub user: Option<UserId>,
-    /// The key of an outside service that wraps the versions. `None`: the master key does.
+    /// The key of an external key service that wraps the versions. With `None`, the master key wraps them.
     pub outside: Option<String>,
-    /// Each is 256 random bits, wrapped. New objects get the last one.
+    /// The key's versions, each 256 random bits, wrapped. New objects get the last one.
     pub versions: Vec<Bytes>,
     /// Every change of the key gives it a value that no key has had before.
     #[since(level = 4)]
@@ -55,7 +55,8 @@ pub struct SealedKey {
 pub enum KeyChange {
     #[tag(0)]
     CreateKey { user: Option<UserId>, outside: Option<String>, wrapped: Bytes },
-    /// Has all versions, wrapped anew, and one more. Refused unless `first` is the first version as it is on record.
+    /// Rotates the key. `versions` has all old versions, wrapped anew, and one new version. Refused unless `first`
+    /// equals the stored first version.
     #[tag(1)]
     RotateKey { first: Bytes, versions: Vec<Bytes> },
     #[tag(2)]
@@ -72,7 +73,7 @@ pub enum KeyChange {
     DeleteKeyAt { revision: u64 },
 }
 
-/// A valid name is safe in ARNs, paths and tables.
+/// Returns whether `name` is a valid key name. A valid name is safe in ARNs, paths and tables.
 pub fn is_key_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     (1..=NAMED_KEY_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
@@ -88,7 +89,7 @@ pub fn name_in(id: &str) -> &str {
     }
 }
 
-/// Like that of a bucket, it has neither region nor account.
+/// Returns the ARN of a key. Like a bucket's ARN, it has neither region nor account.
 pub fn arn_of(name: &str) -> String {
     format!("arn:aws:kms:::key/{name}")
 }
@@ -141,7 +142,7 @@ pub fn named_key(view: &dyn MetadataView, name: &str) -> Result<Option<NamedKeyR
     record(view, &SystemSpace.named_key(name))
 }
 
-/// All keys, by name.
+/// Returns all keys, ordered by name.
 pub fn named_keys(view: &dyn MetadataView) -> Result<Vec<NamedKeyRecord>> {
     let mut keys = Vec::new();
     view.scan(SystemSpace.named_keys().bounds(), &mut |_, value| {

@@ -78,14 +78,15 @@ pub fn drive_bucket_names(user: UserId, name: &str) -> Vec<String> {
     by_name.into_iter().chain(by_number).collect()
 }
 
-/// Returns the names for the bucket of a new drive, in order of preference. None is the numbered name of another user.
+/// Returns the names for the bucket of a new drive, in order of preference. They never include the numbered name of
+/// another user.
 pub fn new_drive_bucket_names(user: UserId, name: &str) -> Vec<String> {
     let number = name.strip_prefix('u').map(|rest| rest.strip_suffix("-2").unwrap_or(rest));
     let is_numbered = number.is_some_and(|number| number.parse::<u64>().is_ok());
     drive_bucket_names(user, if is_numbered { "" } else { name })
 }
 
-/// Suffix of the names of drives' buckets, and of no others. It shows for which kind of bucket a reservation is.
+/// The suffix that only the names of drives' buckets have. It shows for which kind of bucket a reservation is.
 pub const DRIVE_SUFFIX: &str = "--drive";
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Notification rules: which rule matches an event, and whether two rules overlap.
-//! Owns: the names of events and targets, as clients write them. It is pure, so that `apply` and the APIs decide alike.
+//! Notification rules: which rule matches an event, and whether two rules overlap. It also has the names of events and
+//! targets, as clients write them. It is pure, so that `apply` and the APIs decide alike.
 
 pub(crate) mod apply;
 pub mod query;
@@ -49,7 +49,7 @@ impl EventKind {
     }
 }
 
-/// Whether `pattern` is the name of the event, or of its family with `*` at the end.
+/// Returns whether `pattern` is the name of the event, or the name of its family with `*` at the end.
 pub fn names_event(pattern: &str, event: &str) -> bool {
     match pattern.strip_suffix(":*") {
         Some(wanted) => event.rsplit_once(':').is_some_and(|(family, _)| family == wanted),
@@ -86,7 +86,7 @@ impl NotificationRule {
         self.events.iter().any(|pattern| names_event(pattern, event))
     }
 
-    /// Whether an event can match both rules.
+    /// Returns whether an event can match both rules.
     pub fn overlaps(&self, other: &Self) -> bool {
         let (a, b) = (self.prefix(), other.prefix());
         let prefixes_meet = a.starts_with(b) || b.starts_with(a);
@@ -104,7 +104,8 @@ impl NotificationRule {
     }
 }
 
-/// Target names have letters, digits, `-` and `_`, because they are part of ARNs.
+/// Returns whether `name` is a valid target name. It may have only letters, digits, `-` and `_`, because it is part of
+/// ARNs.
 pub fn is_target_name(name: &str) -> bool {
     let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_of_name)
@@ -120,8 +121,8 @@ pub fn is_target_name(name: &str) -> bool {
 pub struct NotificationTargetRecord {
     pub name: String,
     pub url: String,
-    /// The token that identifies the cluster to the target, sealed under the master key. Empty, sealed or not, if there
-    /// is none.
+    /// The token that identifies the cluster to the target, sealed under the master key. Without a token, it is empty
+    /// or a sealed empty text.
     pub sealed_token: Bytes,
 }
 
@@ -135,7 +136,7 @@ pub struct NotificationRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct NotificationRule {
     pub id: String,
-    /// As the client wrote it.
+    /// The target's ARN, as the client wrote it.
     pub arn: String,
     /// Names of events such as `s3:ObjectCreated:Put`, or of a whole family such as `s3:ObjectCreated:*`.
     pub events: Vec<String>,
@@ -160,7 +161,7 @@ pub enum EventKind {
     Delete,
     #[tag(5)]
     DeleteMarkerCreated,
-    /// The previous two, caused by a lifecycle rule.
+    /// Like `Delete`, but caused by a lifecycle rule. `ExpiredBehindMarker` is the same for `DeleteMarkerCreated`.
     #[tag(6)]
     Expired,
     #[tag(7)]
@@ -183,7 +184,7 @@ pub struct EventRecord {
     /// The size of the object that was written, or of the version that was removed.
     pub bytes: Option<u64>,
     pub etag: Option<ETag>,
-    /// Clients see it instead of `version`.
+    /// The version's alias, which clients see instead of `version`.
     #[since(level = 3)]
     pub alias: Option<VersionAlias>,
     /// `None` if no request has caused the event, or if an older release has recorded it.
@@ -191,7 +192,7 @@ pub struct EventRecord {
     pub request: Option<EventRequest>,
 }
 
-/// The request that has caused an event, in the words of its message.
+/// The request that caused an event, in the form in which the event's message reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct EventRequest {
     pub principal_id: String,
@@ -200,7 +201,7 @@ pub struct EventRequest {
     pub request_id: String,
 }
 
-/// The events of one owner's buckets that a target did not get.
+/// Counts of the events of one owner's buckets that were not delivered to a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("event counts")]
 pub struct EventCounts {
@@ -213,7 +214,7 @@ pub struct EventCounts {
 
 // Changes of notifications: the rules of a bucket, and events that were delivered.
 
-/// Without rules, the record is removed.
+/// Replaces the notification rules of a bucket. With no rules, the record is removed.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct SetNotifications {
     pub bucket: BucketId,

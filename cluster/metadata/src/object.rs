@@ -48,11 +48,12 @@ pub struct VersionOptions {
     /// Set if the version is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub storage_class: StorageClass,
-    /// Set while an imported version is on its way. Its record keeps only an origin with an alias.
+    /// The version's origin, set while it is being imported. The stored record keeps the origin only if it has an
+    /// alias.
     pub origin: Option<Origin>,
 }
 
-/// Tells whether a client has the key with which it encrypted an object (SSE-C). The key itself is stored nowhere.
+/// Verifies that a client has the key with which it encrypted an object (SSE-C). The key itself is stored nowhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct CustomerKeyCheck {
     pub salt: [u8; 16],
@@ -60,7 +61,7 @@ pub struct CustomerKeyCheck {
     pub mac: [u8; 32],
 }
 
-/// Told to clients as they chose it. All classes are stored alike.
+/// The storage class that the client chose. It is only reported back, and all classes are stored alike.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum StorageClass {
     #[default]
@@ -183,7 +184,7 @@ pub struct ReferenceRecord {
     pub count: u64,
 }
 
-/// Answer to a client that repeats the same rename.
+/// The stored result of a rename, which answers a client that repeats it.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("rename record")]
 pub struct RenameRecord {

@@ -25,7 +25,7 @@ pub enum Outcome {
     BucketReserved { reservation: RequestId },
     #[tag(3)]
     BucketCreated { bucket: BucketId },
-    /// For PutObject, CopyObject, RenameObject and CompleteUpload.
+    /// The result of PutObject, CopyObject, RenameObject and CompleteUpload.
     #[tag(4)]
     ObjectWritten(ObjectWritten),
     /// One result for each delete, in order. If there are fewer, the command was full, and the rest must be sent again.
@@ -41,15 +41,15 @@ pub enum Outcome {
     NodeAdmitted { node: NodeId },
     #[tag(10)]
     SplitBegun { child: GroupId },
-    /// For most changes of a tree.
+    /// The result of most changes of a tree.
     #[tag(11)]
     EntryChanged(EntryChanged),
-    /// For one step of a purge.
+    /// The result of one step of a purge.
     #[tag(12)]
     Purged { more: bool },
     #[tag(13)]
     SessionAppended { received: u64 },
-    /// For every change of a comment.
+    /// The result of every change of a comment.
     #[tag(180)]
     Commented { number: u64 },
     /// `copy` is the folder that will be the copy.
@@ -58,19 +58,20 @@ pub enum Outcome {
     /// Nothing was moved to the trash, and further deletions from the device are blocked.
     #[tag(15)]
     DeviceHeld,
-    /// For one step of a rewind.
+    /// The result of one step of a rewind.
     #[tag(14)]
     Rewound(Rewound),
-    /// The same, if entries stay where they are because their paths would exceed a limit. A later pass may place them.
+    /// Like `Rewound`, but `overlong` entries were not moved because their paths would exceed a limit. A later pass may
+    /// move them.
     #[tag(42)]
     RewoundPartly { step: Rewound, overlong: u64 },
-    /// `sign_ins` is the number that new sign-ins get. Those with another number have ended.
+    /// `sign_ins` is the generation that new sign-ins get. Sign-ins of other generations are revoked.
     #[tag(20)]
     PasswordSet { sign_ins: u64 },
     /// A token was presented that had already been replaced or used, so the grant was deleted.
     #[tag(21)]
     GrantReused,
-    /// No refusal, because a wrong code is counted.
+    /// The second factor was wrong. This is not a refusal, because a wrong code is counted, which is a write.
     #[tag(160)]
     WrongFactor,
     /// The version exists here, or was permanently deleted here.
@@ -79,7 +80,7 @@ pub enum Outcome {
     /// The version is missing here, and its bytes are needed.
     #[tag(31)]
     ReplicaWanted,
-    /// For one step of adding versions to the outbox.
+    /// The result of one step of adding versions to the outbox.
     #[tag(32)]
     Refilled { more: bool },
     /// Some rows of a dropped bucket were deleted. `next` is where to continue, or `None` if no rows are left.
@@ -146,8 +147,8 @@ impl RewindCounts {
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct ObjectWritten {
     pub version: VersionId,
-    /// Both flags give the version ID on the wire: none if the bucket never had versioning, `null` while it is
-    /// suspended, else `version`.
+    /// This flag and `versioned` determine the version ID on the wire: none if the bucket never had versioning, `null`
+    /// while it is suspended, else `version`.
     pub is_null: bool,
     pub versioned: bool,
     pub etag: ETag,

@@ -36,7 +36,8 @@ pub enum OwnerChange {
     #[tag(40)]
     #[effects(regions = Local, quota = Free)]
     CreateLockedBucket { name: String, location: String },
-    /// Needs format level 3. Like the two above, under the key that the system group has assigned to `bucket`.
+    /// Like `CreateBucket` or `CreateLockedBucket`, under the key that the system group has assigned to `bucket`. Needs
+    /// format level 3.
     #[tag(120)]
     #[effects(regions = Local, quota = Free)]
     CreateSpreadBucket { bucket: BucketId, name: String, location: String, object_lock: bool },
@@ -61,18 +62,18 @@ pub enum OwnerChange {
     #[tag(7)]
     #[effects(regions = Sent, quota = Checked)]
     CopyObject(CopyObject),
-    /// Like `PutObject` and `PutObjectAs`, which make a version without options.
+    /// Like `PutObject` and `PutObjectAs`, but the version has options.
     #[tag(83)]
     #[effects(regions = Sent, quota = Checked)]
     PutObjectWith { options: VersionOptions, event: EventKind, put: PutObject },
     #[tag(84)]
     #[effects(regions = Sent, quota = Checked)]
     CopyObjectWith { options: VersionOptions, copy: CopyObject },
-    /// `None`: the version belongs to the owner of the bucket and is private.
+    /// Replaces the ACL of a version. With `None`, the version belongs to the owner of the bucket and is private.
     #[tag(85)]
     #[effects(regions = Local, quota = Free)]
     SetObjectAcl { bucket: BucketId, key: String, version: VersionId, acl: Option<Acl> },
-    /// A delete marker of another store. Its objects have their origin in their options.
+    /// Imports a delete marker from another store. Imported objects have their origin in their options instead.
     #[tag(93)]
     #[effects(regions = Sent, quota = Free)]
     ImportMarker { bucket: BucketId, key: String, origin: Origin },
@@ -111,8 +112,8 @@ pub enum OwnerChange {
     #[tag(10)]
     #[effects(regions = Sent, quota = Free)]
     SetObjectTags { bucket: BucketId, key: String, version: VersionSelector, tags: Pairs },
-    /// `None` removes the retention. Refused if it would weaken one in force, unless that one can be bypassed and
-    /// `bypass_governance` is set.
+    /// Sets the retention of a version, or removes it with `None`. Refused if that would weaken a retention in force,
+    /// unless it can be bypassed and `bypass_governance` is set.
     #[tag(42)]
     #[effects(regions = Local, quota = Free)]
     SetRetention {
@@ -224,7 +225,7 @@ pub enum OwnerChange {
     #[effects(regions = Local, quota = Free)]
     ForgetShared { by: UserId, folder: EntryId, noted_ms: u64 },
 
-    /// Also deletes expired grants.
+    /// Creates a grant, and also deletes expired grants.
     #[tag(20)]
     #[effects(regions = Local, quota = Free)]
     CreateGrant { grant: GrantRecord },
@@ -247,7 +248,7 @@ pub enum OwnerChange {
     #[tag(34)]
     #[effects(regions = Received, quota = Free)]
     SetReplicaTags(SetReplicaTags),
-    /// Gives a replica the alias that it has in its source. From level 3 on.
+    /// Gives a replica the alias that it has in its source. Needs format level 3.
     #[tag(147)]
     #[effects(regions = Received, quota = Free)]
     SetReplicaAlias { bucket: BucketId, key: String, version: VersionId, alias: VersionAlias },
@@ -257,7 +258,7 @@ pub enum OwnerChange {
     #[tag(33)]
     #[effects(regions = Sent, quota = Free)]
     RefillOutbox { bucket: BucketId, refill: RefillOutbox },
-    /// From level 4 on.
+    /// Needs format level 4.
     #[tag(190)]
     #[effects(regions = Local, quota = Free)]
     ChangeMarks { bucket: BucketId, change: MarkChange },

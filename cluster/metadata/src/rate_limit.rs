@@ -23,13 +23,13 @@ pub enum RateSubject {
     Bucket(String),
 }
 
-/// A rate that is `None` has no limit.
+/// The rate limits of one subject. A rate that is `None` is unlimited.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("rate limit record")]
 pub struct RateLimitRecord {
     pub subject: RateSubject,
     pub requests_per_second: Option<u64>,
-    /// Of the bodies of requests and responses together.
+    /// The limit for the bodies of requests and responses together.
     pub bytes_per_second: Option<u64>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn set(draft: &mut Draft<'_>, limit: &RateLimitRecord) -> Decision<Ou
     Ok(Outcome::Done)
 }
 
-/// All limits: those of users, then of keys, then of buckets. Reads one row for each.
+/// Returns all limits: those of users, then of keys, then of buckets. Reads one row for each.
 pub fn rate_limits(view: &dyn MetadataView) -> Result<Vec<RateLimitRecord>> {
     let mut limits = Vec::new();
     for range in [SystemSpace.user_rates(), SystemSpace.key_rates(), SystemSpace.bucket_rates()] {

@@ -1,6 +1,5 @@
-//! Refusal: why `apply` changed nothing, as a message to people. A retry would be refused again, so the request has to
-//! change.
-//! Does not own: error codes for programs (the error module of each API).
+//! The reasons why `apply` changes nothing, each with a message for people. A retry would be refused again, so the
+//! request has to change. Error codes for programs are in the error module of each API.
 
 use crate::field::Field;
 use crate::id::{EntryId, GroupId, NodeId};
@@ -62,7 +61,7 @@ refusals! {
     34 => TokenUsed { by: NodeId } (
         "node {} has used the join token; each node needs its own (`onggi admin token create`)", by.0
     ),
-    /// This may be a removed node.
+    /// `node` may have been removed.
     35 => DiskKnown { node: NodeId } (
         "the disk belongs to node {0}; to join as a new node, remove node {0} and start with an empty data directory", node.0
     ),
@@ -202,7 +201,7 @@ refusals! {
     205 => TooManyCodes { wait_ms: u64 } ("too many codes were wrong; try again in {wait_ms} ms"),
     206 => TooManyPasskeys { max: u64 } ("a user cannot have more than {max} passkeys"),
     207 => LastFactor ("the user must keep a second factor"),
-    /// Another node checks the person, or a sign-in was faster.
+    /// Another node is checking the person, or a sign-in changed the record first.
     170 => StalePerson ("the record of the person was changed in the meantime"),
     180 => Restoring ("a backup is being restored: repeat `onggi admin backup restore` with it until it is done"),
     181 => NoRestore ("no backup is being restored, or this step of it is over"),

@@ -1,4 +1,5 @@
-//! Records of regions, which are other clusters, and of users who follow to them (docs/internals/regions.md).
+//! Records of regions, which are other clusters, and of the users that are mirrored between them
+//! (docs/internals/regions.md).
 
 pub(crate) mod accounts;
 pub(crate) mod apply;
@@ -20,11 +21,12 @@ use crate::object::Pairs;
 #[record("region record")]
 pub struct RegionRecord {
     pub region: NewRegion,
-    /// Limit for sending to it, for all nodes together.
+    /// The bandwidth limit for sending to the region, for all nodes together.
     pub bytes_per_second: Option<u64>,
-    /// Nothing is sent to it. What it sends is accepted.
+    /// While paused, nothing is sent to the region. What it sends is still accepted.
     pub paused: bool,
-    /// Identifies a peering, with the cluster's id: a region that was removed and added again is a new one.
+    /// When the region was added. With the cluster's id it identifies a peering, so a region that was removed and added
+    /// again is a new one.
     pub added_ms: u64,
 }
 
@@ -66,26 +68,27 @@ pub struct RegionUpdate {
     pub bytes_per_second: Option<Option<u64>>,
 }
 
-// Records of users who follow to other regions, and of those who came from one (docs/internals/regions.md).
+// Records of users who are mirrored to other regions, or from another region (docs/internals/regions.md).
 
-/// SHA-256 of what a home sends about a user or a bucket. An equal digest means that nothing changed.
+/// SHA-256 of what the home region sends about a user or a bucket. An equal digest means that nothing changed.
 pub type MirrorDigest = [u8; 32];
 
 /// The state of this cluster's users, keys and passwords as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("accounts record")]
 pub struct AccountsRecord {
-    /// Raised by every change of them.
+    /// Incremented by every change of users, keys and passwords.
     pub revision: u64,
 }
 
-/// The agreement with another region about users. There is none while users follow in neither direction.
+/// The agreement with another region about mirroring users. The record does not exist while users are mirrored in
+/// neither direction.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("region accounts record")]
 pub struct RegionAccountsRecord {
-    /// Users of this cluster follow to that region.
+    /// Whether users of this cluster are mirrored to that region.
     pub sends: bool,
-    /// Users of that region are accepted here.
+    /// Whether users of that region are accepted here.
     pub takes: bool,
     /// Changes each time that an operator sets the agreement.
     pub agreement: u64,
@@ -94,12 +97,12 @@ pub struct RegionAccountsRecord {
     pub heard: u64,
 }
 
-/// How far a region is with this cluster's users, and the problems it had.
+/// How far a region has mirrored this cluster's users, and the problems that it had.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct AccountsReport {
-    /// The revision of this cluster's accounts that it has.
+    /// The revision of this cluster's accounts that the region has received.
     pub told: u64,
-    /// Why it accepts no users; empty if it does.
+    /// Why the region accepts no users. Empty if it accepts them.
     pub refusal: String,
     /// The first users that were left out there, and why.
     pub left_out: Pairs,
@@ -113,11 +116,11 @@ pub struct AccountsReport {
 pub struct MirroredUserRecord {
     /// The user's number here, even if the user was deleted here.
     pub user: UserId,
-    /// The digest that its home sent last.
+    /// The digest that the home region sent last.
     pub digest: MirrorDigest,
-    /// Access keys that came from there.
+    /// The access keys that came from the home region.
     pub keys: Vec<String>,
-    /// Access keys from there that belong to somebody else here.
+    /// Access keys from the home region that belong to somebody else here.
     pub keys_taken: Vec<String>,
 }
 
@@ -140,37 +143,35 @@ pub struct HomeLineageRecord {
     pub founded_ms: u64,
 }
 
-/// The settings of a bucket that follow, besides its versioning.
+/// The settings of a bucket that are mirrored, besides its versioning.
 #[derive(Clone, Debug, Default, PartialEq, Field)]
 pub struct MirroredSettings {
     pub tags: Pairs,
     pub cors: Bytes,
-    /// Empty: the bucket has none.
+    /// The bucket policy, or empty if there is none.
     pub policy: String,
     pub lifecycle: LifecycleRecord,
 }
 
-/// A bucket whose settings follow those of one in another region.
+/// Marks a bucket whose settings are mirrored from a bucket in another region.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("mirrored bucket record")]
 pub struct MirroredBucketRecord {
     pub digest: MirrorDigest,
 }
 
-// Changes of users and buckets that follow to other regions (docs/internals/regions.md).
+// Commands that mirror users and buckets between regions (docs/internals/regions.md).
 
-// Changes of users and buckets that follow to other regions.
-
-/// The home that sends its users, and the revision that they are from. Refused if users of that region are not accepted
-/// here, or a newer revision was seen.
+/// The home region that sends its users, and the revision of its accounts. A command with it is refused if users of
+/// that region are not accepted here, or a newer revision was seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct HomeRevision {
     pub home: ClusterId,
     pub revision: u64,
 }
 
-/// A user of another region as it is at home. An unchanged digest changes nothing. Refused if somebody else has the
-/// name here.
+/// Creates or updates the mirror of a user from another region. An unchanged digest changes nothing. Refused if
+/// somebody else has the name here.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct MirrorUser {
     pub from: HomeRevision,
@@ -179,14 +180,14 @@ pub struct MirrorUser {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct MirroredUser {
-    /// The user's number at home, also in `keys`.
+    /// The user's number in the home region, which `keys` also use.
     pub number: UserId,
     pub name: String,
     pub enabled: bool,
     pub quota_bytes: Option<u64>,
-    /// `None`: the user has no password at home, and keeps one that was set here.
+    /// With `None`, the user has no password in the home region, and keeps any password that was set here.
     pub password: Option<PasswordHash>,
-    /// Sealed under the master key of this cluster.
+    /// The user's access keys, sealed under the master key of this cluster.
     pub keys: Vec<AccessKeyRecord>,
     pub digest: MirrorDigest,
 }

@@ -1,4 +1,5 @@
-//! Records of replication: which versions other places should have, and which they lack (docs/internals/regions.md).
+//! Records and commands of replication: which versions the destinations should have, and which they lack
+//! (docs/internals/regions.md).
 
 pub(crate) mod apply;
 pub mod marks;
@@ -22,15 +23,15 @@ use crate::upload::PartReference;
 /// reused.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReplicationRecord {
-    /// As the client gave it.
+    /// The role, as the client sent it.
     pub role: String,
     pub rules: Vec<ReplicationRule>,
-    /// One for each rule, and for former rules that have something left to send.
+    /// One entry for each rule, and for each former rule that has something left to send.
     pub destinations: Vec<RuleDestination>,
     pub last_destination: u32,
 }
 
-/// The rules of the destinations follow all other fields.
+/// In the encoding, the rule IDs of the destinations follow all other fields.
 impl Record for ReplicationRecord {
     const NAME: &'static str = "replication record";
     const VERSION: u8 = 2;
@@ -64,7 +65,8 @@ impl Record for ReplicationRecord {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RuleDestination {
     pub id: DestinationId,
-    /// This rule may be gone. Then other rules name the destination, and only the remaining rows are sent.
+    /// The ID of the rule. If that rule was removed, other rules still name the destination, and only the remaining
+    /// rows are sent.
     pub rule: String,
     pub destination: Destination,
 }
@@ -102,7 +104,7 @@ pub struct ReplicationRule {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct RuleFilter {
-    /// Written in the form without `Filter`, which always includes delete markers.
+    /// Whether the rule was written in the legacy form without `Filter`, which always includes delete markers.
     pub is_first_form: bool,
     pub prefix: String,
     /// All of these tags must match.
@@ -124,7 +126,7 @@ pub enum ReplicationState {
     #[default]
     #[tag(0)]
     None,
-    /// Rules ask for the version in other places, or did.
+    /// Rules send the version to destinations, or did so.
     #[tag(1)]
     Sent {
         /// Rows of the outbox that name the version.
@@ -134,7 +136,7 @@ pub enum ReplicationState {
         /// A destination has the version.
         has_arrived: bool,
     },
-    /// Written elsewhere.
+    /// The version is a replica of one that was written elsewhere.
     #[tag(2)]
     Replica { arrived_ms: u64 },
 }
@@ -145,8 +147,8 @@ pub enum ReplicationState {
 pub struct OutboxRecord {
     pub key: String,
     pub version: VersionId,
-    /// Set if only these tags are sent. Without the version they do not restore it where it was deleted, nor wait for
-    /// it here.
+    /// If set, only these tags are sent. Because the version is not sent with them, they do not restore it where it was
+    /// deleted, nor wait for it here.
     pub tags: Option<ReplicaTags>,
     pub bytes: u64,
     /// When the version was written, or its tags changed.
@@ -169,9 +171,9 @@ pub struct OutboxCounts {
     pub rows: u64,
     pub bytes: u64,
     pub dead_letters: u64,
-    /// Why it currently accepts nothing; empty if it does.
+    /// Why the destination currently accepts nothing. Empty if it accepts versions.
     pub refusal: String,
-    /// The most rows since there were none, to show the progress.
+    /// The peak number of rows since the outbox was last empty, used to show progress.
     pub rows_max: u64,
 }
 
@@ -185,10 +187,10 @@ pub struct AbsentVersionRecord {
 
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub enum Absence {
-    /// It was deleted for good soon after it arrived, and must not come back.
+    /// The version was permanently deleted soon after it arrived, and must not come back.
     #[tag(0)]
     Removed,
-    /// It is on its way from one region, and these tags arrived first, from another one.
+    /// The version is on its way from one region, and these tags arrived first from another.
     #[tag(1)]
     TagsFirst(ReplicaTags),
 }
@@ -198,7 +200,7 @@ pub enum Absence {
 #[record("resync record")]
 pub struct ResyncRecord {
     pub begun_ms: u64,
-    /// Includes versions that came from elsewhere: the destination may be their source, and have lost them.
+    /// Whether replicas are included, because the destination may be their source and may have lost them.
     pub with_replicas: bool,
     /// Where to continue: after this version of this key.
     pub after: Option<(String, Option<VersionId>)>,
@@ -216,7 +218,7 @@ pub struct ReplicaTags {
     pub tags: Pairs,
 }
 
-/// A version as it was written elsewhere, without the place of its bytes.
+/// A version as it was written elsewhere, without the location of its bytes.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("replica")]
 pub struct Replica {
@@ -224,7 +226,7 @@ pub struct Replica {
     pub version: VersionId,
     pub modified_ms: u64,
     pub tags_clock: u64,
-    /// `None`: a delete marker.
+    /// `None` for a delete marker.
     pub object: Option<ReplicaObject>,
 }
 
@@ -239,8 +241,8 @@ pub struct ReplicaObject {
 
 // Changes of replication: the rules of a bucket, versions from elsewhere, and rows that the sender has settled.
 
-/// Empty `rules` remove them. Refused unless the bucket has versioning. If a rule newly asks for existing versions, the
-/// refill of its destination begins with this command.
+/// Replaces the replication rules, or removes them if `rules` is empty. Refused unless the bucket has versioning. If a
+/// rule newly asks for existing versions, this command begins the refill of its destination.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct SetReplication {
     pub bucket: BucketId,
@@ -289,7 +291,7 @@ pub enum ReplicaContent {
 pub struct SettleOutbox {
     pub bucket: BucketId,
     pub settled: Vec<Settled>,
-    /// Why a destination currently accepts nothing; empty: it accepts versions again.
+    /// Why a destination currently accepts nothing. An empty text means that it accepts versions again.
     pub refusal: Option<(DestinationId, String)>,
 }
 
@@ -305,19 +307,19 @@ pub struct Settled {
 pub enum Settlement {
     #[tag(0)]
     Delivered,
-    /// It cannot be delivered: the destination or the version is gone.
+    /// The row cannot be delivered, because the destination or the version is gone.
     #[tag(1)]
     Dropped,
-    /// Not tried again until an operator asks for it.
+    /// The row becomes a dead letter, and is not tried again until an operator asks for it.
     #[tag(2)]
     GivenUp { reason: String },
 }
 
-/// Adds versions to the outbox that are not added by writing them.
+/// Adds existing versions to the outbox, in contrast to new versions, which are added when they are written.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum RefillOutbox {
-    /// Begins with all versions that the rules ask for, whether the destination has them or not. Versions that came
-    /// from elsewhere are included only `with_replicas`.
+    /// Begins a refill with all versions that the rules ask for, whether the destination has them or not. Replicas are
+    /// included only if `with_replicas` is set.
     #[tag(1)]
     Begin { destination: DestinationId, with_replicas: bool },
     /// Continues with the next `versions`.

@@ -1,7 +1,6 @@
-//! Secret box: encryption of the secrets in records.
-//! Owns: sealing and opening with the master key and XChaCha20-Poly1305. A secret is bound to the name of what it
-//! belongs to (an access key ID, the cluster's authority), so that it does not open if it was moved to another record.
-//! Does not own: where the master key comes from (a file or the environment).
+//! Seals and opens the secrets in records with the master key and XChaCha20-Poly1305. A secret is bound to the name of
+//! what it belongs to (an access key ID, the cluster's authority), so that it does not open if it was moved to another
+//! record. The caller provides the master key, from a file or the environment.
 //! Invariant: neither the master key nor a secret is ever printed.
 
 use std::fmt;

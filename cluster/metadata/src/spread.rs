@@ -1,8 +1,8 @@
-//! Spread buckets: each has an owner key of its own after its user's, so that a split can fall between two of them
-//! (docs/internals/partitions.md).
-//! Owns: which key a bucket has, and which keys a user has.
+//! A spread bucket has an owner key of its own after its user's, so that a group can be split between two buckets of
+//! one user (docs/internals/partitions.md). This module computes which key a bucket has, and which keys a user has.
 //! Cost: `keys_in` and `buckets` are linear in what they return.
-//! Invariant: no key is assigned twice, and no user can have a key between another user's and those of its buckets.
+//! Invariant: no key is assigned twice, and no user can have a key between another user's key and those of that user's
+//! buckets.
 
 use std::ops::ControlFlow;
 
@@ -17,7 +17,7 @@ use crate::membership::RangeRecord;
 use crate::membership::partition_map::PartitionMap;
 use crate::view::{KeyRange, MetadataView, record};
 
-/// Keys that the buckets of one user can get, those of deleted buckets included.
+/// The most owner keys that the buckets of one user can get, including deleted buckets.
 pub const KEYS_MAX: u64 = 1 << 20;
 
 /// The id of a spread bucket is this plus the distance of its key from the user's. Other buckets are numbered from 1.
@@ -65,7 +65,7 @@ impl UserId {
     }
 }
 
-/// Whether a present or future user may have this key.
+/// Returns whether a present or future user may have this key.
 pub fn is_user_key(owner: OwnerKey) -> bool {
     owner.user_number() < USERS_MAX
 }
@@ -75,7 +75,7 @@ pub fn user_key_at(owner: OwnerKey) -> Option<OwnerKey> {
     (owner.0.saturating_sub(KEYS_MAX)..=owner.0).rev().map(OwnerKey).find(|key| is_user_key(*key))
 }
 
-/// Whether a split at this boundary divides the keys of a user.
+/// Returns whether a split at this boundary divides the keys of a user.
 pub fn is_within_user(boundary: OwnerKey) -> bool {
     user_key_at(boundary).is_some_and(|user_key| user_key != boundary)
 }
@@ -85,7 +85,8 @@ pub fn window(user_key: OwnerKey) -> RangeRecord {
     RangeRecord { first: user_key, last: OwnerKey(user_key.0.saturating_add(KEYS_MAX)) }
 }
 
-/// Returns the user's own key and all that were assigned to buckets. Read from the system group.
+/// Returns the range of the user's own key and all keys that were assigned to the user's buckets. Read from the system
+/// group.
 pub fn keys_of(view: &dyn MetadataView, user: UserId) -> Result<RangeRecord> {
     let assigned: SpreadKeysRecord = record(view, &SystemSpace.spread_keys(user))?.unwrap_or_default();
     Ok(RangeRecord { first: user.owner_key(), last: user.key_of(BucketId::spread(assigned.count)) })
@@ -129,7 +130,7 @@ pub(crate) fn keys_here(draft: &Draft<'_>, space: BucketSpace) -> RangeRecord {
     draft.range.and_then(|range| range.intersection(&window)).unwrap_or(window)
 }
 
-/// Assigns the next key of a user, and returns the id of its bucket. `None`: the user has no further key.
+/// Assigns the user's next key, and returns the id of its bucket. Returns `None` if the user has no further key.
 pub(crate) fn assign(draft: &mut Draft<'_>, user: UserId) -> Result<Option<BucketId>> {
     let place = SystemSpace.spread_keys(user);
     let count = draft.get::<SpreadKeysRecord>(&place)?.unwrap_or_default().count + 1;

@@ -78,19 +78,20 @@ pub enum SystemChange {
     #[tag(12)]
     #[effects(regions = Local)]
     RegisterFounder { founder: NewNode },
-    /// Refused if there is one already, because all certificates depend on it.
+    /// Stores the cluster's certificate authority. Refused if there is one already, because all certificates depend on
+    /// it.
     #[tag(13)]
     #[effects(regions = Local)]
     SetAuthority { authority: AuthorityRecord },
     #[tag(14)]
     #[effects(regions = Local)]
     CreateJoinToken { token: TokenId, expires_ms: u64, zone: Option<String> },
-    /// Refused if the token was used. Then the node has to be removed instead.
+    /// Deletes a join token. Refused if the token was used, in which case the node has to be removed instead.
     #[tag(15)]
     #[effects(regions = Local)]
     RevokeJoinToken { token: TokenId },
-    /// Uses up the token. Repeating it with the same token and disk gives the same node, so that an interrupted join
-    /// can continue.
+    /// Admits a node and consumes its token. Repeating it with the same token and disk gives the same node, so that an
+    /// interrupted join can continue.
     #[tag(16)]
     #[effects(regions = Local)]
     AdmitNode { token: TokenId, node: NewNode },
@@ -103,7 +104,7 @@ pub enum SystemChange {
     #[tag(24)]
     #[effects(regions = Local)]
     AdmitDisk { beside: NodeId, node: NewNode },
-    /// Updates all nodes of a host except removed ones, or none of them.
+    /// Atomically updates all nodes of a host except removed ones.
     #[tag(25)]
     #[effects(regions = Local)]
     UpdateHost { host: HostId, update: NodeUpdate },
@@ -140,16 +141,16 @@ pub enum SystemChange {
     #[tag(30)]
     #[effects(regions = Local)]
     MarkReplicated { user: UserId, bucket: BucketId },
-    /// Only for a deleted bucket: its number is never reused.
+    /// Removes the mark of `MarkReplicated`. It is only for a deleted bucket, whose number is never reused.
     #[tag(31)]
     #[effects(regions = Local)]
     UnmarkReplicated { user: UserId, bucket: BucketId },
-    /// Marks a bucket that has lifecycle rules, so that a node follows them. `has_changed` makes a node that already
+    /// Marks a bucket that has lifecycle rules, so that a node enforces them. `has_changed` makes a node that already
     /// does so check the bucket again at once.
     #[tag(32)]
     #[effects(regions = Local)]
     MarkLifecycle { user: UserId, bucket: BucketId, has_changed: bool },
-    /// Only for a deleted bucket: its number is never reused.
+    /// Removes the mark of `MarkLifecycle`. It is only for a deleted bucket, whose number is never reused.
     #[tag(33)]
     #[effects(regions = Local)]
     UnmarkLifecycle { user: UserId, bucket: BucketId },
@@ -160,12 +161,12 @@ pub enum SystemChange {
     #[tag(40)]
     #[effects(regions = Local)]
     CreateRegionToken { token: TokenId, expires_ms: u64 },
-    /// Uses up the token. Repeating it with the same token and cluster does nothing, so that an interrupted
-    /// introduction can continue.
+    /// Adds a region and consumes its token. Repeating it with the same token and cluster does nothing, so that an
+    /// interrupted peering can continue.
     #[tag(41)]
     #[effects(regions = Announced)]
     AdmitRegion { token: TokenId, region: NewRegion },
-    /// Repeating it for the same cluster and name only changes the addresses.
+    /// Adds a region. Repeating it for the same cluster and name only changes the addresses.
     #[tag(42)]
     #[effects(regions = Announced)]
     AddRegion { region: NewRegion },
@@ -213,7 +214,7 @@ pub enum SystemChange {
     #[tag(70)]
     #[effects(regions = Local)]
     MarkDropped { user: UserId, bucket: BucketId },
-    /// Only for a dropped bucket that has no rows left.
+    /// Removes the mark of `MarkDropped`, once the dropped bucket has no rows left.
     #[tag(71)]
     #[effects(regions = Local)]
     UnmarkDropped { user: UserId, bucket: BucketId },
@@ -221,11 +222,12 @@ pub enum SystemChange {
     #[tag(80)]
     #[effects(regions = Local)]
     CreateVolumes { last: VolumeId, data_shards: u16, holders: Vec<Vec<NodeId>> },
-    /// Makes volumes of the bytes that lie with a group, without moving them.
+    /// Turns the bytes that are stored with a group into volumes, without moving them.
     #[tag(81)]
     #[effects(regions = Local)]
     DetachBytes { group: GroupId, owners: RangeRecord, parts: u16 },
-    /// The next two are refused unless the current record has `expected_step`.
+    /// Sets the nodes that should hold the volume. Like `JoinPlacement`, it is refused unless the current record has
+    /// `expected_step`.
     #[tag(82)]
     #[effects(regions = Local)]
     SetVolumeTarget { volume: VolumeId, target: Vec<NodeId>, expected_step: u64 },
@@ -233,14 +235,15 @@ pub enum SystemChange {
     #[tag(83)]
     #[effects(regions = Local)]
     JoinPlacement { volume: VolumeId, node: NodeId, expected_step: u64 },
-    /// The next five need format level 3 (docs/internals/safety.md).
+    /// Sets how many failures the cluster must tolerate. This and the next four commands need format level 3
+    /// (docs/internals/safety.md).
     #[tag(84)]
     #[effects(regions = Local)]
     SetTolerance { failures: u16 },
     #[tag(85)]
     #[effects(regions = Local)]
     BeginRecoding { volume: VolumeId, data_shards: u16, parity_shards: u16, expected_step: u64 },
-    /// An empty target makes the recoding wait.
+    /// Sets the nodes that get the new shards. An empty target makes the recoding wait.
     #[tag(86)]
     #[effects(regions = Local)]
     SetRecodingTarget { volume: VolumeId, target: Vec<NodeId>, expected_step: u64 },

@@ -37,7 +37,7 @@ pub fn new_node(node: NodeId) -> NewNode {
     }
 }
 
-/// Creates an empty object.
+/// Returns a command that creates an empty object.
 pub fn put_object(bucket: BucketId, key: &str) -> PutObject {
     PutObject {
         bucket,

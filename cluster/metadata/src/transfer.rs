@@ -1,6 +1,5 @@
-//! Transfers: the jobs that give a folder to another owner, and the holders of the links that went along
-//! (docs/internals/transfer.md).
-//! Does not own: the steps in the two trees (`tree::transfer`).
+//! Records of transfers, the jobs that give a folder to another owner, and of the new holders of the share links that
+//! moved with a folder (docs/internals/transfer.md). The steps in the two trees are in `tree::transfer`.
 //! Cost: listing and creating transfers reads all of them, `TRANSFERS_MAX` at most. Forwarding is linear in the links.
 
 use std::ops::ControlFlow;
@@ -14,19 +13,20 @@ use crate::outcome::{Outcome, Refusal};
 use crate::tree::{EntryName, Totals};
 use crate::view::{MetadataView, record};
 
-/// At either limit, the oldest transfer that has ended makes room for a new one.
+/// The most transfer records in the cluster. At this limit or at `OF_ONE_MAX`, a new transfer evicts the oldest one
+/// that has ended.
 const TRANSFERS_MAX: usize = 10_000;
-/// Transfers from one drive.
+/// The most transfer records of one source drive.
 const OF_ONE_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("transfer record")]
 pub struct TransferRecord {
-    /// Random.
+    /// A random ID.
     pub id: u64,
-    /// Rises with each change.
+    /// Incremented by each change of the record.
     pub step: u64,
-    /// The user who asked for it.
+    /// The user who asked for the transfer.
     pub giver: UserId,
     pub from: UserId,
     pub to: UserId,
@@ -51,7 +51,7 @@ pub enum TransferState {
     Offered,
     #[tag(2)]
     Copying,
-    /// The source may be sealed, and the copy may be linked. It cannot be cancelled any more.
+    /// The source may already be sealed and the copy linked, so the transfer can no longer be cancelled.
     #[tag(3)]
     Switching,
     /// The copy is being removed.
@@ -106,13 +106,13 @@ impl TransferState {
 pub enum TransferChange {
     #[tag(1)]
     Create(TransferRecord),
-    /// Refused unless the record has the step after the stored one.
+    /// Replaces the record. Refused unless its `step` is one more than the stored one.
     #[tag(2)]
     Replace(TransferRecord),
-    /// Ignored unless the stored record has this step.
+    /// Deletes the record. Ignored unless the stored record has this step.
     #[tag(3)]
     Forget { id: u64, step: u64 },
-    /// Links that have moved on from `from` already keep their holder.
+    /// Records `to` as the holder of these links. A link that has already moved on from `from` keeps its holder.
     #[tag(4)]
     ForwardLinks { from: UserId, to: UserId, links: Vec<LinkId> },
 }

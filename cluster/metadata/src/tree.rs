@@ -28,7 +28,7 @@ pub struct TreeRecord {
     pub last_entry: u64,
     /// The seq of the last change, at which a new cursor begins.
     pub seq: u64,
-    /// Rows of the feed up to this seq may be gone: an older cursor starts over.
+    /// Rows of the feed up to this seq may have been deleted, so an older cursor has to start over.
     pub feed_floor: u64,
     /// Bytes that open sessions and uploads announced and have not sent yet, and that copies in progress have not
     /// copied yet.
@@ -54,7 +54,7 @@ pub struct Totals {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("feed trim record")]
 pub struct FeedTrimRecord {
-    /// No row up to this seq is of a vacated place.
+    /// No row up to this seq is about a vacated place.
     pub seq: u64,
 }
 
@@ -65,11 +65,11 @@ pub struct PathSize {
     pub bytes: u64,
 }
 
-/// What is known of the paths in a folder, so that a move need not read them. Folders may lack it.
+/// A cached upper bound of the paths in a folder, so that a move need not read them. A folder may lack this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("path bound record")]
 pub struct PathBoundRecord {
-    /// No path from the folder is longer. Entries that leave do not lower it.
+    /// No path below the folder is longer. The bound is not lowered when entries leave.
     pub below: PathSize,
     /// Set while the folder is measured: `below` holds only for the entries before this name, which has the slash of a
     /// folder.
@@ -92,7 +92,8 @@ pub type TreePath = Vec<EntryName>;
 pub struct EntryRecord {
     pub id: EntryId,
     pub created_ms: u64,
-    /// The seq of its own last change. Entries below a folder that arrived whole keep an older one.
+    /// The seq of the entry's own last change. Entries below a folder that was moved, copied or restored as a whole
+    /// keep an older seq.
     pub changed_seq: u64,
     pub kind: EntryKind,
 }
@@ -110,7 +111,7 @@ pub enum EntryKind {
 pub struct FolderRecord {
     /// The greatest seq of a change of the folder or below it.
     pub subtree_seq: u64,
-    /// Its last change brought its contents along: the folder was moved, copied or restored.
+    /// Whether the folder's last change brought its contents along, because it was moved, copied or restored.
     pub arrived_whole: bool,
     pub totals: Totals,
 }
@@ -142,7 +143,7 @@ pub struct RevisionRecord {
     pub client_modified_ms: Option<u64>,
     pub author: Author,
     pub reason: RevisionReason,
-    /// Never thinned out.
+    /// Whether the revision is exempt from the thinning of old revisions.
     pub keep: bool,
     pub label: String,
 }
@@ -193,7 +194,7 @@ pub enum FormerPlace {
     Trash,
 }
 
-/// How far a tree was before its first change in a span of time (`MomentRecord::SPAN_MS`).
+/// The counters of a tree before its first change in a span of time (`MomentRecord::SPAN_MS`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("moment record")]
 pub struct MomentRecord {
@@ -213,23 +214,23 @@ pub struct BrakeRecord {
     pub devices: Vec<DeviceDeletes>,
 }
 
-/// The deletes of one device since the beginning of its minute.
+/// The deletes of one device in its current one-minute window.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct DeviceDeletes {
     pub device: String,
     pub since_ms: u64,
-    /// The tree's seq before the first of them.
+    /// The tree's seq before the first of these deletes.
     pub since_seq: u64,
     pub deletes: u64,
     /// Entries that went to the trash, with those below them.
     pub entries: u64,
-    /// Entries of the largest of the deletes.
+    /// The number of entries in the largest of the deletes.
     pub largest: u64,
-    /// Entries that the tree had before.
+    /// The number of entries that the tree had before the first of these deletes.
     pub of_entries: u64,
-    /// Since when its deletes are refused, until the owner decides.
+    /// Since when the device's deletes are blocked. They stay blocked until the owner decides.
     pub held_ms: Option<u64>,
-    /// Until when its deletes are not counted, because the owner allowed them.
+    /// Until when the device's deletes are not counted, because the owner allowed them.
     pub allowed_until_ms: u64,
 }
 
@@ -287,9 +288,9 @@ pub struct CopyRecord {
     /// The path at which the copy will be linked.
     pub to: TreePath,
     pub rename: Option<AutoRename>,
-    /// The folder at its top, with the totals of its contents so far. It has no `place` yet.
+    /// The top folder of the copy, with the totals of its contents so far. It has no `place` yet.
     pub folder: EntryRecord,
-    /// Folders below it, each inside the one before, that may still get entries.
+    /// The folders below the top that may still get entries, each inside the one before.
     pub open: Vec<OpenFolder>,
     /// Bytes of the original that are still to be copied, which count against the quota.
     pub reserved: u64,
@@ -328,7 +329,7 @@ pub struct SessionRecord {
     pub parts: u16,
     /// The session accepts no more bytes.
     pub closed: bool,
-    /// Data that the service needs to finish it: target, mode, headers.
+    /// Data that the service needs to finish the session: target, mode and headers.
     pub details: Bytes,
     /// Running hashes, in the service's own form.
     pub state: Bytes,
@@ -352,7 +353,7 @@ pub struct SessionPartRecord {
     pub state: Bytes,
 }
 
-/// The reserve of a multipart upload through S3 that announced its size.
+/// The quota reserved for a multipart upload through S3 that announced its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("upload reserve record")]
 pub struct UploadReserveRecord {
@@ -362,7 +363,7 @@ pub struct UploadReserveRecord {
 }
 
 impl UploadReserveRecord {
-    /// Bytes that have not arrived yet, which count against the quota.
+    /// Returns the bytes that have not arrived yet, which count against the quota.
     pub fn reserved(self) -> u64 {
         self.bytes.saturating_sub(self.received)
     }
@@ -433,7 +434,7 @@ pub enum MemberRole {
     Manager,
 }
 
-/// Where a user finds a folder of somebody else. It gives no access.
+/// A note that lets a user find a folder that somebody else has shared. It gives no access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("shared record")]
 pub struct SharedRecord {
@@ -459,7 +460,7 @@ impl EntryRecord {
         }
     }
 
-    /// The totals of the entry and everything below it.
+    /// Returns the totals of the entry and everything below it.
     pub fn totals(&self) -> Totals {
         match &self.kind {
             EntryKind::Folder(folder) => Totals { folders: folder.totals.folders + 1, ..folder.totals },

@@ -26,7 +26,7 @@ pub struct UploadRecord {
     /// The user who started the upload. `None` for the owner of the bucket, and for anonymous clients.
     #[since(level = 2)]
     pub initiator: Option<UserId>,
-    /// Those of the version that the upload becomes.
+    /// The options of the version that the upload becomes.
     #[since(level = 2)]
     pub options: VersionOptions,
     /// Whether its parts are encrypted.
@@ -38,7 +38,8 @@ impl UploadRecord {
     /// A system tag. Clients cannot set a tag with this prefix.
     const ARRIVAL: &str = "aws:onggi:arrival";
 
-    /// Tags of an upload that comes from another region, piece by piece. The resulting version has its own tags.
+    /// Returns the tags that mark an upload as coming from another region, piece by piece. The resulting version has
+    /// its own tags.
     pub fn arrival_tags() -> Pairs {
         vec![(Self::ARRIVAL.to_owned(), String::new())]
     }

@@ -1,7 +1,7 @@
-//! Usage: how many bytes the buckets of an owner had on each of the last days.
-//! Owns: a ring of one record for each day with a change. The first change of a day notes what was there before it, so
-//! days without a change cost nothing.
-//! Cost: that first change, and a history, are linear in the owner's buckets.
+//! The usage history: how many bytes the buckets of an owner had on each of the last days. It is a ring with one record
+//! for each day with a change. The first change of a day records what was there before it, so days without a change
+//! cost nothing.
+//! Cost: that first change, and reading a history, are linear in the owner's buckets.
 
 use std::collections::BTreeMap;
 
@@ -25,23 +25,24 @@ pub const DAY_MS: u64 = 86_400_000;
 pub struct UsageRecord {
     pub first_day: u64,
     pub last_day: u64,
-    /// Bytes of those that are not empty.
+    /// The bytes of each bucket that is not empty.
     pub buckets: Vec<(BucketId, u64)>,
 }
 
-/// What deleted spread buckets had together, so that they leave one record in a group and not some for each.
+/// The combined usage of deleted spread buckets, so that they leave one record in a group instead of several for each
+/// bucket.
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("deleted usage record")]
 pub struct DeletedUsageRecord {
-    /// The days that ended with any bytes, in order, and these bytes.
+    /// Pairs of a day and the bytes at its end, in order. Days that ended without bytes are left out.
     pub days: Vec<(u64, u64)>,
 }
 
-/// Bytes at the end of each day from `first_day` on. The last ones are those of now.
+/// Bytes at the end of each day from `first_day` on. The last value is the current one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct History {
     pub first_day: u64,
-    /// With buckets that were deleted since.
+    /// The total of each day, including buckets that were deleted since.
     pub bytes: Vec<u64>,
     pub buckets: Vec<(String, Vec<u64>)>,
 }
@@ -87,7 +88,8 @@ pub(crate) fn forget(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
     draft.delete_if_present(OwnerSpace(owner).deleted_usage())
 }
 
-/// Call it before the counters of a bucket are written. The caller writes `record`.
+/// Records the usage up to yesterday, if this is the first change of the day. Call it before the counters of a bucket
+/// are written. The caller writes `record`.
 pub(crate) fn before_change(draft: &mut Draft<'_>, owner: OwnerKey, record: &mut OwnerRecord) -> Result<()> {
     let today = draft.time_ms / DAY_MS;
     // Yesterday counts as today, because the clocks of proposers differ. A day far ahead came from a wrong clock.

@@ -1,6 +1,5 @@
-//! Metadata view: the interface through which `apply` and the queries read records.
-//! Owns: the trait, and the range of keys that a scan walks.
-//! Does not own: storing the records (the storage engine), their meaning (`record`, `key`).
+//! The interface through which `apply` and the queries read records, and the key ranges and cursors for scanning them.
+//! The storage engine stores the records.
 
 #[cfg(any(test, feature = "simulation"))]
 mod memory;
@@ -96,11 +95,11 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(after)
 }
 
-// Cursor: walks a range of records and skips ahead.
-// Owns: how many records are read at a time. A skip is a new scan from the target, so a listing that folds a million
-// keys into one common prefix costs one seek, not a million reads.
+// A cursor walks a range of records and can skip ahead. It reads records in growing batches. A skip is a new scan from
+// the target, so a listing that folds a million keys into one common prefix costs one seek, not a million reads.
 
-/// Records that are read first, and again after a skip: little is wasted if the next step is a skip, too.
+/// The size of the first batch, and of the first after a skip. It is small, so that little is wasted if the next step
+/// is a skip, too.
 const RECORDS_FIRST: usize = 4;
 
 const RECORDS_MAX: usize = 1024;
@@ -140,7 +139,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Goes forward past `key` and everything that begins with it.
+    /// Advances past all keys that begin with `prefix`.
     pub(crate) fn skip_prefix(&mut self, prefix: Vec<u8>) {
         self.skip_to(KeyRange::of_prefix(prefix).to);
     }

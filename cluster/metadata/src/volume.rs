@@ -1,7 +1,7 @@
-//! Volumes: which disks have which blobs (docs/internals/volumes.md).
+//! Records and commands of volumes, which say which disks have which blobs (docs/internals/volumes.md).
 //! Cost: creating volumes and listing them are linear in all volumes.
-//! Invariant: a node joins a placement only after it was in the target; no placement is empty; a node has no more
-//! shards of a volume than may be lost; numbers are not reused.
+//! Invariants: a node joins a placement only after it was in the target. No placement is empty. A node has no more
+//! shards of a volume than may be lost. Volume numbers are not reused.
 
 pub mod recoding;
 
@@ -19,7 +19,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::view::{MetadataView, record};
 use crate::volume::recoding::Recoding;
 
-/// The parts into which the old bytes of a group may be divided, so that they can be spread over many disks.
+/// The most parts into which the old bytes of a group may be divided, so that they can be spread over many disks.
 pub const OLD_PARTS_MAX: u16 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Record)]
@@ -29,13 +29,13 @@ pub struct VolumeRecord {
     /// The placement: the nodes that have everything that was acknowledged in this volume. The format fixtures list
     /// the field by this name.
     pub holders: Vec<NodeId>,
-    /// The nodes that should have it. Equal to `holders` unless the volume is moving.
+    /// The nodes that should hold the volume. Equal to `holders` unless the volume is moving.
     pub target: Vec<NodeId>,
     /// Increases with every change.
     pub step: u64,
     pub holds: Holds,
     /// The number of data shards. The holders then have one shard each, in this order, and the last one or two have
-    /// parity. 0: every holder has everything.
+    /// parity. With 0, every holder has a full copy.
     pub data_shards: u16,
     #[since(level = 3)]
     pub recoding: Option<Recoding>,
@@ -51,10 +51,10 @@ pub struct ToleranceRecord {
 /// The blobs that a volume has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum Holds {
-    /// Those whose IDs name the volume.
+    /// The blobs whose IDs name the volume.
     #[tag(0)]
     New,
-    /// Those without a volume in their IDs that belong to these owners, and are in this part of `parts`.
+    /// The blobs without a volume in their IDs that belong to these owners, and are in this part of `parts`.
     #[tag(1)]
     Old { owners: RangeRecord, part: u16, parts: u16 },
 }
@@ -74,7 +74,8 @@ impl VolumeRecord {
         self.holds == Holds::New && self.recoding.is_none()
     }
 
-    /// Returns how many shards may be lost, and so how many one disk or host may have. 0: the volume has copies.
+    /// Returns how many shards may be lost, and so how many one disk or host may have. It is 0 for a volume with full
+    /// copies.
     pub fn parity_shards(&self) -> usize {
         parity_shards(self.data_shards, &self.holders)
     }
@@ -100,8 +101,8 @@ pub fn parity_shards(data_shards: u16, holders: &[NodeId]) -> usize {
     if data_shards == 0 { 0 } else { holders.len().saturating_sub(data_shards.into()) }
 }
 
-/// Returns who is in `target` and not in `holders` yet, each with its place. With shards, each place counts by itself,
-/// because a node may have one and be getting another.
+/// Returns the nodes that are in `target` and not in `holders` yet, each with its position. With shards, each position
+/// counts by itself, because a node may have one shard and be getting another.
 pub fn newcomers(holders: &[NodeId], target: &[NodeId], has_shards: bool) -> impl Iterator<Item = (usize, NodeId)> {
     let is_new = move |(place, node): &(usize, NodeId)| match has_shards {
         true => holders.get(*place) != Some(node),
@@ -112,7 +113,7 @@ pub fn newcomers(holders: &[NodeId], target: &[NodeId], has_shards: bool) -> imp
 
 // ---- queries ----
 
-/// Every volume, by number.
+/// Returns every volume, ordered by number.
 pub fn volumes(view: &dyn MetadataView) -> Result<Vec<VolumeRecord>> {
     membership::query::records(view, &SystemSpace.volumes())
 }
@@ -129,7 +130,7 @@ pub fn failures_to_tolerate(view: &dyn MetadataView) -> Result<usize> {
 
 // ---- decisions ----
 
-/// The code has no more parity shards than these.
+/// The most parity shards of an erasure code.
 pub const PARITY_SHARDS_MAX: usize = 2;
 
 pub(crate) fn set_tolerance(draft: &mut Draft<'_>, failures: u16) -> Decision<Outcome> {
@@ -161,8 +162,8 @@ pub(crate) fn create(
     put_new(draft, last, data_shards, records)
 }
 
-/// Makes volumes of the bytes that lie with a group, on the nodes that have them. Refused while the group is moving or
-/// being split, and if its bytes are in volumes already.
+/// Turns the bytes that are stored with a group into volumes, on the nodes that have them. Refused while the group is
+/// moving or being split, and if its bytes are in volumes already.
 pub(crate) fn detach(draft: &mut Draft<'_>, group: GroupId, owners: RangeRecord, parts: u16) -> Decision<Outcome> {
     let record: GroupRecord = draft.get(&SystemSpace.group_nodes(group))?.ok_or(Refusal::StaleVolume)?;
     let map: Option<PartitionMap> = draft.get(&SystemSpace.partition_map())?;
@@ -199,7 +200,8 @@ pub(crate) fn set_target(
     Ok(Outcome::Done)
 }
 
-/// `node` has everything that was acknowledged in the volume, or all of its shards of that.
+/// Adds `node` to the placement. It must have everything that was acknowledged in the volume, or all of its shards of
+/// that.
 pub(crate) fn join_placement(
     draft: &mut Draft<'_>,
     volume: VolumeId,
@@ -213,7 +215,7 @@ pub(crate) fn join_placement(
     if standing.data_shards == 0 {
         standing.holders.push(node);
     } else {
-        // Its shards are those of the nodes that leave.
+        // The node takes the positions of the nodes that leave.
         let places = standing.holders.iter_mut().zip(&standing.target);
         places.filter(|(_, newcomer)| **newcomer == node).for_each(|(holder, _)| *holder = node);
     }
@@ -258,12 +260,12 @@ fn standing(draft: &Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision
     Ok(standing.ok_or(Refusal::StaleVolume)?)
 }
 
-/// Volumes are never deleted, so the number after the last one was never used.
+/// Returns the highest volume number. Volumes are never deleted, so the next number was never used.
 fn last_volume(draft: &Draft<'_>) -> Decision<VolumeId> {
     Ok(volumes(draft.view())?.last().map_or(VolumeId(0), |volume| volume.volume))
 }
 
-/// Refused if a node is no member, or has more than `most` places in the placement.
+/// Refuses a placement that is empty, has a node that is not a member, or has a node more than `most` times.
 fn check_placement(draft: &Draft<'_>, holders: &[NodeId], most: usize) -> Decision<()> {
     let mut held: BTreeMap<&NodeId, usize> = BTreeMap::new();
     holders.iter().for_each(|node| *held.entry(node).or_default() += 1);

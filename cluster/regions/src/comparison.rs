@@ -1,6 +1,5 @@
-//! Compares the versions of a bucket with those at a destination of its rules. Read-only: a resync sends what is
-//! missing.
-//! Owns: the range that is compared at a time. It ends with the shorter of the two pages, so that neither side reads
+//! Compares the versions of a bucket with those at a destination of its rules. It only reads, and a resync sends what
+//! is missing. The range that is compared at a time ends with the shorter of the two pages, so that neither side reads
 //! more than one page.
 
 use std::cmp::Reverse;
@@ -23,7 +22,7 @@ use crate::message::{CompareVersions, ComparedVersions, KnownVersion, Target};
 /// Versions that each side lists for one page.
 const PAGE: usize = 1_000;
 
-/// Cheap to clone.
+/// Compares buckets with their destinations. Cheap to clone.
 #[derive(Clone)]
 pub struct RegionComparison {
     pub(crate) metadata: MetadataClient,
@@ -44,15 +43,15 @@ pub struct Compared {
 pub struct ComparisonPage {
     /// Number of versions in the bucket.
     pub seen: u64,
-    /// Missing at the destination although the rules want them there.
+    /// Versions that are missing at the destination although the rules send them there.
     pub missing: Vec<NamedVersion>,
-    /// Only at the destination.
+    /// Versions that exist only at the destination.
     pub extra: Vec<NamedVersion>,
-    /// Different size or ETag at the destination, or older tags there.
+    /// Versions with a different size or ETag at the destination, or with older tags there.
     pub different: Vec<NamedVersion>,
     /// Where the next page continues. `None`: this is the last page.
     pub next: Option<NamedVersion>,
-    /// Of the versions in the bucket that have one.
+    /// The aliases of those versions in the bucket that have one.
     pub aliases: Aliases,
 }
 
@@ -179,7 +178,7 @@ fn compare(here: LocalVersions, there: ComparedVersions) -> ComparisonPage {
     page
 }
 
-/// Order in which both sides list versions: by key, then newest first.
+/// Returns the sort key by which both sides list versions: by key, then newest first.
 fn place(version: &KnownVersion) -> (String, Reverse<VersionId>) {
     (version.key.clone(), Reverse(version.version))
 }

@@ -1,11 +1,11 @@
-//! Keeps a user's file tree the same in this region and in another one (docs/internals/regions.md).
-//! Owns: what is compared, and how, where and in which order differences are resolved.
-//! Does not own: how a change modifies a tree, and the records about both sides (`metadata::apply`).
+//! Keeps a user's file tree the same in this region and in another one (docs/internals/regions.md). It decides what is
+//! compared, and how, where and in which order differences are resolved. `metadata::apply` changes the trees and keeps
+//! the records about both sides. "Here" or "home" is this cluster, and "there" is the other region.
 //!
 //! A run reads a page of both feeds, looks at these entries on both sides, plans (a pure function) and makes ordinary
 //! tree changes, each only if its entry is unchanged. Nothing is planned without an answer from both sides. One command
 //! then records twins and feed positions and names the previous step, so an overtaken leader records nothing. Folders
-//! go into the trash last, when neither feed has news.
+//! go into the trash last, when neither feed has new changes.
 
 mod local;
 mod observed_state;
@@ -37,22 +37,23 @@ pub use sync_job::{DriveSyncJob, sequences_there};
 pub trait DriveAccess: Send + Sync {
     fn query(&self, query: DriveQuery) -> BoxFuture<'_, Result<DriveSnapshot>>;
 
-    /// Sets the mark that follows `mark`, if `mark` is the last one, and returns the mark that was there. If that is
-    /// another one, one of the two drives was restored from a backup. `home_created_ms`: when the drive at home was
-    /// created.
+    /// Sets the mark that follows `mark`, if `mark` is the last one, and returns the mark that was there. If that is a
+    /// different mark, one of the two drives was restored from a backup. `home_created_ms` is when the drive in the
+    /// home region was created.
     fn leave_mark(&self, home_created_ms: u64, mark: u64) -> BoxFuture<'_, Result<MarkRecord>>;
 
     /// Makes each change independently of the others. Returns one result for each, in order.
     fn change(&self, changes: Vec<DriveChange>) -> BoxFuture<'_, Result<Vec<DriveChanged>>>;
 
-    /// Starts an upload or resumes an interrupted one. `Conflict`: the file cannot be uploaded.
+    /// Starts an upload or resumes an interrupted one. Fails with `Conflict` if the file cannot be uploaded.
     fn open_upload(&self, source: UploadSource) -> BoxFuture<'_, Result<DriveUpload>>;
 
-    /// Appends `bytes` bytes to those already received. `Unavailable`: the state of the upload differs, so open it
-    /// again.
+    /// Appends `bytes` bytes to those already received. Fails with `Unavailable` if the state of the upload differs, in
+    /// which case the caller opens it again.
     fn put_piece(&self, at: DriveUpload, bytes: u64, pieces: ContentStream) -> BoxFuture<'_, Result<DriveUpload>>;
 
-    /// Reads one revision of a file. `NotFound`: the revision was removed. `Corrupt`: its bytes are lost.
+    /// Reads one revision of a file. Fails with `NotFound` if the revision was removed, and with `Corrupt` if its bytes
+    /// are lost.
     fn read(&self, entry: EntryId, rev: u64, range: Range<u64>) -> BoxFuture<'_, Result<ContentStream>>;
 }
 

@@ -8,10 +8,10 @@ use rustls::pki_types::CertificateDer;
 
 pub use onggi_metadata::limits::REGION_NAME_BYTES as REGION_NAME_BYTES_MAX;
 
-/// Enough for one address per node, even in very large clusters.
+/// The most addresses of a region. It is enough for one address per node, even in very large clusters.
 pub const REGION_URLS_MAX: usize = limits::REGION_URLS;
 
-/// Returns the problem as a sentence.
+/// Checks the name, addresses and certificate authority of a region. The error is a sentence.
 pub fn check_new_region(region: &NewRegion) -> Result<(), String> {
     let NewRegion { name, cluster: _, urls, authority } = region;
     check_region_name(name)?;
@@ -35,7 +35,7 @@ pub fn host_port_of(url: &str) -> Result<&str, String> {
 
 // Names of regions, as rules and operators use them. They are part of ARNs, so only few characters are allowed.
 
-/// Returns the problem as a sentence.
+/// Checks the name of a region. The error is a sentence.
 pub fn check_region_name(name: &str) -> Result<(), String> {
     let well_formed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if (1..=REGION_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(well_formed) {

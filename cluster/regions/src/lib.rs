@@ -1,6 +1,6 @@
-//! Regions: replication of object versions, accounts and drives between clusters (docs/internals/regions.md).
-//! Owns: what is sent, in which order, and how results are handled.
-//! Does not own: which versions belong where (`metadata::apply`), and the transport (`RegionLink`, from the caller).
+//! Replication of object versions, accounts and drives between clusters, which are called regions
+//! (docs/internals/regions.md). This crate decides what is sent, in which order, and how results are handled.
+//! `metadata::apply` decides which versions belong where, and the caller provides the transport (`RegionLink`).
 
 mod comparison;
 mod drive;

@@ -46,7 +46,7 @@ macro_rules! region_methods {
 
 /// Makes calls to other regions.
 pub trait RegionLink: Send + Sync + 'static {
-    /// `region`: the name under which an operator added it.
+    /// Calls a region by the name under which an operator added it.
     ///
     /// Error kinds: `Unavailable` (the region cannot be reached, is paused, or cannot answer at the moment),
     /// `Overloaded`, `OutcomeUnknown`. Any other kind is the answer of the other side, and a retry would get it again.
@@ -55,7 +55,7 @@ pub trait RegionLink: Send + Sync + 'static {
 
 pub struct RegionCall {
     pub method: RegionMethod,
-    /// At most `RegionMethod::HEAD_BYTES_MAX`.
+    /// The encoded request, of at most `RegionMethod::HEAD_BYTES_MAX` bytes.
     pub head: Bytes,
     pub body: Option<RegionBody>,
 }
@@ -68,7 +68,7 @@ pub struct RegionBody {
 
 /// Answers calls from other regions.
 pub trait RegionAnswers: Send + Sync + 'static {
-    /// `region`: the name under which the caller is recorded here. The answer has at most
+    /// Answers a call. `region` is the name under which the caller is recorded here. The answer has at most
     /// `RegionMethod::HEAD_BYTES_MAX` bytes. A body that is interrupted ends with an error. The future is dropped when
     /// the caller disconnects, so anything that must not stop half-way has to run in its own task.
     fn answer(
@@ -80,7 +80,7 @@ pub trait RegionAnswers: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Bytes>>;
 }
 
-/// A link on which the region without a name is this cluster.
+/// A link that routes calls for the region with the empty name to this cluster itself.
 pub struct LinkWithHome {
     pub others: Arc<dyn RegionLink>,
     pub home: Arc<dyn RegionAnswers>,
@@ -152,7 +152,7 @@ region_methods! {
         PutVersions "put-versions";
         /// Asks whether a large version exists, and which of its pieces have arrived.
         OfferVersion "offer-version";
-        /// Sends one of these pieces.
+        /// Sends one piece of a large version.
         PutPiece "put-piece";
         /// Creates the version when all pieces have arrived.
         FinishVersion "finish-version";
@@ -193,8 +193,7 @@ region_methods! {
     }
 }
 
-// The calls between regions.
-// Owns: their names, which are sent and never change their meaning.
+// The calls between regions. Their names are sent over the network, and never change their meaning.
 
 impl RegionMethod {
     /// The largest request is a batch of small versions: their bytes, and as much metadata.
@@ -208,10 +207,10 @@ impl RegionMethod {
 // Limits what this node has in progress to one region. This bounds the memory that it takes on both sides, and a region
 // that does not answer does not delay others.
 
-/// At a round trip of 100 ms, these transfer about 120 MB/s. Each holds 2 MB.
+/// The most batches in flight. At a round trip of 100 ms, they transfer about 120 MB/s. Each holds 2 MB.
 const BATCHES_MAX: usize = 6;
 
-/// Pieces have their own limit, because one may take long.
+/// The most pieces in flight. Pieces have their own limit, because one may take long.
 const PIECES_MAX: usize = 8;
 
 /// Outboxes that are sent at once. Each has a few pages of rows in memory.
@@ -236,7 +235,7 @@ pub struct CallPermits {
     pub checks: Semaphore,
 }
 
-/// Cheap to clone.
+/// The limits of concurrent calls, for each region. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct RegionPermits {
     regions: Arc<Mutex<HashMap<String, Arc<CallPermits>>>>,

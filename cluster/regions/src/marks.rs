@@ -1,6 +1,5 @@
-//! Keeps the marks that other regions leave in buckets here, and reads those that this region has left there
-//! (docs/internals/regions.md).
-//! Does not own: when a mark is left, and what follows from an unexpected one (`sender::marker`).
+//! Stores the marks that other regions leave in buckets here, and reads the marks that this region has left there
+//! (docs/internals/regions.md). `sender::marker` decides when a mark is left, and what follows from an unexpected one.
 
 use onggi_cluster::client::{MetadataClient, Route};
 use onggi_cluster::{Error, ErrorKind, Result};
@@ -47,7 +46,8 @@ pub async fn require_level(metadata: &MetadataClient, level: Level) -> Result<()
     Err(RegionFault::UnknownMethod.into_error("until all of its nodes are upgraded, this cluster has no such call"))
 }
 
-/// Returns one entry for each pair, in order. `None`: the target does not exist.
+/// Reads the marks of bucket pairs in another region. Returns one entry for each pair, in order, which is `None` if the
+/// target does not exist.
 pub async fn read_marks(
     link: &dyn RegionLink,
     region: &str,
@@ -70,7 +70,7 @@ pub async fn commit_marks(metadata: &MetadataClient, space: BucketSpace, change:
     }
 }
 
-/// Cheap to clone.
+/// Serves the calls with which other regions read and leave marks. Cheap to clone.
 #[derive(Clone)]
 pub struct MarkReceiver {
     pub metadata: MetadataClient,
@@ -107,7 +107,8 @@ impl MarkReceiver {
         self.metadata.read(Route::Owner(space.owner), read).await
     }
 
-    /// The versions are looked up after the mark is stored, so a rollback either removes the mark or keeps them.
+    /// Stores a mark, and reports which of the delivered versions have arrived. The versions are looked up after the
+    /// mark is stored, so a rollback either removes the mark or keeps them.
     pub async fn leave(&self, region: &str, leave: LeaveMark) -> Result<MarkLeft> {
         let LeaveMark { pair, expected, mark, lost_since, delivered } = leave;
         self.check_request(delivered.len(), DELIVERED_MAX).await?;
@@ -141,7 +142,8 @@ impl MarkReceiver {
         require_level(&self.metadata, MARKS_LEVEL).await
     }
 
-    /// A bucket keeps its marks while its owner is disabled or its versioning is suspended.
+    /// Finds the target bucket of a pair. A bucket keeps its marks while its owner is disabled or its versioning is
+    /// suspended.
     async fn find_target(&self, pair: &BucketPair) -> Result<Option<BucketSpace>> {
         let name = pair.target.owner.clone();
         let user = self.metadata.read(Route::System, move |view| account::query::user_by_name(view, &name)).await?;
@@ -161,7 +163,8 @@ fn mark_source(region: &str, pair: &BucketPair) -> MarkSource {
     MarkSource { name, user, bucket }
 }
 
-/// A version that was deleted after it arrived counts, and so do tags that wait for their version.
+/// Returns whether a version has arrived with tags that are not older. A version that was deleted after it arrived
+/// counts, and so do tags that wait for their version.
 fn has_arrived(
     view: &dyn MetadataView,
     space: BucketSpace,

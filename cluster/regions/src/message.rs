@@ -31,7 +31,7 @@ pub struct Target {
     pub bucket: String,
 }
 
-/// Answered by `VersionsPut`.
+/// Sends small versions, tags and aliases. Answered by `VersionsPut`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("put versions")]
 pub struct PutVersions {
@@ -60,7 +60,7 @@ pub struct VersionsPut {
     pub failures: Vec<Option<String>>,
 }
 
-/// Answered by `VersionOffered`.
+/// Asks whether a large version exists, and which of its pieces have arrived. Answered by `VersionOffered`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("offer version")]
 pub struct OfferVersion {
@@ -78,7 +78,7 @@ pub enum VersionOffered {
     Wanted { pieces: Vec<(u16, (u64, [u8; 16]))> },
 }
 
-/// The bytes follow as the body. Answered by `PieceStored`.
+/// Sends one piece of a large version. The bytes follow as the body. Answered by `PieceStored`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("put piece")]
 pub struct PutPiece {
@@ -87,7 +87,7 @@ pub struct PutPiece {
     pub version: VersionId,
     /// Starts at 1.
     pub number: u16,
-    /// MD5 as the source knows it: for a part, but not for a piece of a single PUT.
+    /// The MD5, if the source knows it. It does for a part, but not for a piece of a single PUT.
     pub md5: Option<[u8; 16]>,
     pub checksum: Option<Checksum>,
 }
@@ -98,7 +98,7 @@ pub struct PieceStored {
     pub md5: [u8; 16],
 }
 
-/// The answer is empty, and means that the version exists there.
+/// Creates a large version from its pieces. The answer is empty, and means that the version exists there.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("finish version")]
 pub struct FinishVersion {
@@ -107,12 +107,12 @@ pub struct FinishVersion {
     pub pieces: Vec<PartReference>,
 }
 
-/// Answered by `ComparedVersions`.
+/// Asks for a page of the versions in the target. Answered by `ComparedVersions`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("compare versions")]
 pub struct CompareVersions {
     pub target: Target,
-    /// `None`: from the first version of the first key.
+    /// The version after which the page begins. `None` begins with the first version of the first key.
     pub after: Option<NamedVersion>,
 }
 
@@ -124,12 +124,12 @@ pub struct ComparedVersions {
     pub more: bool,
 }
 
-/// Answered by `VersionsFound`.
+/// Asks which of these versions the target has. Answered by `VersionsFound`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("find versions")]
 pub struct FindVersions {
     pub target: Target,
-    /// Each with the clock of its tags.
+    /// The versions, each with the clock of its tags.
     pub versions: Vec<(NamedVersion, u64)>,
 }
 
@@ -175,7 +175,7 @@ pub struct CompareUsers {
     pub revision: u64,
     pub first: u64,
     pub last: u64,
-    /// `None`: the user exists, but is not replicated.
+    /// Each user with its digest, which is `None` if the user exists but is not replicated.
     pub users: Vec<(UserId, Option<MirrorDigest>)>,
 }
 
@@ -186,7 +186,7 @@ pub struct ComparedUsers {
     pub wanted: Vec<UserId>,
 }
 
-/// Answered by `UsersPut`.
+/// Sends users with their access keys and passwords. Answered by `UsersPut`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("put users")]
 pub struct PutUsers {

@@ -1,7 +1,6 @@
 //! Replicates users with their access keys, and the settings of their buckets, to other regions
-//! (docs/internals/regions.md).
-//! Owns: what is sent about a user, to whom and how often, and which checks are made on what another region sends.
-//! Does not own: which users another region may change (`metadata::apply`).
+//! (docs/internals/regions.md). It decides what is sent about a user, to whom and how often, and validates what another
+//! region sends. `metadata::apply` decides which users another region may change.
 //! Invariant: a plain secret exists only in memory and in the call.
 
 pub(crate) mod account;

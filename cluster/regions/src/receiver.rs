@@ -1,7 +1,6 @@
-//! Receives versions that were written in another region.
-//! Owns: which buckets they may go to, and how their bytes reach the replicas of the group.
-//! Does not own: users and settings (`mirror`), drives (`drive`), the order of versions, and whether one already exists
-//! (`apply`).
+//! Receives versions that were written in another region. It decides which buckets they may go to, and stores their
+//! bytes. Calls about users and settings go to `mirror`, and calls about drives to `drive`. `apply` orders the versions
+//! and detects those that already exist.
 //! Invariant: an answer is sent when the version is durable on a majority, as after any PUT.
 
 use std::sync::Arc;
@@ -45,7 +44,7 @@ const WRITTEN_AT_ONCE_MAX: usize = 64;
 /// Maximum number of parts in one upload.
 const PIECES_MAX: usize = 10_000;
 
-/// Cheap to clone.
+/// Serves all calls from other regions. Cheap to clone.
 #[derive(Clone)]
 pub struct RegionReceiver {
     versions: VersionReceiver,
@@ -54,7 +53,8 @@ pub struct RegionReceiver {
     drives: DriveReceiver,
 }
 
-/// Answers the calls about versions. As a link, it takes versions from a bucket of this cluster with another key.
+/// Answers the calls about versions. It also serves as a `RegionLink`, to receive versions from a bucket of this
+/// cluster that has another owner key.
 #[derive(Clone)]
 pub(crate) struct VersionReceiver {
     pub metadata: MetadataClient,
@@ -97,7 +97,7 @@ impl RegionAnswers for RegionReceiver {
 }
 
 impl RegionReceiver {
-    /// `secrets` uses the master key of this cluster.
+    /// Creates the receiver. `secrets` uses the master key of this cluster.
     pub fn new(
         metadata: MetadataClient,
         data: DataClient,
@@ -113,7 +113,8 @@ impl RegionReceiver {
         Self { versions, marks, mirror, drives }
     }
 
-    /// `NotFound` and `Conflict`: the target accepts nothing until somebody changes that here.
+    /// Dispatches a call. The errors `NotFound` and `Conflict` mean that the target accepts nothing until somebody
+    /// changes that here.
     pub async fn answer(&self, region: &str, method: RegionMethod, head: Bytes, body: ContentStream) -> Result<Bytes> {
         Ok(match method {
             RegionMethod::PutVersions
@@ -230,7 +231,7 @@ impl VersionReceiver {
         Ok(VersionsFound { stand: self.metadata.read(Route::Owner(owner), read).await? })
     }
 
-    /// Returns why this version cannot be accepted, if others can.
+    /// Stores one version. Returns the reason if this version is refused while others may still be accepted.
     async fn put_version(&self, place: &Place, version: SentVersion) -> Result<Option<String>> {
         let (replica, payload) = match version {
             SentVersion::Whole { replica, payload } => (replica, payload),

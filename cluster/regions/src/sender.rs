@@ -1,14 +1,12 @@
-//! Sends the outboxes of all buckets whose owner's group this node leads.
-//! Owns: which buckets are checked.
-//! Does not own: to which destinations rows are sent (`bucket_state`), in which order (`rows`), and what is sent of a
-//! version (`delivery`).
+//! Sends the outboxes of all buckets whose owner's group this node leads. This file decides which buckets are checked,
+//! `bucket_state` to which destinations rows are sent, `rows` in which order, and `delivery` what is sent of a version.
 //! Invariant: if two nodes believe that they lead a group, both do the same work, and it takes effect once.
 //!
-//! Rows are sent from the front of an outbox. There is no cursor: a new leader begins with the existing rows. A row
-//! names a version, not a change. A row for tags carries only them, so it never restores a deleted version.
+//! Rows are sent from the front of an outbox. There is no cursor, so a new leader begins with the existing rows. A row
+//! names a version, not a change. A row for tags carries only the tags, so it never restores a deleted version.
 //!
 //! A large version is an upload at the destination, in its own parts or in pieces of 16 MiB, and pieces that have
-//! arrived are not sent again. Each piece is verified when it is read and when it arrives; the MD5 of the whole is
+//! arrived are not sent again. Each piece is verified when it is read and when it arrives, and the MD5 of the whole is
 //! taken from the source. A node there stores the bytes and proposes `PutReplica`. If the ID exists, at most its tags
 //! change. The sender then leaves a mark (`marker`), deletes the rows and sets the replication status of the version.
 
@@ -51,7 +49,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Outboxes that are checked for rows at once.
 const LOOKS_AT_ONCE_MAX: usize = 64;
 
-/// Cheap to clone.
+/// The job that sends the outboxes of replicated buckets. Cheap to clone.
 #[derive(Clone)]
 pub struct RegionSender {
     metadata: MetadataClient,
@@ -68,7 +66,7 @@ pub struct RegionSender {
     bucket_list: Arc<Mutex<Arc<BucketList>>>,
 }
 
-/// Bucket numbers are only unique for one user.
+/// Identifies a bucket. Bucket numbers are only unique for one user.
 type Bucket = (UserId, BucketId);
 /// One destination of a bucket.
 type Place = (Bucket, DestinationId);

@@ -1,8 +1,6 @@
 //! TLS between regions. Only version 1.3 is used, and both sides present a certificate of their own cluster's
-//! authority, which the other side has pinned.
-//! Owns: how a certificate is checked, and whom it identifies. Does not own: the list of known regions, which is an
-//! argument.
-//! Sessions are not resumed, so that each connection authenticates both sides.
+//! authority, which the other side has pinned. This module checks certificates and identifies callers, given the list
+//! of known regions. Sessions are not resumed, so that each connection authenticates both sides.
 
 use std::sync::Arc;
 
@@ -25,7 +23,7 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 pub enum RegionCaller {
     /// The region was on record during the handshake. Each call has to check that it still is.
     Region { cluster: ClusterId, added_ms: u64 },
-    /// May introduce a region, and nothing else.
+    /// The holder of a region token, who may introduce a region and nothing else.
     Invited(TokenId),
 }
 

@@ -21,7 +21,7 @@ use crate::marks::{MARKS_LEVEL, PAIRS_MAX, is_unsupported, read_marks};
 use crate::message::Target;
 use crate::message::marks::{BucketPair, ReverseMarks, TargetMarks};
 
-/// Short, because an operator waits for the result.
+/// The timeout of a call. It is short, because an operator waits for the result.
 const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Whether a destination has what was delivered to it.
@@ -36,7 +36,7 @@ pub enum Verdict {
     Unknown(String),
 }
 
-/// By the numbers of a bucket, and its destination.
+/// The verdicts by the numbers of a bucket's owner and of the bucket, and by its destination.
 pub type Verdicts = HashMap<((UserId, BucketId), Destination), Verdict>;
 
 /// A destination that has no rows in the outbox.

@@ -1,6 +1,7 @@
-//! Admission: whether the disk has space for a change, and whether the time of its proposer can be right.
-//! Invariant: checked on the leader, before the change enters the log: a write that fails because the disk is full
-//! would poison the disk. A full follower does not stop a group, unless every majority has one.
+//! Admission of proposals: checks that the disk has space for a change, and that the proposer's time is plausible.
+//!
+//! Invariant: the leader checks before the change enters the log, because a write that fails on a full disk would
+//! poison the disk. A full follower does not stop a group, unless every majority includes one.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::metadata::tree::comments::CommentChange;
 use crate::metadata::tree::transfer::TransferStep;
 use crate::raft::Group;
 
-/// Cheap to clone.
+/// Checks proposals before they enter the log. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Admission {
     disk: Arc<Health>,
@@ -31,7 +32,8 @@ impl Admission {
         Self { disk, clock }
     }
 
-    /// Checks a command of another node, which may be of an earlier release, or may not have heard the others' clocks.
+    /// Checks the time of a command from another node, which may run an earlier release, or may not have compared its
+    /// clock with the others yet.
     pub fn admit_time(&self, group: &Group, command: &Command) -> Result<()> {
         if group.is_leader() && !is_timely(command, self.clock.range()) {
             return Err(Error::new(ErrorKind::Unavailable, "the proposer's clock is far from that of the cluster"));
@@ -39,13 +41,14 @@ impl Admission {
         Ok(())
     }
 
-    /// Refused with `Full`, or with the reason why the disk takes no writes. An admitted change counts as work for its
-    /// owner.
+    /// Checks that the leader's disk accepts the change. Fails with `Full`, or with the reason why the disk accepts no
+    /// writes. An admitted change counts as load of its owner.
     pub fn admit(&self, group: &Group, change: &Change) -> Result<()> {
         if group.is_leader() {
             group.check_disk()?;
-            // Whatever filled the disk may go on. The periodic measurement would then be too late, and a write-ahead log
-            // that began at the last flush has no space of its own yet.
+            // Measure the free space now, because whatever filled the disk may still be writing. The periodic
+            // measurement would be too late, and a write-ahead log that began at the last flush has no space of its own
+            // yet.
             if self.disk.admit(WriteFor::Storing).is_err() {
                 self.disk.refresh()?;
             }
@@ -66,7 +69,8 @@ impl Admission {
     }
 }
 
-/// An early date lets what an owner writes expire early. A retry keeps its time, however old that is.
+/// Returns whether the time of a command is close enough to `now`. A date that is too early would make an owner's
+/// writes expire early. A retry keeps its time, however old that is.
 fn is_timely(command: &Command, now: TimeRange) -> bool {
     let may_be_early = command.retry
         || matches!(command.change, Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. });
@@ -74,8 +78,9 @@ fn is_timely(command: &Command, now: TimeRange) -> bool {
         && (may_be_early || command.date_ms() >= now.earliest_ms.saturating_sub(FAR_OFF_MS))
 }
 
-/// While the disk is full, everything goes on except changes that add bytes of users to it. While it is nearly full, so
-/// do references to bytes that are stored already or on other disks. Deletes go on for longest.
+/// Classifies a change by the free space that it needs. A full disk refuses only changes that add user data to it. With
+/// even less space, it also refuses references to bytes that are stored already or on other disks. Deletes are accepted
+/// for longest.
 fn write_for(change: &Change) -> WriteFor {
     match change {
         Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
@@ -126,7 +131,7 @@ fn of_content(content: &NewContent) -> WriteFor {
     match &content.content {
         Content::Empty => WriteFor::Naming,
         Content::Blob { blob, .. } if blob.volume().is_some() => WriteFor::Naming,
-        // The bytes are in the command, or with the group.
+        // The bytes are in the command, or on the disks of the group.
         Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => WriteFor::Storing,
     }
 }

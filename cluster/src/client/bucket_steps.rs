@@ -46,7 +46,8 @@ const PAGE_NAMES: usize = 500;
 /// A creation younger than this may still be in progress. Finishing it would only repeat its steps.
 const PENDING_AGE_MIN_MS: u64 = 60_000;
 
-/// Long, because only a crash or a lost group during a creation or deletion leaves something to finish.
+/// How often the janitor runs. That is rarely, because only a crash or a lost group during a creation or deletion
+/// leaves something to finish.
 const JANITOR_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Settings of a new bucket.
@@ -125,7 +126,7 @@ impl MetadataClient {
         self.finish_creation(&name, &record, &new, false).await
     }
 
-    /// Does steps 2 and 3. `again`: step 2 may have been done before.
+    /// Runs steps 2 and 3 of a creation. `again` means that step 2 may have been done before.
     async fn finish_creation(
         &self,
         name: &str,
@@ -173,8 +174,8 @@ impl MetadataClient {
         }
     }
 
-    /// Applies settings before the name is confirmed: after a crash, the client tries again, gets the same reservation
-    /// and applies them. The janitor does not know them.
+    /// Applies the settings of a new bucket, before its name is confirmed. After a crash, the client tries again, gets
+    /// the same reservation and applies them. The janitor cannot, because it does not know them.
     async fn set_up(&self, owner: OwnerKey, bucket: BucketId, new: &NewBucket) -> Result<()> {
         let tags = (!new.tags.is_empty()).then(|| BucketSetting::Tags(new.tags.clone()));
         let ownership = (new.ownership != Ownership::Unset).then_some(BucketSetting::OwnershipControls(new.ownership));
@@ -291,7 +292,7 @@ pub(crate) async fn run_janitor(client: MetadataClient, stop: CancellationToken)
 }
 
 impl MetadataClient {
-    /// Does one pass over all names.
+    /// Makes one pass over all bucket names, and finishes interrupted creations and deletions.
     pub(crate) async fn finish_leftovers(&self, pending_age_min_ms: u64, stop: &CancellationToken) -> Result<()> {
         let mut after: Option<String> = None;
         while !stop.is_cancelled() {
@@ -339,12 +340,11 @@ pub(crate) async fn in_own_task<T: Send + 'static>(
     done.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "create or delete buckets", panic))?
 }
 
-// Arrivals: aborts uploads from other regions that were abandoned, because the version was deleted at its source or no
-// rule sends it here.
-// Does not own: uploads of clients. They stay until somebody aborts them, as in Amazon S3.
+// Aborts abandoned uploads from other regions, whose version was deleted at its source or is no longer replicated here
+// by any rule. Uploads of clients are not affected: they stay until somebody aborts them, as in Amazon S3.
 
-/// How long an upload is kept after its last piece. A region that was unreachable for less time continues a large
-/// version where it stopped.
+/// How long an upload from another region is kept after its last part. A region that was unreachable for less time
+/// continues a large version where it stopped.
 pub(crate) const KEPT: Duration = Duration::from_secs(7 * 86_400);
 
 /// Number of uploads per read.
@@ -354,7 +354,7 @@ const PAGE: usize = 500;
 const PIECES_MAX: usize = 10_000;
 
 impl MetadataClient {
-    /// Aborts uploads from other regions whose last piece came more than `keep` ago. Until then, their pieces count
+    /// Aborts uploads from other regions whose last part came more than `keep` ago. Until then, their parts count
     /// against the quota.
     pub async fn drop_arrivals(&self, owner: OwnerKey, bucket: BucketId, keep: Duration) -> Result<()> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);

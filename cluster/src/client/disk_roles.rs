@@ -1,4 +1,5 @@
-//! Decides what each disk is for, from the kinds on record (docs/internals/nodes.md). Pure.
+//! Derives the role of each disk from the recorded disk kinds (docs/internals/nodes.md). The functions are pure.
+//!
 //! Invariant: without a metadata disk, all disks have the default role unless there are both hard disks and SSDs.
 
 use std::collections::BTreeMap;
@@ -10,11 +11,11 @@ use crate::metadata::membership::{NodeRecord, NodeState};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskRole {
     pub tier: Tier,
-    /// The disk takes no volumes.
+    /// The disk stores no volumes.
     pub is_metadata_only: bool,
 }
 
-/// In the order in which groups and their leaders prefer disks.
+/// How suitable a disk is for metadata. Groups and their leaders prefer disks in the order of the variants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
     Fast,

@@ -1,6 +1,7 @@
-//! Held view: one state of a group that does not change while it is read page by page.
-//! Owns: leaving a disk that hangs. Other replicas have only their current state, so the view moves there only if its
-//! reader cannot tell: nothing was read yet, or the reader's version of the records is the same.
+//! Held view: one state of a group that does not change while it is read page by page. If its disk hangs, the view
+//! fails over to another replica. Other replicas have only their current state, so it does that only if its reader
+//! cannot notice: nothing was read yet, or the reader's version of the records is the same.
+//!
 //! Invariant: data that is deleted meanwhile stays on the disk until the view is dropped. A view on another node may be
 //! closed there after half a minute without reads.
 
@@ -19,7 +20,7 @@ use crate::metadata::view::MetadataView;
 /// How long a read waits for a disk that is known to be slow. Giving up may cost the reader all earlier pages.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How often one read moves to another replica.
+/// The most times that one read fails over to another replica.
 const MOVES_MAX: u32 = 2;
 
 type Version = Arc<dyn Fn(&dyn MetadataView) -> Result<u64> + Send + Sync>;
@@ -29,7 +30,7 @@ pub struct HeldView {
     route: Route,
     source: Source,
     version: Option<Version>,
-    /// The version that earlier reads have seen; 0 if there is no way to tell it.
+    /// The version that earlier reads have seen: 0 without a version function, and `None` before the first read.
     seen: Option<u64>,
 }
 
@@ -51,15 +52,16 @@ impl HeldView {
         Ok(Self { reader, route, source, version: None, seen: None })
     }
 
-    /// Lets the view move between two reads. `version` must change with everything that they read. Call it before the
-    /// first one.
+    /// Allows the view to fail over between two reads. The result of `version` must change whenever anything that they
+    /// read changes. Call this before the first read.
     #[must_use]
     pub fn with_version(self, version: impl Fn(&dyn MetadataView) -> Result<u64> + Send + Sync + 'static) -> Self {
         let version: Version = Arc::new(version);
         Self { version: Some(version), ..self }
     }
 
-    /// Fails with `Unavailable` if the state is out of reach. The caller may then begin again with a new view.
+    /// Runs `query` on the held state. Fails with `Unavailable` if that state cannot be reached. The caller may then
+    /// begin again with a new view.
     pub async fn read<T, Q>(&mut self, query: Q) -> Result<T>
     where
         T: Send + 'static,

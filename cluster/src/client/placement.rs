@@ -1,7 +1,6 @@
-//! This node's view of the placement of everything.
-//! Owns: the copy in memory of the partition map, the groups and the nodes, and the notification of changes.
-//! Does not own: the authoritative state, which is in the system group. The copy may be slightly out of date: a node
-//! that does not have a group says so, and the caller looks again.
+//! This node's in-memory copy of the partition map, the groups, the nodes and the volumes, with notification of
+//! changes. The authoritative state is in the system group. The copy may be slightly out of date: a node that does not
+//! have a group says so, and the caller looks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,18 +25,18 @@ pub struct Placement {
     pub map: PartitionMap,
     pub groups: BTreeMap<GroupId, GroupRecord>,
     pub nodes: BTreeMap<NodeId, NodeRecord>,
-    /// By the new group of the split.
+    /// The splits, keyed by the new group of each.
     pub splits: BTreeMap<GroupId, SplitRecord>,
     pub volumes: BTreeMap<VolumeId, VolumeRecord>,
     /// How many disks or hosts the cluster is built to lose at once (docs/internals/safety.md).
     pub failures_to_tolerate: usize,
     pub disk_kinds: BTreeMap<NodeId, DiskKindRecord>,
-    /// What follows from the kinds. Disks with the default role are left out.
+    /// The roles that follow from `disk_kinds`. Disks with the default role are left out.
     pub roles: BTreeMap<NodeId, DiskRole>,
 }
 
 impl Placement {
-    /// The state before anything was received from the cluster: no group is anywhere.
+    /// Returns the placement before anything was received from the cluster, in which no group has a node.
     pub fn unknown() -> Self {
         Self::empty(PartitionMap::even(1))
     }
@@ -55,7 +54,7 @@ impl Placement {
         Self { map, groups, nodes, splits, volumes: BTreeMap::new(), failures_to_tolerate: 1, disk_kinds, roles }
     }
 
-    /// Returns `None` if the cluster has no partition map yet.
+    /// Reads the placement from the system group. Returns `None` if the cluster has no partition map yet.
     pub fn read(view: &dyn MetadataView) -> Result<Option<Self>> {
         let Some(map) = view.get(&SystemSpace.partition_map())? else { return Ok(None) };
         let map = PartitionMap::from_bytes(&map)?;
@@ -73,7 +72,7 @@ impl Placement {
         Ok(Some(placement))
     }
 
-    /// Adds the groups that are not on record yet, on the node where the cluster began.
+    /// Adds the groups that have no record yet, placing them on `node`, where the cluster began.
     fn fill(&mut self, node: NodeId) {
         let groups = self.map.partitions().iter().map(|partition| partition.group).chain([GroupId::SYSTEM]);
         for group in groups {
@@ -100,8 +99,9 @@ impl Placement {
         self.roles.iter().filter(|(_, role)| role.tier == Tier::Fast).map(|(node, _)| *node)
     }
 
-    /// Returns the fast disks that are there for groups alone: those that the operator has set aside, and SSDs without
-    /// volumes. Beside them, space is spent to save seeks. That ends when space is so short that the SSDs take volumes.
+    /// Returns the fast disks that hold only groups: those that the operator has reserved for metadata, and SSDs
+    /// without volumes. While there are such disks, the cluster spends space to save seeks. That ends when space is so
+    /// short that the SSDs take volumes.
     pub fn metadata_disks(&self) -> Vec<NodeId> {
         let has_volumes = |node: &NodeId| self.volumes.values().any(|volume| volume.target.contains(node));
         self.fast_nodes().filter(|node| self.role(*node).is_metadata_only || !has_volumes(node)).collect()
@@ -113,7 +113,7 @@ impl Placement {
         self.groups.keys().copied().chain(coming.filter(|child| !self.groups.contains_key(child)))
     }
 
-    /// Returns the groups that share the keys of a user with another group.
+    /// Returns the groups that hold part of the keys of a user whose other keys are in another group.
     pub fn spread_groups(&self) -> BTreeSet<GroupId> {
         let within =
             self.splits.values().filter(|split| !split.is_under_way() && spread::is_within_user(split.boundary));
@@ -127,7 +127,7 @@ impl Placement {
         self.splits.values().find(|split| split.is_under_way())
     }
 
-    /// Returns what must be known about a group to open it.
+    /// Returns the key ranges of a group, which are needed to open it.
     pub fn keys_of(&self, group: GroupId) -> GroupKeys {
         let born = self.splits.get(&group).map(SplitRecord::child_range);
         // Children are numbered in the order of their splits.
@@ -138,7 +138,7 @@ impl Placement {
         GroupKeys::new(group, OwnersRange { founded: born.or(first_split).or(mapped), mapped, floor })
     }
 
-    /// Returns whether any group is not in its place.
+    /// Returns whether any group is being moved.
     pub fn has_moves(&self) -> bool {
         self.groups.values().any(|record| !record.is_settled())
     }

@@ -54,7 +54,7 @@ impl Proposer {
         self.routing.placement.now()
     }
 
-    /// `false`: the owner's group can decide nothing at present.
+    /// Returns whether a majority of the owner's group is reachable. If not, the group can commit nothing at present.
     pub fn reaches_owner(&self, owner: OwnerKey) -> bool {
         self.routing.reaches_majority(self.routing.placement.group_of(owner))
     }
@@ -63,7 +63,8 @@ impl Proposer {
         self.routing.local_group(group).is_ok_and(|group| group.is_leader())
     }
 
-    /// `OutcomeUnknown`: the change may have been made. Any other error: it was not.
+    /// Proposes a command, with retries, and returns its outcome. After the error `OutcomeUnknown`, the change may have
+    /// been made. After any other error, it was not.
     pub async fn propose(&self, mut command: Command) -> Result<Outcome> {
         let mut encoded = command.encode_at(self.level());
         let mut attempts = Attempts::new();
@@ -146,12 +147,14 @@ impl Proposer {
     }
 }
 
-/// This node's map is older than the group's log, or the new map is not published yet.
+/// Returns the error for a group that does not hold the owner. Either this node's map is older than the group's log, or
+/// the new map is not published yet.
 fn elsewhere(group: GroupId) -> Error {
     Error::new(ErrorKind::Unavailable, format!("group {} does not decide for this owner", group.0))
 }
 
-/// An attempt that changed nothing says nothing about earlier attempts.
+/// Turns an error into `OutcomeUnknown` if an earlier attempt may have been applied. A later attempt that changed
+/// nothing says nothing about that.
 fn unless_known(error: Error, may_have_happened: bool) -> Error {
     if may_have_happened && error.kind() != ErrorKind::OutcomeUnknown {
         return Error::caused_by(ErrorKind::OutcomeUnknown, "commit: an earlier attempt may have been applied", error);
@@ -162,11 +165,12 @@ fn unless_known(error: Error, may_have_happened: bool) -> Error {
 // Attempts: how often and for how long a call to a group is repeated.
 // Invariant: ends within `TIME_MAX`, and within `MINORITY_TIME_MAX` while no majority of the group can be reached.
 
-/// Long enough for several elections (at most 1.5 s each, with its messages), so that a client sees a fail-over as a
-/// slow request.
+/// How long a call is retried. That is enough for several elections (at most 1.5 s each, with its messages), so that a
+/// client sees a failover as a slow request.
 const TIME_MAX: Duration = Duration::from_secs(8);
 
-/// A node that is cut off fails early, so that a load balancer or a client turns to another one.
+/// How long a call is retried without a reachable majority. A node that is cut off fails early, so that a load balancer
+/// or a client turns to another one.
 const MINORITY_TIME_MAX: Duration = Duration::from_millis(700);
 
 /// Pauses of 10, 20, 40, 80, then 160 ms. The first ones are short, because a leader that moved is found at once.
@@ -191,7 +195,7 @@ impl Attempts {
         self.number
     }
 
-    /// Waits for the next attempt; `false`: give up.
+    /// Waits before the next attempt. Returns `false` if the caller should give up.
     pub async fn next(&mut self, reaches_majority: bool) -> bool {
         let now = Instant::now();
         if reaches_majority {

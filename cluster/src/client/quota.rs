@@ -1,6 +1,7 @@
 //! Quota over several groups: each group enforces the quota minus what the others held a moment ago
-//! (docs/internals/partitions.md).
-//! Owns: how old those numbers may be, and what counts for a group that does not answer.
+//! (docs/internals/partitions.md). This module caches those numbers, and decides what counts for a group that does not
+//! answer.
+//!
 //! Invariant: while all keys of a user are in one group, a write reads nothing here.
 
 use std::collections::BTreeMap;
@@ -21,10 +22,10 @@ use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
 
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// Enough for an election.
+/// The timeout for reading a group's usage. It is long enough for an election.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The bytes of a user in each group that has some of the user's keys. `None`: this node has never read them.
+/// The bytes of a user in each group that has some of the user's keys, or `None` if this node has never read them.
 type Shares = Vec<(RangeRecord, Option<u64>)>;
 
 /// The latest reading for each user with keys in several groups. There are no more such users than groups.
@@ -33,9 +34,9 @@ pub(super) struct Readings(Mutex<BTreeMap<OwnerKey, Arc<Reading>>>);
 
 struct Reading {
     begun: Instant,
-    /// What was known before.
+    /// The usage from earlier readings, which is the fallback for a group that does not answer.
     known: Shares,
-    /// Read by the first write that needs it, while the others wait.
+    /// The current usage. The first write that needs it reads it, while the others wait.
     shares: OnceCell<Shares>,
 }
 
@@ -109,8 +110,8 @@ impl MetadataClient {
     }
 }
 
-/// A group that was never read counts as an equal share of the quota: 0 would lift the quota, and all of it would stop
-/// every write.
+/// Sums the user's bytes in the groups that do not hold `owner`. A group that was never read counts as an equal share
+/// of the quota: 0 would lift the quota, and the whole quota would stop every write.
 fn elsewhere(shares: &[(RangeRecord, Option<u64>)], owner: OwnerKey, quota_bytes: u64) -> u64 {
     let others = shares.iter().filter(|(part, _)| !part.contains(owner));
     others.map(|(_, bytes)| bytes.unwrap_or(quota_bytes / shares.len() as u64)).fold(0, u64::saturating_add)

@@ -1,5 +1,5 @@
-//! Reader: a state of a group that contains every change acknowledged before the read.
-//! Owns: asking the leader which state that is, waiting until this node has it, or reading it on another node.
+//! Reader: gets a state of a group that contains every change acknowledged before the read. It asks the leader for the
+//! read index and waits until this node has applied it, or it reads on another node.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::peer::Method;
 use crate::raft::Group;
 use crate::store_view::{InMemoryView, StoreView};
 
-/// A leader that has lost its majority does not answer.
+/// The timeout of one attempt. A leader that has lost its majority does not answer.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How often a query that waits for this node's disk checks whether that is slow.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a query begins again because its replica has stopped answering.
+/// The most times that a query restarts because its replica has stopped answering.
 const RESTARTS_MAX: u32 = 2;
 
 /// Queries and their answers are boxed, so that reading is compiled once, and not for each of hundreds of queries.
@@ -55,7 +55,7 @@ pub(crate) enum CurrentView {
 }
 
 impl CurrentView {
-    /// Runs `query` on it: at once if memory can answer, otherwise on a thread that may block.
+    /// Runs `query` on the view: at once if memory can answer, and otherwise on a thread that may block.
     pub async fn answer(self, reader: &Reader, query: Query) -> Result<Answer> {
         let view = match self {
             Self::Remote(view) => Self::Remote(view),
@@ -73,7 +73,7 @@ impl CurrentView {
         matches!(self, Self::Here(_))
     }
 
-    /// Its reads block, on the disk or on another node.
+    /// Boxes the view. Its reads block, on the disk or on another node.
     pub fn into_boxed(self) -> Box<dyn MetadataView + Send> {
         match self {
             Self::Here(view) => Box::new(view),
@@ -151,7 +151,8 @@ impl Reader {
         .await
     }
 
-    /// Returns when this node's replica leaves reads to the others, or has failed. Run it beside a read of that replica.
+    /// Waits until this node's replica steps aside for the others, or has failed. Race it against a read of that
+    /// replica.
     pub async fn until_aside(&self, route: Route) {
         let group = match route {
             Route::System => GroupId::SYSTEM,
@@ -177,7 +178,7 @@ impl Reader {
         .await
     }
 
-    /// This node's own state of the system group, which may be behind.
+    /// Returns this node's own state of the system group, which may be behind.
     pub fn own_copy(&self) -> Result<CurrentView> {
         Ok(CurrentView::Here(self.routing.groups.system().local_view()?))
     }
@@ -186,7 +187,8 @@ impl Reader {
         self.view_for(|| (group, None)).await
     }
 
-    /// Waits for ever once the other nodes have to go on without this one.
+    /// Waits until this node has applied the system group's log beyond `index`, and returns the new position. Never
+    /// returns once this node's replica has failed.
     pub async fn system_beyond(&self, index: Option<u64>) -> u64 {
         match self.routing.local_group(GroupId::SYSTEM) {
             Ok(system) => system.applied_beyond(index).await,
@@ -223,7 +225,8 @@ impl Reader {
         }
     }
 
-    /// On this node's own replica of the group. `Unavailable` if the group does not decide for `owner` in that state.
+    /// Returns a current view of this node's own replica. Fails with `Unavailable` if the group does not hold `owner`
+    /// in that state.
     pub async fn view_here(&self, group: &Group, owner: Option<OwnerKey>, number: u32) -> Result<StoreView> {
         let view = self.state_here(group, number).await?;
         match owner {
@@ -250,7 +253,7 @@ impl Reader {
         let request = vec![ReadIndexRequest { group: id }.to_bytes()];
         let answer = self.routing.peers.call(leader, Method::READ_INDEX, request, ATTEMPT_TIME_MAX).await;
         let answer = answer.map_err(|error| {
-            // Nothing was changed, whatever went wrong there: ask again.
+            // A read changes nothing, so it can be retried after any error.
             Error::caused_by(ErrorKind::Unavailable, format!("ask node {} for a read index", leader.0), error)
         })?;
         group.wait_applied(ReadIndexAnswer::from_bytes(&answer)?.index, ATTEMPT_TIME_MAX).await?;

@@ -1,5 +1,5 @@
-//! Remote view: one consistent state of a group, read on a node that holds it.
-//! Owns: fetching records in pages. Used only for groups without a replica on this node; every read is a round trip.
+//! Remote view: one consistent state of a group, read in pages from a node that holds it. It is used only for groups
+//! without a replica on this node, because every read is a round trip.
 
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::peer::{Method, Peers};
 
 const CALL_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Most scans of a query read one record. Listings read on, so pages grow.
+/// The size of a scan's first page. Most scans read only one record; listings read further, so later pages grow.
 const PAGE_PAIRS_MIN: u64 = 16;
 
 const PAGE_PAIRS_MAX: u64 = 1024;
@@ -48,7 +48,7 @@ impl RemoteView {
         Ok(Self { peers: routing.peers.clone(), node, view, runtime: Handle::current() })
     }
 
-    /// Blocks, as every read of a view may.
+    /// Calls the node that holds the view. Blocks, as every read of a view may.
     fn call<A: Record>(&self, method: Method, request: &impl Record) -> Result<A> {
         let call = self.peers.call(self.node, method, vec![request.to_bytes()], CALL_TIME_MAX);
         let stopping = || Err(Error::new(ErrorKind::Unavailable, "this node is stopping"));
@@ -101,7 +101,7 @@ impl Drop for RemoteView {
     fn drop(&mut self) {
         let request = vec![CloseViewRequest { view: self.view }.to_bytes()];
         let close = self.peers.call(self.node, Method::VIEW_CLOSE, request, CALL_TIME_MAX);
-        // A view that is not closed is forgotten there (`OpenViews`).
+        // If the call fails, the other node expires the view (`OpenViews`).
         drop(self.runtime.spawn(close));
     }
 }

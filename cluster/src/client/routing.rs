@@ -1,5 +1,5 @@
-//! Routing: which nodes hold the groups, and how to reach them.
-//! Owns: which node to ask first, and whether a majority of a group can be reached at all.
+//! Routing: which nodes hold the groups, which of them to ask first, and whether a majority of a group can be reached
+//! at all.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ impl Routing {
         }
     }
 
-    /// The group, if this node takes part in it. It does not after its disk has failed, when the others go on without
-    /// it.
+    /// Returns this node's replica of the group. Fails if there is none, or if its disk has failed and the other
+    /// replicas continue without it.
     pub fn local_group(&self, group: GroupId) -> Result<Arc<Group>> {
         let open = self.groups.get(group)?;
         let failed =
@@ -57,12 +57,13 @@ impl Routing {
         if open.takes_part() { Ok(open) } else { Err(failed()) }
     }
 
-    /// The group, if this node follows its log.
+    /// Returns this node's replica of the group, if it is neither stalled nor catching up.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
         self.local_group(group).ok().filter(|here| !here.is_stalled() && !here.is_catching_up())
     }
 
-    /// The leader of the group if it is known, otherwise one of its voters, another one with each attempt.
+    /// Returns the leader of the group if it is known, and otherwise one of its voters, a different one for each
+    /// attempt.
     pub fn leader(&self, group: GroupId, attempt: u32) -> Option<NodeId> {
         let here = self.current_group(group);
         let known = match &here {
@@ -87,7 +88,7 @@ impl Routing {
         })
     }
 
-    /// Remembers the leader that an answer named; `None`: the leader is not where it was expected.
+    /// Remembers the leader that an answer named. `None` means that the leader is not where it was expected.
     pub fn heard_of_leader(&self, group: GroupId, leader: Option<NodeId>) {
         let mut heard = self.heard.lock();
         match leader {
@@ -96,7 +97,7 @@ impl Routing {
         };
     }
 
-    /// `false`: the group can decide nothing at present.
+    /// Returns whether a majority of the group's voters is up. If not, the group can commit nothing at present.
     pub fn reaches_majority(&self, group: GroupId) -> bool {
         let placement = self.placement.now();
         let voters = placement.voters(group);
@@ -112,7 +113,7 @@ impl Routing {
         Ok(())
     }
 
-    /// Whether this node decides alone, so that nothing depends on the network.
+    /// Returns whether this node is the only voter, so that nothing depends on the network.
     pub fn is_sole_voter(&self, group: GroupId) -> bool {
         self.placement.now().voters(group) == [self.node]
     }

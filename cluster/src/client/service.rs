@@ -1,6 +1,5 @@
-//! Metadata service: answers requests of other nodes to the groups of this node.
-//! Owns: the handlers of proposals, read indexes and remote views. Only a view may ask a third node, for its read
-//! index, so calls never go in circles.
+//! Metadata service: answers the proposals, read index requests and remote views that other nodes send to this node's
+//! groups. Only a view may ask a third node, for its read index, so calls never form a cycle.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -96,7 +95,7 @@ impl MetadataService {
             return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this node", group.0)));
         }
         let view = self.reader.view_here(&here, owner, 0).await?;
-        // The work counts here, since this is usually the leader: a node with a replica reads from that.
+        // Count the load here, since this node is usually the leader. A node that has a replica reads from its own.
         if let Some(owner) = owner {
             here.count_work(owner);
         }
@@ -141,7 +140,8 @@ impl MetadataService {
 }
 
 // Open views: states of this node's groups that other nodes read from. An open view keeps deleted data on the disk.
-// Invariant: at most `VIEWS_MAX`. Those that were not read for `IDLE_MAX` are closed when the next one is opened.
+// Invariant: there are at most `VIEWS_MAX`. Views that were not read for `IDLE_MAX` are closed when the next one is
+// opened.
 
 const VIEWS_MAX: usize = 1024;
 

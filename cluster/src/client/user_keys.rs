@@ -12,7 +12,7 @@ use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
 
-/// The first `limit` buckets whose name begins with `prefix` and is greater than `after`.
+/// Selects the first `limit` buckets whose name begins with `prefix` and is greater than `after`.
 #[derive(Clone, Debug)]
 pub struct ListBuckets {
     pub prefix: String,
@@ -29,7 +29,7 @@ impl MetadataClient {
         Ok(found.map(|bucket| (owner, bucket)))
     }
 
-    /// Returns buckets of a user by name, each with what `query` finds in it.
+    /// Lists buckets of a user in the order of their names, each with the result of `query` for it.
     pub async fn read_buckets<T, Q>(&self, user: UserId, list: ListBuckets, query: Q) -> Result<Vec<(BucketRecord, T)>>
     where
         T: Send + 'static,
@@ -95,17 +95,17 @@ impl MetadataClient {
         self.read(Route::System, move |view| spread::keys_of(view, user)).await
     }
 
-    /// Divides `keys` by their groups, as far as this node knows them.
+    /// Splits `keys` into one range for each group, according to this node's partition map.
     pub(crate) fn parts(&self, keys: RangeRecord) -> Vec<RangeRecord> {
         self.inner.proposer.placement().map.parts(keys)
     }
 
-    /// Returns the first of `parts`.
+    /// Returns the first range that `parts` would return.
     pub(crate) fn first_part(&self, keys: RangeRecord) -> RangeRecord {
         self.inner.proposer.placement().map.first_part(keys)
     }
 
-    /// Runs `query` in each group that has some of `keys`, for that part.
+    /// Runs `query` in each group that has some of `keys`, passing the group's part of the range.
     async fn read_parts<T, Q>(&self, mut keys: RangeRecord, query: Q) -> Result<Vec<T>>
     where
         T: Send + 'static,

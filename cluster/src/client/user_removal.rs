@@ -19,14 +19,14 @@ use crate::metadata::system_change::SystemChange;
 use crate::metadata::tree::query::shared_folder;
 use crate::metadata::view::MetadataView;
 
-/// Maximum number of passes over the user's buckets. Each one finds those that unfinished requests created in the
+/// Maximum number of passes over the user's buckets. Each pass finds the buckets that requests in flight created in the
 /// meantime.
 const ROUNDS_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Removal {
     Done,
-    /// `bucket` is the one that has to stay.
+    /// The user was not removed. `bucket` names the bucket that cannot be deleted, if that is the reason.
     Refused {
         bucket: Option<String>,
         refusal: Refusal,
@@ -56,7 +56,7 @@ impl MetadataClient {
             return Ok(refused);
         }
         self.set_enabled(&record, false).await?;
-        // Check again: from here on, only unfinished requests can create or lock anything.
+        // Check again: now that the user is disabled, only requests in flight can create or lock anything.
         if let Some(refused) = self.first_refusal(user, with_files).await? {
             self.set_enabled(&record, record.enabled).await?;
             return Ok(refused);

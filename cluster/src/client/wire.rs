@@ -4,7 +4,7 @@ use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::outcome::Outcome;
 
-/// PROPOSE; the command's bytes follow.
+/// The request of `PROPOSE`. The command's bytes follow it.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("propose request")]
 pub struct ProposeRequest {
@@ -21,26 +21,26 @@ pub enum ProposeAnswer {
     NotLeader { leader: Option<NodeId> },
 }
 
-/// READ_INDEX.
+/// The request of `READ_INDEX`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("read index request")]
 pub struct ReadIndexRequest {
     pub group: GroupId,
 }
 
-/// A state that includes this entry contains everything acknowledged before the request.
+/// The index of a log entry. A state that includes this entry contains everything acknowledged before the request.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("read index answer")]
 pub struct ReadIndexAnswer {
     pub index: u64,
 }
 
-/// VIEW_OPEN.
+/// The request of `VIEW_OPEN`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("open view request", version = 2)]
 pub struct OpenViewRequest {
     pub group: GroupId,
-    /// The owner that the view is about; refused if the group does not decide for that owner.
+    /// The owner whose records will be read. The request is refused if the group does not hold that owner.
     pub owner: Option<OwnerKey>,
 }
 
@@ -50,7 +50,7 @@ pub struct OpenViewAnswer {
     pub view: u64,
 }
 
-/// VIEW_GET.
+/// The request of `VIEW_GET`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("get request")]
 pub struct GetRequest {
@@ -64,7 +64,7 @@ pub struct GetAnswer {
     pub value: Option<Vec<u8>>,
 }
 
-/// VIEW_SCAN: `from ≤ key < to`, backwards if `reverse`.
+/// The request of `VIEW_SCAN`, for `from ≤ key < to`, backwards if `reverse`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("scan request")]
 pub struct ScanRequest {
@@ -89,7 +89,7 @@ pub struct Pair {
     pub value: Vec<u8>,
 }
 
-/// VIEW_CLOSE; the answer is empty.
+/// The request of `VIEW_CLOSE`. The answer is empty.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("close view request")]
 pub struct CloseViewRequest {

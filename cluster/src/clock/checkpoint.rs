@@ -1,5 +1,5 @@
-//! The file `clock` of a disk: the last time that its node relied on, by which a jump across a restart is noticed.
-//! It is overwritten in place, within one sector. One that cannot be read counts as missing.
+//! The file `clock` of a disk: the last time that its node relied on, by which a jump across a restart is noticed. It
+//! is overwritten in place, within one sector. A file that cannot be read counts as missing.
 //!
 //! file = magic "ONGGICLK" ‖ version u8 ‖ time i64 ‖ jump i64 ‖ waited i64 ‖ crc32 of the above; big endian, in ms.
 

@@ -1,7 +1,9 @@
-//! Decides which time it is, from this machine's clock, its running time, and the clocks of the other machines.
-//! Pure. Times are kept as *bases*, a time minus the running time, so they advance without the wall clock.
-//! Invariant: the earliest time jumps ahead only with a majority of the machines, after a wait, on the operator's word,
-//! or by at most half an hour at the start of the only machine.
+//! Estimates the current time from this machine's wall clock, its monotonic running time, and the clocks of the other
+//! machines. The code is pure. Times are kept as *bases*, a time minus the running time, so they advance without the
+//! wall clock.
+//!
+//! Invariant: the earliest time jumps ahead only with a majority of the machines, after a wait, on the operator's
+//! confirmation, or by at most half an hour at the start of the only machine.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +12,14 @@ use crate::id::HostId;
 const DAY_MS: i64 = 86_400_000;
 /// A difference this small is noise of the measurement.
 const NOISE_MS: i64 = 1_000;
-/// Clocks that differ by no more agree.
+/// The largest difference at which two clocks still agree.
 const AGREE_MS: i64 = 10_000;
-/// A machine whose clock is off by more serves no clients. Their signatures would be refused, too.
+/// A machine whose clock is off by more than this serves no clients. Their signatures would be refused too.
 pub const FAR_OFF_MS: u64 = 15 * 60_000;
-/// The age of a checkpoint, and a reboot. A longer time switched off cannot be told from a clock that jumped.
+/// The longest gap that is accepted as downtime: the age of a checkpoint plus a reboot. Longer downtime cannot be
+/// distinguished from a clock that jumped.
 const RESTART_MS: i64 = 30 * 60_000;
-/// A machine that has heard no other for so long is on its own.
+/// A machine that has had no answer from another for this long falls back to its own clock.
 const ALONE_AFTER_MS: i64 = 30_000;
 /// 2025-01-01, before the first release. A clock that shows less was reset, whatever other clocks show.
 const PLAUSIBLE_FROM_MS: i64 = 1_735_689_600_000;
@@ -24,19 +27,22 @@ const PLAUSIBLE_FROM_MS: i64 = 1_735_689_600_000;
 /// The true time is between these two. They are equal unless a clock is in doubt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
-    /// Decides what is deleted or unlocked.
+    /// The lower bound, which decides what is deleted or unlocked.
     pub earliest_ms: u64,
-    /// Dates what is written, so that it is not deleted early, and decides which grants have expired.
+    /// The upper bound. It dates what is written, so that it is not deleted early, and decides which grants have
+    /// expired.
     pub latest_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockStatus {
-    /// The time is known, and this machine's clock is so far ahead of it.
+    /// The time is known, and this machine's clock is `ahead_ms` ahead of it.
     Known { ahead_ms: i64 },
-    /// This machine's clock jumped, and no other machine says whether that is right. It is followed after `wait_ms`.
+    /// This machine's clock jumped, and no other machine can confirm the new time. The jump is accepted after
+    /// `wait_ms`.
     Jumped { ahead_ms: i64, wait_ms: u64 },
-    /// The machines that answer disagree, and have no majority. This clock is so far ahead of the farthest one.
+    /// The machines that answer disagree, and have no majority. This machine's clock is `ahead_ms` ahead of the
+    /// farthest one.
     Disputed { ahead_ms: i64 },
 }
 
@@ -46,7 +52,7 @@ impl ClockStatus {
     }
 }
 
-/// This machine's two clocks, read together.
+/// This machine's monotonic and wall clocks, read together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub running_ms: i64,
@@ -59,7 +65,7 @@ impl Moment {
     }
 }
 
-/// The answer of another machine, as bases of this one.
+/// The times that another machine reported, converted to bases of this machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub host: HostId,
@@ -67,7 +73,7 @@ pub(super) struct Reading {
     pub agreed: Option<i64>,
 }
 
-/// A jump of this machine's clock that is not followed yet.
+/// A jump of this machine's clock that is not accepted yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Jump {
     pub by_ms: i64,
@@ -80,13 +86,13 @@ impl Jump {
         (whole_ms - self.waited_ms).max(0)
     }
 
-    /// Whether a clock that is `ahead_ms` ahead has not gone back on this jump.
+    /// Returns whether a clock that is `ahead_ms` ahead still shows this jump, and has not reverted it.
     fn stands(self, ahead_ms: i64) -> bool {
         self.by_ms.signum() == ahead_ms.signum() && ahead_ms.abs() >= self.by_ms.abs() - NOISE_MS
     }
 }
 
-/// What outlasts a restart.
+/// The part of the estimate that is saved across a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     pub time_ms: i64,
@@ -101,7 +107,8 @@ pub(super) struct Estimate {
     agreed: Option<i64>,
     /// The time of the checkpoint that the base comes from. The machine may have been switched off since.
     resumed_ms: Option<i64>,
-    /// What was taken for time switched off. It may have been a wrong clock, which can take it back.
+    /// The time that was accepted as downtime. It may have been a wrong clock, so the clock may go back by this much
+    /// without a wait.
     off_ms: i64,
     /// Running time of the last update.
     updated_ms: i64,
@@ -113,7 +120,7 @@ enum Source {
     Own {
         jump: Option<Jump>,
     },
-    /// The time is up to `doubt_ms` after the base.
+    /// The base comes from the other machines. The true time is up to `doubt_ms` after it.
     Machines {
         heard_ms: i64,
         doubt_ms: i64,
@@ -121,7 +128,7 @@ enum Source {
 }
 
 impl Estimate {
-    /// Begins at running time 0.
+    /// Creates an estimate from the wall clock at running time 0.
     pub fn new(wall_ms: i64) -> Self {
         let source = Source::Own { jump: None };
         Self {
@@ -195,7 +202,8 @@ impl Estimate {
         self.source = Source::Own { jump: None };
     }
 
-    /// Takes the answers of the others of so many `machines`.
+    /// Updates the estimate with the readings of the other machines. `machines` is the number of all machines,
+    /// including this one.
     pub fn update(&mut self, now: Moment, machines: usize, others: &[Reading]) {
         let passed_ms = (now.running_ms - self.updated_ms).max(0);
         self.updated_ms = now.running_ms;
@@ -209,7 +217,8 @@ impl Estimate {
         }
     }
 
-    /// Returns `false` if no machine has a plausible time.
+    /// Derives the time from the clocks of all machines that answered. Returns `false` if no machine has a plausible
+    /// time.
     fn follow_machines(&mut self, now: Moment, machines: usize, others: &[Reading]) -> bool {
         let is_plausible = |base: &i64| base + now.running_ms >= PLAUSIBLE_FROM_MS;
         let mut walls: Vec<i64> =
@@ -218,8 +227,8 @@ impl Estimate {
         let agreed: Vec<i64> =
             others.iter().filter_map(|other| other.agreed).chain(self.agreed).filter(is_plausible).collect();
         let majority = machines / 2 + 1;
-        // A majority says that it is at least `from`, and a majority that it is at most `to`.
-        // Clocks that are wrong in different ways are no majority.
+        // A majority says that the time is at least `from`, and a majority that it is at most `to`. Clocks that are
+        // wrong in different ways are no majority.
         let has_majority = walls.windows(majority).any(|near| near[majority - 1].abs_diff(near[0]) <= FAR_OFF_MS);
         let bounds = has_majority.then(|| (walls[walls.len() - majority], walls[majority - 1]));
         let (earliest, latest, is_agreed) = match (bounds, span(&agreed), span(&walls)) {
@@ -271,7 +280,7 @@ impl Estimate {
             waited_ms: jump.waited_ms + passed_ms,
             ..jump
         });
-        // A store that began with a clock that was reset has nothing better.
+        // A store that first started with a reset clock has no better time than the new one.
         let was_reset = self.base + now.running_ms < PLAUSIBLE_FROM_MS;
         let is_due = jump.wait_ms() == 0 && (now.wall_ms >= PLAUSIBLE_FROM_MS || was_reset);
         if is_due {

@@ -1,5 +1,5 @@
-//! Keeps the cluster clock of a node up to date: asks the other hosts for their time, and saves checkpoints.
-//! Owns: the schedule of both, and the call `CLOCK`. Before format level 3, `PING` gives a host's wall clock.
+//! Keeps the cluster clock of a node up to date: regularly asks the other hosts for their time with the call `CLOCK`,
+//! and saves checkpoints. Before format level 3, `PING` returns a host's wall clock.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,9 +25,9 @@ use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handlers, Method, Payload, Peers};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A reading is wrong by up to half of this.
+/// The timeout for asking a host. A reading is wrong by up to half of this.
 const CALL_LIMIT: Duration = Duration::from_secs(1);
-/// After a restart, the time since the last checkpoint looks like time that the machine was switched off.
+/// How often a checkpoint is saved. After a restart, the time since the last checkpoint looks like downtime.
 const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60_000;
 /// A checkpoint is saved at once if the time has moved by more than this.
 const MOVED_MS: i64 = 10_000;
@@ -36,7 +36,7 @@ const MOVED_MS: i64 = 10_000;
 #[record("time of a host")]
 struct TimeAnswer {
     wall_ms: u64,
-    /// What a majority last agreed on, plus the running time since.
+    /// The time that a majority last agreed on, plus the running time since.
     agreed_ms: Option<u64>,
 }
 
@@ -84,7 +84,7 @@ impl ClockSync {
         handlers.with(Method::PING, ping).with(Method::CLOCK, answering(|answer| answer.to_bytes()))
     }
 
-    /// A disk that hangs holds up neither the questions nor the stop.
+    /// Polls the other hosts and saves checkpoints until stopped. A hung disk delays neither the polling nor the stop.
     pub async fn run(self, kind: DiskKind, stop: CancellationToken) {
         let mut saved = None;
         let work = async { tokio::join!(biased; self.keep_asking(), self.keep_saving(kind, &mut saved)) };
@@ -96,7 +96,7 @@ impl ClockSync {
         }
     }
 
-    /// One node of a host asks for all of them.
+    /// Polls the other hosts regularly. Only one node of a host does so in each interval.
     async fn keep_asking(&self) {
         loop {
             sleep(INTERVAL).await;
@@ -107,7 +107,7 @@ impl ClockSync {
         }
     }
 
-    /// Asks each other host that is up.
+    /// Asks each other host that is up for its time, and updates the estimate.
     pub async fn update(&self) {
         let asked_at = Some(self.clock.machine.now());
         self.clock.with(|shared, _| shared.asked_at = asked_at);
@@ -142,7 +142,7 @@ impl ClockSync {
             false => TimeAnswer { wall_ms: u64::from_be_bytes(answer[..].try_into().ok()?), agreed_ms: None },
         };
         let base = |ms: u64| signed(ms) - (asked_ms + took_ms / 2);
-        // A process that was paused finds an answer after its limit.
+        // Discard a late answer, which a process that was paused can still receive after the timeout.
         (took_ms <= millis(CALL_LIMIT)).then(|| Reading {
             host,
             wall: base(answer.wall_ms),
@@ -184,7 +184,8 @@ impl Saved {
         now.running_ms - self.running_ms >= CHECKPOINT_INTERVAL_MS
     }
 
-    /// An idle hard disk keeps an old checkpoint, so that it can sleep. After a crash, that only delays expiry.
+    /// Returns whether a new checkpoint must be saved. An idle hard disk keeps an old one, so that it can sleep. After
+    /// a crash, that only delays expiry.
     fn is_outdated(self, now: Self, kind: DiskKind) -> bool {
         let (before, after) = (self.checkpoint, now.checkpoint);
         let moved_ms = after.time_ms - before.time_ms - (now.running_ms - self.running_ms);

@@ -23,7 +23,7 @@ pub struct ClusterOptions {
     /// Node numbers are never reused, even after the node's disk was lost.
     pub node: NodeId,
     pub host: ThisHost,
-    /// Newest format level that this node can write. Only tests set another one than the release's.
+    /// Newest format level that this node can write. Only tests set a level other than the release's.
     pub newest_level: Level,
     /// Raft groups that share the owners' key space, besides the system group. This is their number when the cluster is
     /// created, and splits add more. 16 are enough to spread over a handful of nodes before the first split, and few
@@ -37,31 +37,32 @@ pub struct ClusterOptions {
     /// 300,000, or 5,000 a second, are a third of what one group can do on a machine with two cores
     /// (docs/reference/performance.md).
     pub group_operations_max: u64,
-    /// An upload or a backup that ends sooner causes no split.
+    /// How long the load must last before a group is split. An upload or a backup that ends sooner causes no split.
     pub split_after: Duration,
     pub spread_buckets: SpreadBuckets,
     /// Bodies up to this size are part of the command, which needs one sync and no chunk.
     pub inline_bytes_max: u32,
     /// Size of every chunk of a blob except the last one.
     pub chunk_bytes: u32,
-    /// Bodies that were acknowledged and still send a slow replica its last chunks. Each holds two chunks. Beyond that,
-    /// slow replicas are left to repair immediately.
+    /// The most acknowledged bodies that may still be sending their last chunks to a slow replica. Each holds two
+    /// chunks. Beyond that, slow replicas are left to repair immediately.
     pub background_bodies_max: usize,
-    /// Blobs are divided into shards only if these have at least this size, that of a block with one checksum. Smaller ones
-    /// would need more operations of the disks than copies.
+    /// The smallest shard, which is the size of a block with one checksum. Smaller blobs are replicated, because their
+    /// shards would need more disk operations than copies.
     pub shard_bytes_min: u64,
-    /// The node that leads the system group creates volumes for it, and each node chooses among them by its own.
+    /// The erasure code. The leader of the system group creates volumes for its own setting, and each node chooses
+    /// among those volumes by its own setting.
     pub code: Code,
-    /// The node that leads the system group puts it on record for all.
+    /// How many failures to tolerate. The leader of the system group records its own setting for all nodes.
     pub tolerance: Tolerance,
-    /// `None`: the data directory counts as a disk of its own.
+    /// The device of the data directory. With `None`, the directory counts as a separate disk.
     pub device: Option<Device>,
     pub disk_kind: DiskKind,
-    /// Proposals in progress on this node, for all groups together. Further ones are refused as `Overloaded`. Each
-    /// holds its command, so 4,096 of 32 KiB take 128 MiB.
+    /// The most proposals in progress on this node, for all groups together. Further ones are refused as `Overloaded`.
+    /// Each holds its command, so 4,096 of 32 KiB take 128 MiB.
     pub proposals_in_flight_max: usize,
-    /// How long unnamed chunks are kept. This must be longer than an upload takes from its last byte to its commit, and
-    /// longer than a read takes that began before the deletion.
+    /// How long unreferenced chunks are kept. This must be longer than an upload takes from its last byte to its
+    /// commit, and longer than a read takes that began before the deletion.
     pub sweep_grace: Duration,
     /// Interval for comparing the chunk index with the references.
     pub sweep_interval: Duration,
@@ -73,7 +74,7 @@ pub struct ClusterOptions {
     /// How long users' drives keep data that is not current.
     pub trees: TreeRetention,
     pub raft: RaftOptions,
-    /// `None`: bodies are stored as they are.
+    /// Encryption at rest. With `None`, bodies are stored unencrypted.
     pub encryption: Option<EncryptionOptions>,
 }
 
@@ -122,10 +123,10 @@ pub(super) fn check(options: &ClusterOptions) -> Result<()> {
     Err(Error::new(ErrorKind::Internal, wrong))
 }
 
-/// A group costs a task and a tick on every node that has it.
+/// The most groups. Each costs a task and a tick on every node that has it.
 const GROUPS_MAX: u32 = 4096;
 
-/// The size of a block of an extent.
+/// The smallest chunk size, which is one block of an extent.
 const CHUNK_BYTES_MIN: u32 = 64 * 1024;
 
 // How this node reaches the others of its cluster, and is reached by them.
@@ -135,7 +136,7 @@ pub type Serve = Box<dyn FnOnce(Handlers) -> Result<()> + Send>;
 
 pub struct ClusterNetwork {
     pub peers: Peers,
-    /// Kept up to date from the system group.
+    /// The addresses of the other nodes, kept up to date from the system group.
     pub addresses: AddressBook,
     pub serve: Serve,
 }

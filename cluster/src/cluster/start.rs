@@ -1,7 +1,7 @@
-//! Starts a node, alone or in a cluster. Owns: the order. First the groups on this disk are opened, and then other
-//! nodes may call. Only then does this node wait for them, because each node of a cluster that starts as a whole needs
-//! answers from a majority of the others. Background work begins last. A waiting node can already be asked for its
-//! status, and for whom it waits.
+//! Starts a node, alone or in a cluster. First the groups on this disk are opened, and then other nodes may call. Only
+//! then does this node wait for them, because each node of a cluster that starts as a whole needs answers from a
+//! majority of the others. Background work begins last. A waiting node already reports its status, and which nodes it
+//! waits for.
 
 pub(crate) mod background;
 
@@ -109,7 +109,8 @@ impl OpenMember {
         &self.cluster
     }
 
-    /// Returns when this node can serve requests. Without an answer from a majority it waits, however long that takes.
+    /// Waits until this node can serve requests, and starts its background work. Without an answer from a majority it
+    /// waits indefinitely.
     pub async fn take_place(self) -> Result<Cluster> {
         let Self { cluster, starting } = self;
         let level = starting.level.clone();
@@ -125,7 +126,8 @@ impl OpenMember {
     }
 }
 
-/// Returns the reason if this node has lost acknowledged log entries, because it would otherwise wait for ever.
+/// Waits until this node turns out to have lost acknowledged log entries, and returns the reason. Without this check
+/// the start would wait for ever.
 async fn lost(cluster: &Cluster) -> String {
     loop {
         tokio::time::sleep(LOSS_POLL).await;
@@ -135,8 +137,8 @@ async fn lost(cluster: &Cluster) -> String {
     }
 }
 
-/// If the cluster has become too new for this release, this error is returned instead of any other that it causes,
-/// because the operator has to know it.
+/// Runs `work`, but fails as soon as the cluster's format level is too new for this release. That error takes
+/// precedence over any other that it causes, because the operator has to know it.
 async fn unless_outgrown<T>(level: &FormatLevel, work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
         biased;
@@ -153,7 +155,8 @@ async fn unless_outgrown<T>(level: &FormatLevel, work: impl Future<Output = Resu
 const PLACEMENT_POLL: Duration = Duration::from_millis(50);
 
 impl Starting {
-    /// Returns the task that manages this node's groups from then on.
+    /// Waits until this node knows the placement and has opened its groups. Returns the task that manages this node's
+    /// groups from then on.
     pub async fn take_place(&self) -> Result<LocalGroups> {
         let residents = LocalGroups::new(self.parts.clone());
         if self.founds {
@@ -183,7 +186,8 @@ impl Starting {
         Ok(())
     }
 
-    /// Also announces the address of this node to the others if necessary. They may refuse it permanently.
+    /// Waits for the first placement, and announces this node's address to the others if necessary. Fails if they
+    /// refuse the address permanently.
     async fn hear_of_cluster(&self) -> Result<Placement> {
         let Some(announcement) = &self.announcement else { return self.first_placement().await };
         tokio::select! {
@@ -193,7 +197,7 @@ impl Starting {
         }
     }
 
-    /// Returns the current placement. A new member knows nothing until the system group's leader has sent it the
+    /// Waits for the current placement. A new member knows nothing until the system group's leader has sent it the
     /// records, and one that was away may be far behind.
     async fn first_placement(&self) -> Result<Placement> {
         let node = self.options.node;
@@ -214,7 +218,7 @@ impl Starting {
     }
 }
 
-/// Returns the function by which this node joins the placement of a volume when it has everything.
+/// Returns the callback with which this node joins the placement of a volume once it has all of the volume's data.
 fn join_placement(parts: &Parts) -> JoinPlacement {
     let (node, metadata) = (parts.node, parts.metadata.clone());
     Arc::new(move |number, seen| {
@@ -234,7 +238,7 @@ fn join_placement(parts: &Parts) -> JoinPlacement {
     })
 }
 
-// Tells the data path which nodes have which bytes, whenever that changes.
+// Publishes a new replica map to the data path whenever the placement changes.
 
 pub(crate) async fn follow_replicas(
     mut placement: PlacementView,
@@ -264,9 +268,8 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
         .with_new_blobs_in(|volume| placement.volumes.get(&volume).is_some_and(&takes_new_blobs))
 }
 
-// A node that is starting. All of its components are created before any of them runs.
-// Owns: how they are connected.
-// Does not own: waiting for the cluster (`place`), and the background work (`background`).
+// A node that is starting. All of its components are created and connected here before any of them runs. `background`
+// starts the background work.
 
 pub(crate) struct Starting {
     pub options: ClusterOptions,
@@ -323,9 +326,9 @@ impl Starting {
         };
         let groups = GroupSet::open(group_options, if may_found { Opening::Found } else { Opening::Join }).await?;
         let known = read_placement(groups.system()).await?;
-        // This is only allowed while no other node decides, because then the records here are complete. In a cluster of
-        // several nodes, the records on this disk may be out of date. A group that is missing here may have moved away,
-        // and would exist twice if it were created again.
+        // Founding is only allowed while this node is the only voter, because then the records here are complete. In a
+        // cluster of several nodes, the records on this disk may be out of date. A group that is missing here may have
+        // moved away, and would exist twice if it were created again.
         let decides_alone = groups.system().voters().into_iter().eq([options.node]);
         let founds = may_found && decides_alone && !known.as_ref().is_some_and(Placement::is_on_record);
         let (publisher, placement) = PlacementPublisher::new(known.unwrap_or_else(Placement::unknown));
@@ -355,7 +358,7 @@ impl Starting {
             disk: engine.disk().health().clone(),
             chunks: engine.chunk_store().clone(),
             metadata: engine.metadata_store().clone(),
-            // Ids of blobs have their age, which the sweep goes by.
+            // Use the cluster clock, because blob ids contain their creation time, on which the sweep relies.
             environment: Environment { clock: Arc::new(clock), ..environment.clone() },
             peers: parts.peers.clone(),
             replicas: replica_watch,

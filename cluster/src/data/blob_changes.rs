@@ -1,6 +1,5 @@
-//! Tells the data path what `apply` has changed about the blobs of a group.
-//! Owns: the only channel from the state machine to the data path.
-//! Does not own: durability. After a restart, the passes over the index and the records find what was lost.
+//! The only channel from the state machine to the data path. It reports what `apply` has changed about the blobs of a
+//! group. The queues are not durable: after a restart, the passes over the index and the records find what was lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,13 +46,13 @@ impl BlobQueues {
 }
 
 impl BlobChanges {
-    /// Nothing refers to these blobs.
+    /// Reports blobs that have lost their last reference.
     pub fn freed(&self, blobs: Vec<BlobId>) {
         self.freed.send(blobs);
     }
 
-    /// These blobs have got their first reference, in a group of several nodes. Each node checks whether it has all
-    /// chunks. For blobs in volumes, the writer tells the holders that lack some.
+    /// Reports blobs that got their first reference, in a group of several nodes. Each node then checks whether it has
+    /// all chunks. Blobs in volumes are skipped, because their writer notifies the holders that lack chunks.
     pub fn referenced(&self, mut blobs: Vec<BlobLayout>) {
         blobs.retain(|layout| layout.blob.volume().is_none());
         if !blobs.is_empty() {
@@ -61,7 +60,7 @@ impl BlobChanges {
         }
     }
 
-    /// A snapshot has replaced all records of the group, so it is not known which blobs they refer to.
+    /// Reports that a snapshot has replaced all records of the group, so it is not known which blobs they refer to.
     pub fn replaced(&self, group: GroupId) {
         self.passes.request(group);
     }
@@ -82,7 +81,8 @@ pub struct BlobLayout {
 pub type StoredChunk = (u32, u32);
 
 impl BlobLayout {
-    /// Returns the layout of a body whose record has this size. An encrypted one is stored with its tags.
+    /// Returns the layout of a body whose record has this size. An encrypted body is stored with its tags, and so is
+    /// larger.
     pub fn of_body(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
         Self { blob, bytes: stored_bytes(blob, bytes), chunk_bytes }
     }
@@ -96,7 +96,8 @@ impl BlobLayout {
         Ok(self)
     }
 
-    /// Returns the layout of one shard, which is stored like a blob of its own, or the same for `None`.
+    /// Returns the layout of one shard, which is stored like a separate blob. For `None`, returns the layout of the
+    /// whole blob.
     pub fn part(&self, shard: Option<u8>, data_shards: u8) -> Self {
         let Some(number) = shard else { return *self };
         let (last, chunk_bytes) = (self.chunks() - 1, shard_bytes(self.chunk_bytes, data_shards));

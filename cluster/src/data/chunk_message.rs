@@ -1,5 +1,6 @@
-//! Encoding of the calls that transfer chunks between nodes (docs/internals/volumes.md).
-//! Owns: the format, and the checksum that ties an answer to its request.
+//! Encoding of the calls that transfer chunks between nodes (docs/internals/volumes.md), with a checksum that ties an
+//! answer to its request.
+//!
 //! Invariant: a decoded payload is the one that the other node sent, under the same ID.
 
 use std::ops::Range;
@@ -14,7 +15,7 @@ use crate::peer::{Payload, Way, concatenate};
 
 /// The version that this release writes and reads. A newer release also writes it until all nodes know the next one.
 const VERSION: u8 = 1;
-/// End of a read that goes to the end of the chunk.
+/// The encoded `end` of a read that extends to the end of the chunk.
 const TO_THE_END: u32 = u32::MAX;
 
 /// A piece of a chunk to read.
@@ -22,7 +23,7 @@ const TO_THE_END: u32 = u32::MAX;
 pub struct ChunkPiece {
     pub chunk: ChunkId,
     pub start: u32,
-    /// `None`: the end of the chunk, wherever that is.
+    /// The end of the range, or `None` for the end of the chunk.
     pub end: Option<u32>,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Since the start of this node.
+/// Statistics of replication since the start of this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicationStatus {
     /// Replicas that were left out of a write because they were down, slow, full or failed. Repair completes them.
@@ -23,7 +23,7 @@ pub struct ReplicationStatus {
     pub repair: RepairStatus,
 }
 
-/// Since the start of this node.
+/// Statistics of repair since the start of this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairStatus {
     /// Blobs and chunks that wait for a check or are being repaired.
@@ -38,7 +38,7 @@ pub struct RepairStatus {
     pub given_up: u64,
     /// Passes that compared all records of a group with the chunks here.
     pub passes: u64,
-    /// Missing data that the last passes found, and that is not fetched yet.
+    /// Missing data that the last passes found, and that has not been fetched yet.
     pub blobs_left: u64,
     pub bytes_left: u64,
 }
@@ -109,7 +109,7 @@ impl Counters {
         self.given_up.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Omits values that are not counted, but determined when they are asked for.
+    /// Returns the counted values. Fields that are not counters are 0, for the caller to fill in.
     pub fn status(&self) -> ReplicationStatus {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         ReplicationStatus {
@@ -131,8 +131,7 @@ impl Counters {
     }
 }
 
-// Measures the average rate per second over a short window.
-// Owns: removing what is older than the window. The caller supplies the time.
+// Measures the average rate per second over a short sliding window. The caller supplies the time.
 
 /// Long enough for a steady value when chunks arrive only now and then.
 const WINDOW_SECONDS: usize = 10;
@@ -171,7 +170,7 @@ impl RateMeter {
         recent.map(|second| second.count).sum::<u64>() / elapsed.min(WINDOW_SECONDS as u64)
     }
 
-    /// Starts at 1, because 0 marks an unused slot.
+    /// Returns the number of the second that contains `now`. It starts at 1, because 0 marks an unused slot.
     fn number(&self, now: Instant) -> u64 {
         now.duration_since(self.started).as_secs() + 1
     }

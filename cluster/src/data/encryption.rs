@@ -1,7 +1,8 @@
-//! Encryption of bodies: AES-256-GCM over segments, with a key of its own for each blob, which is derived from the
-//! cluster's master key, the object's or the client's, and the blob's id (docs/s3/encryption.md). Of a blob of chunks,
-//! only what a restore does not change counts (`BlobId::lasting`).
-//! Does not own: which bodies are encrypted (the caller, `EncryptionOptions`).
+//! Encryption of bodies: AES-256-GCM over segments (docs/s3/encryption.md). Each blob has its own key, which is derived
+//! from the blob's id and from the cluster's master key, the object's key or the client's key. For a chunked blob, only
+//! the part of the id that a restore does not change is used (`BlobId::lasting`). The caller and `EncryptionOptions`
+//! decide which bodies are encrypted.
+//!
 //! Invariant: the key of a blob is used for one body only, because no other body ever gets the id. No byte is returned
 //! unless the tag of its segment matched.
 
@@ -25,14 +26,15 @@ use crate::id::BlobId;
 use crate::metadata::master_keys::MasterKeys;
 use crate::metadata::object::CustomerKeyCheck;
 
-/// Older releases would take the id of an encrypted blob for that of a plain one from the future.
+/// The format level that encryption needs. Older releases would mistake the id of an encrypted blob for that of a plain
+/// one from the future.
 const LEVEL: Level = Level(2);
 
 const TAG_BYTES: u64 = 16;
 /// Plain bytes of each segment but the last. With its tag, a segment fills one block of an extent.
 const SEGMENT_BYTES: u64 = (64 << 10) - TAG_BYTES;
 
-/// So many segments are encrypted into one buffer, which is used again.
+/// How many segments are encrypted into one pooled buffer.
 const SEALED_TOGETHER: usize = 16;
 
 /// Returns how many bytes are stored for a body of this size. Records have the plain size.
@@ -44,7 +46,8 @@ fn sealed_bytes(plain_bytes: u64) -> u64 {
     plain_bytes.saturating_add(plain_bytes.div_ceil(SEGMENT_BYTES) * TAG_BYTES)
 }
 
-/// Segments cannot change places, and a body cannot be cut after one.
+/// Returns the nonce of a segment. It includes the number and whether it is the last, so segments cannot be reordered,
+/// and a body cannot be truncated unnoticed.
 fn nonce(segment: u64, is_last: bool) -> Nonce {
     let mut nonce = [0; NONCE_LEN];
     nonce[..8].copy_from_slice(&segment.to_be_bytes());
@@ -59,7 +62,7 @@ pub struct EncryptionOptions {
     pub is_for_all: bool,
 }
 
-/// The key from which those of blobs are derived. Never printed.
+/// The key from which the keys of blobs are derived. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DataKey(MasterKeys);
 
@@ -81,13 +84,13 @@ impl DataKey {
         Self((&mac(key, b"onggi customer data v1")).into())
     }
 
-    /// Returns the key of an object whose random key is sealed under a named one (SSE-KMS).
+    /// Wraps the random key of an object, which is stored encrypted under a named key (SSE-KMS).
     pub(crate) fn of_object(key: &[u8; 32]) -> Self {
         Self(key.into())
     }
 
-    /// Returns what is stored to recognize the key. Its mac has nothing in common with the keys of blobs, because their ids
-    /// are shorter than this message.
+    /// Returns the check value that is stored to recognize the key. Its MAC cannot equal the key of a blob, because
+    /// blob ids are shorter than this message.
     pub fn check_with(&self, salt: [u8; 16]) -> CustomerKeyCheck {
         CustomerKeyCheck { salt, mac: mac(&self.0.current(), &[&b"onggi key check"[..], &salt].concat()) }
     }
@@ -129,7 +132,7 @@ impl Encryption {
     }
 }
 
-/// Encrypts one body. Its bytes wait here until some segments are complete, and the id of the blob is final.
+/// Encrypts one body. Its bytes are buffered here until several segments are complete, and the id of the blob is final.
 pub struct Sealer {
     key: DataKey,
     blob_key: Option<LessSafeKey>,
@@ -148,7 +151,8 @@ impl Sealer {
         self.waiting.push_back(plain);
     }
 
-    /// Returns the next segments, once it is known whether the last one is among them. `blob` must be the same in all calls.
+    /// Encrypts and returns the next segments, once it is known whether the last one is among them. `blob` must be the
+    /// same in all calls.
     pub fn next(&mut self, blob: BlobId, has_ended: bool) -> Result<Option<Bytes>> {
         let bytes = self.waiting_bytes.min(SEALED_TOGETHER * SEGMENT_BYTES as usize);
         if bytes == 0 || bytes == self.waiting_bytes && !has_ended {
@@ -182,18 +186,19 @@ impl Sealer {
 pub struct Opener {
     key: LessSafeKey,
     blob: BlobId,
-    /// Nothing says under which master key a body was written, so these are tried next, from the last one.
+    /// Earlier master keys, which are tried from the end if decryption fails. Nothing records under which master key a
+    /// body was written.
     earlier: Vec<[u8; 32]>,
     /// Plain size of the whole body.
     bytes: u64,
     range: Range<u64>,
     segment: u64,
-    /// The beginning of that segment.
+    /// The bytes of the current segment that have arrived so far.
     partial: Vec<u8>,
 }
 
 impl Opener {
-    /// `range` is within `bytes`, and not empty.
+    /// Prepares to decrypt `range`, which must be within `bytes` and not empty.
     pub fn new(key: &DataKey, blob: BlobId, bytes: u64, range: Range<u64>) -> Self {
         let mut earlier = key.0.all();
         earlier.reverse();
@@ -201,14 +206,15 @@ impl Opener {
         Self { key, blob, earlier, bytes, segment: range.start / SEGMENT_BYTES, range, partial: Vec::new() }
     }
 
-    /// Returns the stored bytes that `open_all` must get, in order.
+    /// Returns the range of stored bytes that `open_all` must get, in order.
     pub fn stored_range(&self) -> Range<u64> {
         let start = self.range.start / SEGMENT_BYTES * SEGMENT_BYTES;
         sealed_bytes(start)..sealed_bytes(self.range.end.next_multiple_of(SEGMENT_BYTES).min(self.bytes))
     }
 
-    /// Returns the plain bytes, which end after an error. They take over the permits of the stored ones, whose buffer is used
-    /// for the next piece while it is still in the processor's cache. Another thread would lose that, and gains nothing.
+    /// Decrypts a stream of stored pieces. The result ends after an error. Each plain piece takes over the memory
+    /// permit of its stored piece, whose buffer is reused for the next piece while it is still in the processor's
+    /// cache. Decrypting on another thread would lose that, and gain nothing.
     pub(super) fn open_all(self, stored: PieceStream) -> ContentStream {
         let plain = stream::try_unfold((self, stored), async |(mut opener, mut stored)| {
             let Some(Piece { bytes, permit }) = stored.try_next().await? else { return Ok(None) };
@@ -217,7 +223,7 @@ impl Opener {
         Box::pin(plain.try_filter(|piece| ready(!piece.is_empty())))
     }
 
-    /// Returns the plain bytes of the range in the segments that end in this piece, which may be none.
+    /// Decrypts the segments that end in this piece, and returns their bytes within the range, which may be none.
     fn open(&mut self, mut piece: &[u8]) -> Result<Bytes> {
         let first = self.segment * SEGMENT_BYTES;
         let (mut plain, mut opened) = (Buffer::new(self.partial.len() + piece.len()), 0);
@@ -238,7 +244,7 @@ impl Opener {
                     self.key = key_of_blob(&self.earlier.pop().ok_or_else(|| forged(self.segment))?, self.blob);
                 }
                 self.earlier.clear();
-                // A slow reader would keep this memory while it waits.
+                // Free the buffer, because a slow reader would keep this memory while it waits.
                 self.partial = Vec::new();
                 (opened, self.segment) = (opened + bytes, self.segment + 1);
             }

@@ -10,17 +10,17 @@ use onggi_storage_engine::env::{BUFFER_BYTES, Buffer};
 
 /// The low byte of the polynomial.
 const POLYNOMIAL: u8 = 0x1D;
-/// So much of both parity shards fits the vector registers of any processor.
+/// The width of one step. This much of both parity shards fits the vector registers of any processor.
 const REGISTERS_BYTES: usize = 64;
 
 /// The code of new large bodies, as the operator sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Code {
-    /// By the number of disks or hosts (`placement::volumes`).
+    /// The code is chosen by the number of disks or hosts (`placement::volumes`).
     #[default]
     Auto,
     Copies,
-    /// So many data shards, of `Code::DATA_SHARDS`, and two of parity.
+    /// This many data shards, within `Code::DATA_SHARDS`, and two parity shards.
     Shards(u8),
 }
 
@@ -76,7 +76,7 @@ pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
 fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes>; 2] {
     let mut parity = [Vec::new(), Vec::new()];
     let mut unread: Vec<Unread<'_>> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
-    // Pieces of the same size all fit the buffers that are used again, without a small rest.
+    // Equally sized pieces all fit the pooled buffers, and leave no small remainder.
     let piece_bytes = size.div_ceil(size.div_ceil(BUFFER_BYTES).max(1)).max(1);
     for start in (0..size).step_by(piece_bytes) {
         let bytes = piece_bytes.min(size - start);
@@ -97,10 +97,10 @@ fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes
     parity
 }
 
-/// The rest of a shard: of its current piece, and the later pieces. None is empty.
+/// The unread part of a shard: the rest of its current piece, and the later pieces. No piece is empty.
 type Unread<'a> = (&'a [u8], std::slice::Iter<'a, Bytes>);
 
-/// Takes the same number of bytes from each shard: as many as all have in one piece.
+/// Takes the same number of bytes from each shard: as many as are contiguous in all of them.
 fn next_columns<'a>(shards: &mut [Unread<'a>], bytes_max: usize) -> Vec<&'a [u8]> {
     for (piece, later) in shards.iter_mut().filter(|(piece, _)| piece.is_empty()) {
         *piece = later.next().map_or(&[][..], |next| next);
@@ -110,7 +110,7 @@ fn next_columns<'a>(shards: &mut [Unread<'a>], bytes_max: usize) -> Vec<&'a [u8]
     shards.iter_mut().filter_map(|(piece, _)| piece.split_off(..bytes)).collect()
 }
 
-/// `shards` begin with the last one.
+/// Computes the plain sum, and optionally the weighted sum, of `shards`, which must be in reverse order.
 fn sums<const HAS_WEIGHTED: bool>(shards: &[&[u8]], sum: &mut [u8], weighted: &mut [u8]) {
     let end = sum.len() - sum.len() % REGISTERS_BYTES;
     for at in (0..end).step_by(REGISTERS_BYTES) {
@@ -143,7 +143,8 @@ fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
     }
 }
 
-/// Returns the same columns of the shard `wanted` as `shards` have, each with its number. `None`: there are too few.
+/// Reconstructs a range of the shard `wanted` from the same range of other shards, each given with its number. Returns
+/// `None` if there are too few.
 pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Bytes> {
     let shards = shards.get(..usize::from(data))?;
     let numbers: Vec<u8> = shards.iter().map(|(number, _)| *number).collect();
@@ -179,7 +180,7 @@ fn horner<const BYTES: usize>(terms: &[Vec<&[u8]>], at: usize) -> [u8; BYTES] {
     sum
 }
 
-/// Returns by what each of these shards is multiplied, so that the sum is the one that is wanted.
+/// Returns the factor for each of these shards with which their sum is the shard `wanted`.
 fn factors(shards: &[u8], data: u8, wanted: u8) -> Option<Vec<u8>> {
     // Solve Σ xᵢ · row(shards[i]) = row(wanted), a system with one column for each shard and a last one for the result.
     let size = usize::from(data);
@@ -213,7 +214,7 @@ fn add(sum: &mut [u8], other: &[u8]) {
     sum.iter_mut().zip(other).for_each(|(sum, other)| *sum ^= other);
 }
 
-/// Written without branches, so that the compiler uses vector instructions.
+/// Multiplies each value by 2 in GF(2⁸). It has no branches, so that the compiler uses vector instructions.
 fn double(values: &mut [u8]) {
     for value in values {
         let overflow = ((*value as i8) >> 7) as u8;

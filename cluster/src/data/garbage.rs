@@ -1,12 +1,13 @@
-//! Frees the chunks of unreferenced blobs.
-//! Owns: the three ways to find them. Blobs that `apply` freed go when nobody reads them (`deleted`), and those of a volume
-//! that moved away when its new disks have them (`moved`). A slow pass over the chunk index finds the rest: blobs that were
-//! never referenced (refused commits, crashes), or whose removal got lost.
-//! Does not own: reclaiming the space (the chunk store's garbage collection).
-//! Invariant: the pass frees a blob only if the *current* state of its group had no reference to it, at a time when the blob
-//! was older than the grace period and not protected by `OpenBlobs`; or if this node has had no part in its volume or
-//! group for a grace period, the system group says so now, and the volume's new disks have it. A replica that lags knows fewer references than there
-//! are. A commit makes the reference before it is acknowledged, and blob IDs are never reused.
+//! Frees the chunks of unreferenced blobs, which are found in three ways. Blobs that `apply` freed are removed when
+//! nobody reads them (`deleted`), and those of a volume that moved away when its new disks have them (`moved`). A slow
+//! pass over the chunk index finds the rest: blobs that were never referenced (refused commits, crashes), or whose
+//! removal got lost. The chunk store's garbage collection then reclaims the space.
+//!
+//! Invariant: the pass frees a blob only if the *current* state of its group had no reference to it, at a time when the
+//! blob was older than the grace period and not protected by `OpenBlobs`; or if this node has had no part in its volume
+//! or group for a grace period, the system group says so now, and the volume's new disks have it. The state must be
+//! current because a replica that lags knows fewer references than there are. A commit makes the reference before it is
+//! acknowledged, and blob IDs are never reused.
 
 mod deleted;
 mod moved;
@@ -48,8 +49,8 @@ pub use queue::FreedQueue;
 pub struct SweepOptions {
     /// Interval for comparing the chunk index with the references.
     pub interval: Duration,
-    /// No pass begins earlier after the start, because nothing else protects blobs that were being written here before
-    /// it.
+    /// How long unreferenced chunks are kept. No pass begins sooner after the start, because nothing else protects
+    /// blobs that were being written here before it.
     pub grace: Duration,
 }
 
@@ -73,14 +74,16 @@ pub struct SweepStatus {
     pub waiting: u64,
 }
 
-/// Cheap to clone. The task shares it with those who ask for its status.
+/// Frees unreferenced blobs. Clones are cheap, and share the state between the task and callers that ask for its
+/// status.
 #[derive(Clone)]
 pub struct Sweeper {
     parts: Arc<SweeperParts>,
     departed: Departed<GroupId>,
-    /// A node may keep one shard of a volume when another one has left.
+    /// The volumes that have left this node, tracked by shard, because a node may keep one shard of a volume when
+    /// another has left.
     departed_volumes: Departed<(VolumeId, Option<u8>)>,
-    /// Since when each node has not said which blobs it reads.
+    /// For each node that fails to report which blobs it reads, the time since when it has failed.
     silent: Arc<Mutex<BTreeMap<NodeId, std::time::Instant>>>,
     counts: Arc<Counts>,
 }
@@ -121,17 +124,20 @@ struct Schedule {
 
 impl Schedule {
     fn new(options: SweepOptions, now: Instant) -> Self {
-        // This is not a whole interval, because a node that is stopped every night would never make a pass.
+        // The first pass does not wait a whole interval, because a node that is stopped every night would never make
+        // one.
         Self { options, due: now + options.grace + TICK, all_long_gone: now }
     }
 
-    /// The space of what has left is needed, especially on a disk that was getting full.
+    /// Schedules a pass for when a group or volume that has just left will have been gone for a grace period. Its space
+    /// is needed, especially on a disk that was getting full.
     fn something_left(&mut self, now: Instant) {
         self.all_long_gone = now + self.options.grace;
         self.due = self.due.min(self.all_long_gone + TICK);
     }
 
-    /// Blobs that were never referenced are old enough after a grace period, and should not wait for hours more.
+    /// Schedules a pass after one grace period. Blobs that were never referenced are old enough by then, and should not
+    /// wait for hours more on a full disk.
     fn disk_is_full(&mut self, now: Instant) {
         self.due = self.due.min(now + self.options.grace + TICK);
     }
@@ -139,7 +145,7 @@ impl Schedule {
     fn passed(&mut self, begun: Instant, now: Instant) {
         self.due = now + self.options.interval;
         if begun < self.all_long_gone {
-            // The pass was too early for what left last.
+            // The pass began too early to free the group or volume that left last.
             self.due = self.due.min(self.all_long_gone + TICK);
         }
     }
@@ -161,9 +167,9 @@ impl Sweeper {
 
     async fn make_passes(&self, stop: &CancellationToken) {
         let mut schedule = Schedule::new(self.parts.options, Instant::now());
-        // The position of a pass is not stored, so the next one starts again after a restart. That costs a look at the
-        // index and no I/O of chunks (ten million blobs take seven minutes). A stored position would be one more thing
-        // on the disk that can be wrong.
+        // The position of a pass is not stored, so it starts again after a restart. That costs a scan of the index and
+        // no I/O of chunks (ten million blobs take seven minutes). A stored position would be one more thing on the
+        // disk that can be wrong.
         let mut cursor = None;
         loop {
             tokio::select! {
@@ -248,7 +254,7 @@ impl Sweeper {
         departed.look(all.into_iter(), &here)
     }
 
-    /// Returns those of these blobs in volumes that this node should not have, as the system group says now.
+    /// Returns those of these blobs that this node should not hold, according to the current state of the system group.
     async fn not_ours(&self, map: &ReplicaMap, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let (mut by_volume, mut moved) = (BTreeMap::<VolumeId, Vec<BlobId>>::new(), Vec::new());
         for blob in blobs {
@@ -318,7 +324,7 @@ impl Sweeper {
         self.free_all(orphans).await
     }
 
-    /// Leaves out blobs whose object was deleted during a download or a backup.
+    /// Filters out the blobs that a download or a backup is still reading, although their object was deleted.
     async fn unread(&self, mut orphans: Vec<BlobId>) -> Vec<BlobId> {
         if !orphans.is_empty() {
             let nodes = self.parts.replicas.borrow().nodes().to_vec();

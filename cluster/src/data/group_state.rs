@@ -16,15 +16,15 @@ use crate::metadata::volume::VolumeRecord;
 use crate::store_view::StoreView;
 
 pub enum GroupState {
-    /// Includes every change that any node had acknowledged before the request.
+    /// A view of the group on this node. It includes every change that any node had acknowledged before the request.
     Here(Box<dyn MetadataView + Send>),
     /// According to the current state of the system group, this node is not a replica of the group and is not becoming
     /// one.
     Elsewhere,
 }
 
-/// Returns the current state, not the state that this node happens to have. An error means that it cannot be determined
-/// at the moment.
+/// Gives access to the state of groups. `current` returns the up-to-date state, not the state that this node happens to
+/// have. An error means that it cannot be determined at the moment.
 pub trait GroupStates: Send + Sync + 'static {
     fn current(&self, group: GroupId) -> BoxFuture<'static, Result<GroupState>>;
 
@@ -36,7 +36,8 @@ pub trait GroupStates: Send + Sync + 'static {
         false
     }
 
-    /// Returns what is applied here, completely. Returns an error while a snapshot replaces the records one by one.
+    /// Returns a consistent view of what is applied on this node. Returns an error while a snapshot replaces the
+    /// records one by one.
     fn local(&self, group: GroupId) -> Result<StoreView>;
 
     /// Returns the groups whose replica here has failed, or has lost entries.
@@ -48,10 +49,10 @@ pub trait GroupStates: Send + Sync + 'static {
     fn volumes(&self, volumes: Vec<VolumeId>) -> BoxFuture<'static, Result<Vec<VolumeRecord>>>;
 }
 
-// Since when each group, or each volume, has been absent from this node, as far as this node knows.
-// Does not own: whether that is still the case, which the sweep asks the system group.
+// Tracks since when each group or volume has been absent from this node, as far as this node knows. The sweep asks the
+// system group whether that is still the case.
 
-/// Cheap to clone.
+/// The times at which groups or volumes left this node. Cheap to clone.
 #[derive(Clone)]
 pub struct Departed<Id> {
     clock: Arc<dyn Clock>,
@@ -77,7 +78,7 @@ impl<Id: Copy + Ord> Departed<Id> {
         since.len() > known
     }
 
-    /// Returns whether it has been absent for a grace period.
+    /// Returns whether `id` has been absent from this node for a grace period.
     pub fn is_long_gone(&self, id: Id) -> bool {
         let since = self.since.lock();
         since.get(&id).is_some_and(|since| self.clock.now().saturating_duration_since(*since) >= self.grace)

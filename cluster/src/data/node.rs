@@ -1,5 +1,4 @@
-//! This node's part of the data path.
-//! Owns: what the components share, and the order in which they are created.
+//! This node's part of the data path: creates its components in order, and connects them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,18 +53,18 @@ pub struct DataNodeOptions {
     pub replicas: ReplicaMapWatch,
     pub level: FormatLevel,
     pub states: Arc<dyn GroupStates>,
-    /// Filled by `apply`.
+    /// The queues that `apply` fills.
     pub queues: BlobQueues,
     pub data: DataOptions,
     pub sweep: SweepOptions,
-    /// Interval for comparing all records with the chunks on this node, and for counting these.
+    /// Interval for comparing all records with the chunks on this node, and for counting the sizes of the volumes.
     pub repair_interval: Duration,
-    /// Shared with everything else that is fetched from other nodes.
+    /// The rate limit of repairs, shared with everything else that is fetched from other nodes.
     pub repair_rate: Arc<RepairRate>,
     pub join_placement: JoinPlacement,
 }
 
-/// Cheap to clone.
+/// All components of a node's data path. Cheap to clone.
 #[derive(Clone)]
 pub struct DataNode {
     client: DataClient,
@@ -264,7 +263,7 @@ impl DataNode {
             .with(Method::GROUP_STATUS, report)
     }
 
-    /// Returns how much this node has of its groups.
+    /// Returns how much of its groups' data this node has.
     pub fn fill_report(&self) -> FillReport {
         FillReport::of(&self.passes, &self.counters)
     }

@@ -1,6 +1,5 @@
-//! Reads a range of a blob as a stream of verified pieces.
-//! Owns: the size of the pieces, and the memory for reading ahead that all readers of the node share.
-//! Does not own: which replica the bytes come from, and their verification (`replica_reads`).
+//! Reads a range of a blob as a stream of verified pieces. This module chooses the size of the pieces, and budgets the
+//! read-ahead memory that all readers of the node share. `replica_reads` chooses the replica and verifies the bytes.
 
 pub(crate) mod hedging;
 pub(crate) mod readers;
@@ -36,21 +35,23 @@ const PIECE_BYTES: u32 = 1024 * 1024;
 /// A shard up to this size is one piece, such as a third of a chunk of 4 MiB. A second piece would need a whole buffer.
 const PIECE_BYTES_MAX: u32 = BUFFER_BYTES as u32 - (64 << 10);
 
-/// Size of a small piece: half a block of an extent, in memory of its own. Needs no permit. A checksum covers 64 KiB,
-/// so each block is read twice.
+/// Size of a small piece: half a block of an extent, copied into its own memory. It needs no permit. A checksum covers
+/// 64 KiB, so each block is read twice.
 const SMALL_PIECE_BYTES: u32 = 32 * 1024;
 
-/// Large pieces in memory for all readers together: up to 44 MiB. A reader without a permit continues with small pieces,
-/// so a thousand slow readers hold this and two small pieces each.
+/// The most large pieces in memory for all readers together: up to 44 MiB. A reader without a permit continues with
+/// small pieces, so a thousand slow readers hold this and two small pieces each.
 const LARGE_PIECES_MAX: usize = 32;
 
-/// Permits that are left to readers which have no piece ahead yet.
+/// Permits that are reserved for readers which have no piece read ahead yet.
 const LARGE_PIECES_RESERVED: usize = 8;
 
-/// The kernel does not read ahead of direct reads, and a disk needs several at once to reach its speed.
+/// The least read-ahead, in pieces. The kernel does not read ahead of direct reads, and a disk needs several at once to
+/// reach its speed.
 const PIECES_AHEAD_MIN: usize = 3;
 
-/// Runs of single hard disks for all readers together: 512 MiB of page caches, which the kernel can take back.
+/// The most prefetched runs on hard disks for all readers together: 512 MiB of page caches, which the kernel can take
+/// back.
 const RUNS_MAX: usize = 64;
 
 /// The permits for large pieces and for runs. Cheap to clone.
@@ -69,7 +70,7 @@ impl ReadBudget {
         self.pieces.clone().try_acquire_many_owned(pieces as u32).ok()
     }
 
-    /// Returns permits for pieces that a reader can do without.
+    /// Returns permits for optional read-ahead, unless that would use the reserved ones.
     fn try_more_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
         self.has_spare_pieces(pieces).then(|| self.try_pieces(pieces)).flatten()
     }
@@ -152,7 +153,7 @@ struct BlobRead {
     chunk_bytes: u64,
     /// The replicas at the start. They only decide the sizes of pieces, because the volume may be recoded meanwhile.
     set: Option<Arc<ReplicaSet>>,
-    /// Only on hard disks.
+    /// Prefetching of runs of chunks. `Some` only on hard disks.
     runs: Option<Runs>,
     /// Size of the whole blob.
     bytes: u64,
@@ -160,7 +161,7 @@ struct BlobRead {
     end: u64,
     /// The pieces before `next` that the stream has not returned yet.
     started: VecDeque<Started>,
-    /// The last of them was there at once.
+    /// Whether the last piece that was started completed at once, from the cache.
     is_cached: bool,
 }
 
@@ -172,7 +173,7 @@ struct Started {
 
 impl BlobRead {
     async fn next_piece(mut self) -> Option<(Result<Piece>, Self)> {
-        // Cached pieces never wait, so other tasks would get no turn.
+        // Yield now and then: cached pieces never wait, so other tasks would starve.
         tokio::task::coop::consume_budget().await;
         while self.next < self.end && self.started.len() <= self.pieces_ahead() {
             let (chunk, may_wait) = ((self.next / self.chunk_bytes) as u32, self.started.is_empty());
@@ -193,8 +194,9 @@ impl BlobRead {
         Some((result, self))
     }
 
-    /// At least one for each data shard, so that all their disks work at the same time. Cached pieces are read when they are needed,
-    /// and so are still in the processor's cache when they are sent.
+    /// Returns how many pieces to read ahead: at least one for each data shard, so that all their disks work at the
+    /// same time. Cached pieces are read only when they are needed, and so are still in the processor's cache when they
+    /// are sent.
     fn pieces_ahead(&self) -> usize {
         if self.is_cached { 0 } else { usize::from(self.data_shards()).max(PIECES_AHEAD_MIN) }
     }
@@ -203,7 +205,7 @@ impl BlobRead {
         self.set.as_ref().map_or(0, |set| set.data_shards)
     }
 
-    /// Returns `false` if there is no memory to read further ahead.
+    /// Starts the next read. Returns `false` if there is no memory to read further ahead.
     fn start_next(&mut self) -> bool {
         if let Some(sources) = self.row_sources() {
             let has_started = self.start_rows(&sources);
@@ -254,7 +256,7 @@ impl BlobRead {
         (self.data_shards() > 1 && is_whole).then(|| self.replicas.row_sources(chunk)).flatten()
     }
 
-    /// Returns `false` if there is no memory for the rows of the next chunk.
+    /// Starts reading the next chunk by rows. Returns `false` if there is no memory for them.
     fn start_rows(&mut self, sources: &RowSources) -> bool {
         let (chunk, whole) = self.next_chunk();
         let (shard_bytes, data_shards) = (sources.set.part_bytes(whole), sources.set.data_shards);
@@ -289,7 +291,7 @@ fn large_piece_bytes(shard_bytes: u32) -> u32 {
     if shard_bytes <= PIECE_BYTES_MAX { shard_bytes } else { PIECE_BYTES }
 }
 
-/// Returns whether the read was done at once. If not, it goes on in a task.
+/// Polls a read once, and returns whether it completed. If not, it continues in a spawned task.
 fn run(read: impl Future<Output = ()> + Send + 'static) -> bool {
     let mut read = Box::pin(read);
     let is_done = read.as_mut().now_or_never().is_some();
@@ -299,9 +301,9 @@ fn run(read: impl Future<Output = ()> + Send + 'static) -> bool {
     is_done
 }
 
-/// Sends each piece its bytes of a row. The first one gets an error, which ends the stream before the others.
+/// Sends each piece its bytes of a row. An error is sent only to the first piece, where it ends the stream.
 fn hand_out(row: Result<Vec<Bytes>>, mut pieces: Vec<(oneshot::Sender<Result<Bytes>>, usize)>) {
-    // A piece is gone if its stream was dropped.
+    // Sending fails if the stream was dropped.
     match row {
         Ok(shards) => {
             for ((piece, bytes), mut shard) in pieces.into_iter().zip(shards) {

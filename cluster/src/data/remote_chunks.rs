@@ -1,6 +1,5 @@
-//! Access to chunks on other nodes.
-//! Owns: how long a call may take, and how many bytes of bodies may be on their way to one node.
-//! Does not own: connections (`peer`), and which node to ask.
+//! The client for chunks on other nodes. It sets the timeout of each call, and limits how many bytes of bodies are in
+//! flight to one node. `peer` manages the connections, and the caller chooses the node.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,19 +17,19 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
 use crate::peer::{Method, Peers, Way};
 
-/// A disk that takes longer for one chunk counts as failed.
+/// The timeout of an append. A disk that takes longer for one chunk counts as failed.
 const APPEND_LIMIT: Duration = Duration::from_secs(10);
-/// A sync may have to wait for many others.
+/// The timeout of a sync, which may have to wait for many others.
 const SYNC_LIMIT: Duration = Duration::from_secs(20);
 const READ_LIMIT: Duration = Duration::from_secs(10);
 const TELL_LIMIT: Duration = Duration::from_secs(5);
-/// Bytes of all bodies together that may be on their way to one node. This limits the memory here that a node can hold
-/// when it stops reading.
+/// The most bytes of all bodies together that may be in flight to one node. This limits how much memory here a node can
+/// tie up when it stops reading.
 const APPENDING_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The unit in which this limit is counted.
+/// The unit in which `APPENDING_BYTES_MAX` is counted.
 const PERMIT_BYTES: usize = 64 * 1024;
 
-/// Cheap to clone.
+/// Writes and reads chunks on other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct RemoteChunks {
     peers: Peers,
@@ -50,7 +49,7 @@ impl RemoteChunks {
         self.peers.is_slow(node)
     }
 
-    /// Returns whether the node is another disk of this process, and in use.
+    /// Returns whether the node is another disk of this process, and is up.
     pub fn is_neighbour(&self, node: NodeId) -> bool {
         self.peers.way_to(node) == Way::Process && self.is_up(node)
     }
@@ -68,8 +67,8 @@ impl RemoteChunks {
         nodes
     }
 
-    /// Stores a chunk on the node, where it is durable only after `sync`. Waits while too much data is on its way to
-    /// the node. `checksum` is asked only if the chunk leaves this process.
+    /// Stores a chunk on the node, where it is durable only after `sync`. Waits while too much data is in flight to the
+    /// node. `checksum` is called only if the chunk leaves this process.
     pub async fn append(
         &self,
         node: NodeId,
@@ -91,7 +90,7 @@ impl RemoteChunks {
         self.peers.call(node, Method::CHUNK_SYNC, message::sync_request(&layout), SYNC_LIMIT).await.map(drop)
     }
 
-    /// Tells the node that it has not all of a blob that it should have.
+    /// Notifies the node that it lacks part of a blob that it should have.
     pub async fn tell_lack(&self, node: NodeId, layout: BlobLayout) -> Result<()> {
         self.peers.call(node, Method::BLOB_LACKS, message::sync_request(&layout), TELL_LIMIT).await.map(drop)
     }
@@ -101,20 +100,20 @@ impl RemoteChunks {
         self.peers.call(node, Method::BLOB_FREE, message::free_request(blobs), TELL_LIMIT).await.map(drop)
     }
 
-    /// Returns verified bytes.
+    /// Reads a piece of a chunk from the node, and verifies it.
     pub async fn read(&self, node: NodeId, piece: &ChunkPiece) -> Result<Bytes> {
         let request = message::read_request(piece);
         let answer = self.peers.call_for_pieces(node, Method::CHUNK_READ, request, READ_LIMIT).await?;
         message::read_read_answer(piece, answer, self.peers.way_to(node))
     }
 
-    /// Lets a hard disk read these chunks into its page cache. Needs format level 3.
+    /// Asks a hard disk to read these chunks into its page cache. Needs format level 3.
     pub async fn prefetch(&self, node: NodeId, blob: BlobId, chunks: Range<u32>) -> Result<()> {
         let request = message::prefetch_request(blob, &chunks);
         self.peers.call(node, Method::CHUNK_PREFETCH, request, READ_LIMIT).await.map(drop)
     }
 
-    /// Returns verified bytes.
+    /// Reads an inline payload from the node, and verifies it.
     pub async fn read_inline(&self, node: NodeId, blob: BlobId) -> Result<Bytes> {
         let answer = self.peers.call(node, Method::INLINE_READ, message::inline_request(blob), READ_LIMIT).await?;
         message::read_inline_answer(blob, &answer)

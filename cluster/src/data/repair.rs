@@ -1,6 +1,6 @@
-//! Fetches chunks that this replica should have, and lacks.
-//! Owns: the check whether anything is missing, and the order of fetch, append and sync.
-//! Does not own: who finds missing chunks (`apply`, the pass over the records, scrub, readers).
+//! Repair: fetches chunks that this replica should have but lacks. It checks what is missing, and then fetches, appends
+//! and syncs each chunk. The jobs come from `apply`, the pass over the records, the scrub, and readers.
+//!
 //! Invariant: only verified bytes are appended, and only for blobs that are referenced, or are about to be.
 
 pub(crate) mod backfills;
@@ -47,7 +47,7 @@ pub use rate::RepairRate;
 pub struct RepairOptions {
     /// How much of this node's network and disk bandwidth repair may use. Snapshots of groups are included.
     pub bytes_per_second: u64,
-    /// The same while no host serves clients, if it is higher.
+    /// The limit while no host serves clients. It applies only if it is higher.
     pub idle_bytes_per_second: u64,
     /// Whether `bytes_per_second` is lowered while repairs delay writes.
     pub is_adaptive: bool,
@@ -70,16 +70,16 @@ impl Default for RepairOptions {
 /// Interval for checking the queue. It is far below the two seconds after which a referenced blob should be complete.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Jobs that are checked with one scan of the chunk index.
+/// The most jobs that are checked with one scan of the chunk index.
 const JOBS_PER_LOOK_MAX: usize = 256;
 
-/// Blobs that are fetched at once. Each one holds one chunk in memory.
+/// The most blobs that are fetched at once. Each holds one chunk in memory.
 pub const FETCHES_MAX: usize = 4;
 
 /// Interval for reading the list of damaged chunks on the disk.
 const DAMAGED_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Cheap to clone.
+/// Works through the repair queue. Cheap to clone.
 #[derive(Clone)]
 pub struct Repairer {
     parts: Arc<RepairerParts>,
@@ -155,7 +155,7 @@ impl Repairer {
         self.brought.lock().is_some_and(|brought| brought.elapsed() < time)
     }
 
-    /// Makes a chunk durable that this node has computed, at the rate of repairs.
+    /// Durably stores a chunk that this node has computed, within the rate limit of repairs.
     pub async fn store_computed(&self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<()> {
         let bytes = payload_bytes(&payload) as u64;
         self.parts.fetch.rate.keep_pace(bytes).await;
@@ -241,8 +241,8 @@ impl RepairerParts {
         }
     }
 
-    /// Returns the jobs whose blobs are referenced. The others are tried again, because the reference may be on its
-    /// way.
+    /// Returns the jobs whose blobs are referenced. The others are retried later, because their commit may still be in
+    /// flight.
     async fn referenced_in_volumes(&self, needed: Vec<Needed>) -> Vec<Needed> {
         let blobs = needed.iter().map(|needed| needed.job.repair.blob());
         let (mut without, mut unknown) = (BTreeSet::new(), BTreeSet::new());
@@ -258,7 +258,7 @@ impl RepairerParts {
         let mut referenced = Vec::new();
         for needed in needed {
             match needed.job.repair.blob() {
-                // A body that was never committed ends here.
+                // The job for a body that is never committed ends here, after its last retry.
                 blob if without.contains(&blob) => self.queue.again_unreferenced(needed.job),
                 blob if unknown.contains(&blob) => _ = self.queue.again(needed.job),
                 _ => referenced.push(needed),
@@ -271,7 +271,8 @@ impl RepairerParts {
         let Needed { job, chunks } = needed;
         match self.bring(&job.repair, chunks, stop).await {
             Ok(()) => self.queue.done(&job),
-            // No node has any of it: it was deleted, or declared lost. That must not lower the figure of safety.
+            // No node has any of the blob: it was deleted, or declared lost. That must not lower the reported fault
+            // tolerance.
             Err(error) if error.kind() == ErrorKind::NotFound => self.queue.again_unreferenced(job),
             Err(error) => {
                 let blob = job.repair.blob();
@@ -310,15 +311,15 @@ impl RepairerParts {
         }
         self.counters.count_repaired(chunks, bytes);
         if matches!(repair, Repair::Blob(_)) {
-            // The blob is referenced and complete. Otherwise the chunks that its writer had begun to send would keep
-            // extents open, and occupy a place among the received bodies, for a grace period.
+            // The blob is referenced and complete. Without closing it, the chunks that its writer had begun to send
+            // would keep extents open, and occupy a slot among the received bodies, for a grace period.
             self.received.close(blob);
         }
         Ok(())
     }
 
-    /// Returns what is missing after a sync. If the writer disappeared between the last chunk and the sync, most chunks
-    /// are here, but not durable.
+    /// Syncs the chunks that were received but not synced, and returns what is still missing. If the writer disappeared
+    /// between the last chunk and the sync, most chunks are here, but not durable.
     async fn settle(&self, layout: &BlobLayout, missing: Vec<(u32, Option<u32>)>) -> Result<Vec<(u32, Option<u32>)>> {
         let unsynced = self.received.unsynced(layout.blob);
         if unsynced.is_empty() {
@@ -356,13 +357,12 @@ async fn referenced(metadata: &MetadataStore, blobs: Vec<BlobId>) -> Result<Vec<
     blocking::run("cannot look up references", look_up).await
 }
 
-// Fetches one verified chunk from any node that has it, within the bandwidth for repair.
-// Owns: the order of the sources. The other replicas of the group come first, then every node of the cluster, because a
-// node that left the group keeps its chunks for a while.
+// Fetches one verified chunk from any node that has it, within the bandwidth for repair. It asks the other replicas
+// first, and then every node of the cluster, because a node that left the group keeps its chunks for a while.
 
 pub struct Fetch {
     node: NodeId,
-    /// This node may have another shard of what it lacks.
+    /// The local store, which may have another shard of the chunk that is being restored.
     chunks: ChunkStore,
     remote: RemoteChunks,
     replicas: ReplicaMapWatch,
@@ -394,8 +394,8 @@ impl Fetch {
         self.replicas.borrow().volume_of(blob).is_some()
     }
 
-    /// Returns the whole chunk, which must have `bytes` bytes if that is known. `Corrupt`: all nodes answered, and none
-    /// has an intact copy.
+    /// Returns the whole chunk, which must have `bytes` bytes if that is known. Fails with `Corrupt` if all nodes
+    /// answered and none has an intact copy.
     pub async fn chunk(&self, chunk: ChunkId, bytes: Option<u32>) -> Result<Bytes> {
         if chunk.blob().shard_number().is_some() {
             return self.shard(chunk, bytes).await;

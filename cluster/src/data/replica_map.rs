@@ -1,6 +1,6 @@
-//! Which nodes hold which bytes: chunks in volumes, and everything else with the owner's group.
-//! Owns: the mapping from blobs and owners to nodes, in the form in which the data path learns of changes (a `watch`).
-//! Does not own: the decision (`placement`), and the agreement on it (the system group).
+//! Maps blobs and owners to the nodes that hold their bytes: chunks are in volumes, and everything else is with the
+//! owner's group. The data path learns of changes through a `watch`. `placement` decides the mapping, and the system
+//! group records it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::metadata::membership::{GroupRecord, RangeRecord};
 use crate::metadata::volume::recoding::Recoding;
 use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part, parity_shards};
 
-/// The group or volume whose nodes have some bytes.
+/// The group or volume on whose nodes some data is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// The bytes are with the group of their owner, and move with it.
@@ -25,11 +25,11 @@ pub enum Holder {
     Volume(VolumeId),
 }
 
-/// A node in a set, and what it has there. A node with two shards is two members.
+/// A node in a replica set, and which shard it has there. A node with two shards is two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
     pub node: NodeId,
-    /// The number under which its shard is stored. `None`: it has everything.
+    /// The number under which its shard is stored, or `None` if it has full copies.
     pub shard: Option<u8>,
 }
 
@@ -40,18 +40,18 @@ impl Member {
     }
 }
 
-/// The nodes that have the same bytes.
+/// The nodes that store the copies or shards of the same data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaSet {
     pub holder: Holder,
-    /// Data is durable on a majority of these.
+    /// The current members. Data must be durable on a quorum of them.
     pub voters: Vec<NodeId>,
     /// The voters after the move in progress, or the current ones. New members get new data too, but do not count yet.
     pub target: Vec<NodeId>,
-    /// The number of data shards. Each place in the list then stands for the shard of this number, and a node may have
-    /// two places. 0: each node has everything.
+    /// The number of data shards, or 0 if each node has a full copy. With shards, each position in the lists of nodes
+    /// stands for the shard of that number, and a node may have two positions.
     pub data_shards: u8,
-    /// The default, unless the volume is being recoded or was.
+    /// The state of recoding. It is the default unless the volume is being recoded or once was.
     pub recoding: Recoding,
 }
 
@@ -107,12 +107,12 @@ impl ReplicaSet {
         last.into_iter().flat_map(|last| 0..=last).map(Some).chain(had_copies.then_some(None))
     }
 
-    /// Returns the number under which the shard in this place of the code is stored.
+    /// Returns the number under which the shard at this position of the code is stored.
     pub fn shard_number(&self, place: u8) -> u8 {
         self.recoding.first_shard as u8 + place
     }
 
-    /// Returns the place of a stored shard, or `None` if it is no shard of the current code.
+    /// Returns the position of a stored shard in the current code, or `None` if it is not a shard of that code.
     pub fn place_of(&self, part: BlobId) -> Option<u8> {
         let place = part.shard_number()?.checked_sub(self.recoding.first_shard as u8)?;
         (self.data_shards > 0 && usize::from(place) < self.voters.len()).then_some(place)
@@ -150,8 +150,8 @@ impl ReplicaSet {
         self.members().map(|member| member.node).eq([node])
     }
 
-    /// Returns on how many voters data must be durable before it is acknowledged. With shards, one more than are needed to
-    /// restore it.
+    /// Returns on how many voters data must be durable before it is acknowledged: a majority of copies, or one more
+    /// shard than is needed to restore it.
     pub fn needed(&self) -> usize {
         match self.data_shards {
             0 => majority(self.voters.len()),
@@ -159,12 +159,12 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns on how many voters data must be durable to survive so many failures.
+    /// Returns on how many voters data must be durable to survive `failures` failures.
     pub fn wanted(&self, failures: usize) -> usize {
         (usize::from(self.data_shards.max(1)) + failures).min(self.voters.len()).max(self.needed())
     }
 
-    /// Returns the IDs under which `node` stores its parts of a blob, or should, also for the next code.
+    /// Returns the IDs under which `node` should store its parts of a blob, in the current and the next code.
     pub fn parts_on(&self, node: NodeId, blob: BlobId) -> impl Iterator<Item = BlobId> {
         self.holders().filter(move |member| member.node == node).map(move |member| member.part_of(blob))
     }
@@ -189,21 +189,22 @@ impl ReplicaSet {
     }
 }
 
-/// Everything as this node knows it, which may be out of date. Anything that must not rely on that asks the groups.
+/// The replica sets of all groups and volumes as this node knows them, which may be out of date. Code that needs the
+/// current state asks the groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaMap {
     partitions: PartitionMap,
     groups: BTreeMap<GroupId, Arc<ReplicaSet>>,
     volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>,
-    /// The volumes that take new blobs, by their numbers of data and parity shards. None may be able to.
+    /// The volumes that accept new blobs, keyed by their numbers of data and parity shards. There may be none.
     new: BTreeMap<(u8, usize), Vec<VolumeId>>,
-    /// The volumes with old bytes, by their owners.
+    /// The volumes with blobs from before volumes existed, sorted by their owners.
     old: Vec<OldBytes>,
     /// Every node of the cluster, whether or not it has replicas.
     nodes: Vec<NodeId>,
     /// The disks that the operator has set aside for groups, unless they have filled up.
     metadata_disks: Vec<NodeId>,
-    /// The kinds on record.
+    /// The recorded kind of each disk.
     kinds: BTreeMap<NodeId, DiskKind>,
     failures_to_tolerate: usize,
 }
@@ -212,7 +213,7 @@ pub struct ReplicaMap {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct OldBytes {
     owners: RangeRecord,
-    /// By part.
+    /// The volumes, indexed by their part number.
     volumes: Vec<VolumeId>,
 }
 
@@ -238,8 +239,8 @@ impl ReplicaMap {
         matches!(self.kinds.get(&node), Some(DiskKind::Ssd | DiskKind::Metadata))
     }
 
-    /// Returns how many hard disks a read of a whole blob needs. Hard disks are on record only beside an SSD, so until then
-    /// the disks without a record count as this node's like.
+    /// Returns how many hard disks a read of a whole blob needs. Hard disks are recorded only once there is an SSD, so
+    /// until then disks without a record are assumed to be of this node's kind.
     pub fn seeks_to_read(&self, set: &ReplicaSet, rotates_here: bool) -> usize {
         let others_rotate = rotates_here && !self.kinds.values().any(|kind| *kind == DiskKind::Ssd);
         let rotates = |node: NodeId| self.kinds.get(&node).map_or(others_rotate, |kind| *kind == DiskKind::Hdd);
@@ -262,7 +263,7 @@ impl ReplicaMap {
         self.failures_to_tolerate
     }
 
-    /// `volumes` are in ascending order.
+    /// Adds the volumes, which must be in ascending order.
     pub fn with_volumes<'a>(mut self, volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> Self {
         for record in volumes {
             let set = Arc::new(ReplicaSet::from(record));
@@ -283,7 +284,7 @@ impl ReplicaMap {
         self
     }
 
-    /// Keeps new blobs out of the other volumes.
+    /// Restricts new blobs to the volumes for which `takes` is true.
     pub fn with_new_blobs_in(mut self, takes: impl Fn(VolumeId) -> bool) -> Self {
         self.new.values_mut().for_each(|volumes| volumes.retain(|volume| takes(*volume)));
         self
@@ -333,7 +334,7 @@ impl ReplicaMap {
         set.cloned().ok_or_else(unknown)
     }
 
-    /// Returns the owners of a group: first and last of each range.
+    /// Returns the owners of a group, as the first and last key of each range.
     pub fn owners_of(&self, group: GroupId) -> Vec<(OwnerKey, OwnerKey)> {
         self.partitions.ranges_of(group).collect()
     }

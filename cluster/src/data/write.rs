@@ -1,6 +1,6 @@
-//! Writes one uploaded body to its replicas.
-//! Owns: how the body is divided into chunks, and which bodies are small enough for the command itself.
-//! Does not own: which replicas exist, and which of them the writer waits for (`replicated_blob`).
+//! Writes one uploaded body to its replicas. This module divides the body into chunks, or keeps it inline if it is
+//! small enough for the command itself. `replicated_blob` sends the chunks, and decides which replicas to wait for.
+//!
 //! Invariant: the content that `finish` returns is durable, or contains the bytes itself.
 
 pub(crate) mod inbound;
@@ -41,7 +41,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
 use crate::metadata::object::command::NewContent;
 
-/// Chunks of one body on their way to one replica at once: one is written while the next one fills, and a second one
+/// The most chunks of one body in flight to one replica: one is written while the next one fills, and a second one
 /// keeps a slow write from blocking the socket. With the chunk that fills, a body holds at most three chunks in memory.
 const APPENDS_IN_FLIGHT_MAX: usize = 2;
 
@@ -52,7 +52,7 @@ pub struct BlobWriter {
     destination: Arc<Destination>,
     blob: OpenBlob,
     options: DataOptions,
-    /// `None`: the body is stored as it is.
+    /// Encrypts the body. With `None`, it is stored unencrypted.
     sealer: Option<Sealer>,
     /// The chunk that is being filled.
     pending: Vec<Bytes>,
@@ -60,14 +60,14 @@ pub struct BlobWriter {
     /// Plain size of the body so far.
     bytes: u64,
     next_chunk: u32,
-    /// `None` while the body may still become part of the content.
+    /// Where the chunks are written. `None` while the body may still be stored inline.
     way: Option<Way>,
     /// What is left to copy after a move to another volume.
     backlog: Option<Box<Backlog>>,
     /// The plain size, if the stored bytes of a backup are written.
     restored_bytes: Option<u64>,
-    /// Gets the blob if the writer is dropped with chunks that no commit can name. A restore has none, because its next
-    /// attempt writes the same ID.
+    /// The queue that frees the blob if the writer is dropped with chunks that no commit can reference. A restore has
+    /// none, because its next attempt writes the same ID.
     abandoned: Option<FreedQueue>,
 }
 
@@ -123,7 +123,8 @@ impl BlobWriter {
         (1 + APPENDS_IN_FLIGHT_MAX + parity) as u64 * u64::from(self.options.chunk_bytes)
     }
 
-    /// Waits while too many chunks of this body are on their way. The writer cannot be used after an error.
+    /// Appends bytes to the body. Waits while too many of its chunks are in flight. The writer cannot be used after an
+    /// error.
     pub async fn push(&mut self, bytes: Bytes) -> Result<()> {
         if self.is_copy_due() {
             self.copy_backlog(relocation::TURN).await?;
@@ -131,8 +132,8 @@ impl BlobWriter {
         let chunk_bytes = self.options.chunk_bytes as usize;
         self.bytes += bytes.len() as u64;
         if !self.may_stay_inline() && self.way.is_none() {
-            // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the place
-            // also depends on how long it is.
+            // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the
+            // choice of volume has to wait, because it also depends on the length of the body.
             match self.destination.data_shards_max() > 0 {
                 true => self.destination.check_space(self.blob.id().owner())?,
                 false => drop(self.begin(0)?),
@@ -171,8 +172,8 @@ impl BlobWriter {
         Ok(())
     }
 
-    /// When this returns, the body is durable, or part of the content. Commit it immediately, because the grace period
-    /// of the sweep has started.
+    /// Ends the body. When this returns, the body is durable, or inline in the content. Commit it immediately, because
+    /// the grace period of the sweep has started.
     pub async fn finish(mut self) -> Result<NewContent> {
         if let Some(plain_bytes) = self.restored_bytes {
             if self.bytes != stored_bytes(self.blob.id(), plain_bytes) {
@@ -221,7 +222,7 @@ impl BlobWriter {
         }
         self.abandoned = None;
         match blob.volume() {
-            // The voters of the owner's group have no part in it.
+            // The voters of the owner's group do not store a blob that is in a volume.
             Some(_) => Ok(NewContent::in_volume(blob, self.bytes, chunk_bytes)),
             None => Ok(NewContent::blob(blob, self.bytes, chunk_bytes, synced_on)),
         }
@@ -231,15 +232,15 @@ impl BlobWriter {
         self.bytes <= u64::from(self.options.inline_bytes_max)
     }
 
-    /// Returns whether the body goes to a volume although it is small.
+    /// Opens a volume for a small body if it should not be stored inline, and returns whether it did.
     fn begin_small(&mut self) -> Result<bool> {
         let Some((blob, set)) = self.destination.place_small(self.blob.id()) else { return Ok(false) };
         self.open_way(blob, set)?;
         Ok(true)
     }
 
-    /// Chooses the replicas and opens the connection to them, if there is none yet. The ID of the blob then contains its
-    /// volume. `first`: size of the first chunk.
+    /// Chooses the replicas and starts writing to them, unless that has happened already. The ID of the blob then
+    /// contains its volume. `first` is the size of the first chunk.
     fn begin(&mut self, first: usize) -> Result<&mut Way> {
         if self.way.is_none() {
             let shards_max = self.options.data_shards_max(first);
@@ -309,8 +310,7 @@ fn join(mut pieces: Vec<Bytes>, bytes: usize) -> Bytes {
     joined.freeze()
 }
 
-// Where the bodies of this node are written.
-// Owns: which replicas an owner has at the moment, and how to reach each of them.
+// Chooses where the bodies of this node are written, and gives access to each of those replicas.
 
 pub struct DestinationParts {
     pub node: NodeId,
@@ -335,7 +335,7 @@ pub struct Destination {
     replicas: ReplicaMapWatch,
     spaces: DiskSpaces,
     random: Arc<dyn Random>,
-    /// Makes the IDs of the blobs in a volume unique.
+    /// A counter that makes the IDs of the blobs in a volume unique.
     blobs: AtomicU64,
     repairs: RepairQueue,
     pub counters: Arc<Counters>,
@@ -397,7 +397,8 @@ impl Destination {
         }
     }
 
-    /// Like `place`, but takes replicas beside metadata disks, and if a read of the shards would need several hard disks.
+    /// Like `place`, but chooses full copies if there are metadata disks, or if a read of the shards would need several
+    /// hard disks.
     fn place_for_one_seek(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
         if map.metadata_disks().is_empty() {
@@ -409,8 +410,8 @@ impl Destination {
         self.place(blob, 0)
     }
 
-    /// Returns another volume with the same code, if `set` has a silent disk and that one has none. A disk that hangs is up
-    /// for half a minute, in which a client would use up its attempts there.
+    /// If `set` has an unresponsive disk, returns another volume with the same code that has none. A hung disk counts
+    /// as up for half a minute, in which a client would use up its attempts there.
     fn instead_of_silent(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
         let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
         set.voters.iter().find(|node| is_silent(node))?;
@@ -420,7 +421,7 @@ impl Destination {
         (code(&other) == code(set) && !other.voters.iter().any(is_silent)).then_some(other)
     }
 
-    /// Chooses where a small blob goes: `None` if it should be part of the command.
+    /// Chooses a volume for a small blob. Returns `None` if it should be stored inline in the command.
     fn place_small(&self, blob: BlobId) -> Option<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
         let group = map.set_of_owner(blob.owner()).ok()?;
@@ -439,7 +440,7 @@ impl Destination {
         (self.spaces.is_up(node), self.spaces.of(node))
     }
 
-    /// Like `look`, but a slow disk counts as down.
+    /// Like `look`, but reports a slow disk as down.
     fn look_for_fast(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
         if self.remote.is_slow(node) { (false, None) } else { self.look(node) }
     }
@@ -461,7 +462,7 @@ impl Destination {
         }
     }
 
-    /// Returns whether any disk takes objects, or may do so.
+    /// Returns whether any disk that is up accepts objects, or has not reported its space yet.
     fn has_space(&self) -> bool {
         let has_space =
             |node: &NodeId| self.spaces.is_up(*node) && self.spaces.of(*node).is_none_or(|space| space.takes_objects);
@@ -473,7 +474,7 @@ impl Destination {
         self.replicas.borrow().set_of(holder)
     }
 
-    /// Returns on how many voters a body should be durable before it is acknowledged, if they work.
+    /// Returns on how many voters a body should be durable before it is acknowledged, as long as they are healthy.
     fn wanted(&self, set: &ReplicaSet) -> usize {
         match set.holder {
             Holder::Volume(_) => set.wanted(self.replicas.borrow().failures_to_tolerate()),
@@ -481,7 +482,7 @@ impl Destination {
         }
     }
 
-    /// Tells a node that it lacks some of a blob that is about to be referenced. If the message is lost, the node is
+    /// Notifies a node that it lacks part of a blob that is about to be referenced. If the message is lost, the node is
     /// asked to compare itself with the other holders.
     pub async fn tell_lack(&self, node: NodeId, layout: BlobLayout) {
         if node == self.node {
@@ -509,8 +510,7 @@ impl Destination {
     }
 }
 
-// Writes one body to this node's disk only.
-// Owns: how many chunks are on their way at once, and one sync at the end.
+// Writes one body to this node's disk only, with a limited number of chunks in flight and one sync at the end.
 
 pub struct LocalBlob {
     chunks: ChunkStore,
@@ -523,7 +523,7 @@ impl LocalBlob {
         Self { chunks, appends: JoinSet::new(), appended: Vec::new() }
     }
 
-    /// Waits while too many chunks of this body are on their way.
+    /// Starts appending a chunk. Waits while too many chunks of this body are in flight.
     pub async fn append(&mut self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<()> {
         self.wait_for_appends(APPENDS_IN_FLIGHT_MAX - 1).await?;
         let chunks = self.chunks.clone();
@@ -531,7 +531,7 @@ impl LocalBlob {
         Ok(())
     }
 
-    /// All chunks are durable when this returns.
+    /// Waits for all appends, and makes the chunks durable.
     pub async fn finish(mut self) -> Result<()> {
         self.wait_for_appends(0).await?;
         Ok(self.chunks.sync(&self.appended).await?)

@@ -1,28 +1,30 @@
 //! Repair share: the percentage of their rate that repairs get, so that they do not delay this host's writes much
-//! (docs/internals/volumes.md, "The pace"). Pure: it is told the time.
-//! Invariant: it is between `PERCENT_MIN` and 100, and delays that faster repairs cause never become the usual ones.
+//! (docs/internals/volumes.md, "The pace"). The code is pure, and the caller supplies the time.
+//!
+//! Invariant: the share is between `PERCENT_MIN` and 100, and delays that faster repairs cause never become part of the
+//! baseline.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Repairs must end even if clients never stop.
+/// The smallest share, because repairs must end even if clients never stop.
 pub const PERCENT_MIN: u32 = 25;
-/// Added after a period without delays. One with delays halves the share.
+/// Added to the share after a period without delays. A period with delays halves the share.
 const PERCENT_STEP: u32 = 5;
-/// A period has delays if its p99 is above so many percent of the usual one. The target is 200 over many periods.
+/// A period has delays if its p99 is above this percentage of the baseline. The target is 200 over many periods.
 const DELAYED_PERCENT: u32 = 150;
 
-/// A period ends when it has lasted so long and has enough commits for a p99, or at one of the upper limits.
+/// A period ends when it has lasted this long and has enough commits for a p99, or at one of the upper limits.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 const PERIOD_MAX: Duration = Duration::from_secs(10);
 const COMMITS_FOR_P99: usize = 100;
 const COMMITS_MAX: usize = 8192;
-/// Fewer commits in a period say nothing, and few clients wait for them.
+/// A period with fewer commits is not significant, and few clients wait for them.
 const COMMITS_MIN: usize = 20;
 
-/// The usual p99 is the median of so many periods, which an election or a flush in one of them does not change.
+/// The baseline p99 is the median of this many periods, so an election or a flush in one of them does not change it.
 const USUAL_PERIODS_MIN: usize = 3;
 const USUAL_PERIODS_MAX: usize = 15;
 
@@ -30,7 +32,7 @@ const USUAL_PERIODS_MAX: usize = 15;
 pub struct RepairShare {
     percent: u32,
     period: Option<Period>,
-    /// The p99 of the latest periods in which no repair ran, or only at the least share.
+    /// The baseline: the p99 of the latest periods in which no repair ran, or only at the smallest share.
     usual: VecDeque<Duration>,
 }
 
@@ -62,7 +64,7 @@ impl RepairShare {
         self.percent
     }
 
-    /// Returns the current period, after it has judged one that is over.
+    /// Returns the current period, after evaluating the previous one if it is over.
     fn period(&mut self, now: Instant) -> &mut Period {
         if let Some(ended) = self.period.take_if(|period| period.is_over(now)) {
             self.judge(ended);
@@ -76,7 +78,7 @@ impl RepairShare {
             return;
         }
         let p99 = percentile(&mut commits, 99);
-        // Until the usual time is known, repairs slow down, so that it can be measured.
+        // Until the baseline is known, repairs slow down, so that it can be measured.
         let is_delayed = has_repair && self.usual_p99().is_none_or(|usual| p99 > usual * DELAYED_PERCENT / 100);
         if !has_repair || self.percent == PERCENT_MIN {
             if self.usual.len() == USUAL_PERIODS_MAX {
@@ -100,7 +102,7 @@ impl Period {
     }
 }
 
-/// `times` is not empty.
+/// Returns a percentile of `times`, which must not be empty.
 fn percentile(times: &mut [Duration], percent: usize) -> Duration {
     *times.select_nth_unstable((times.len() * percent).div_ceil(100) - 1).1
 }

@@ -1,7 +1,8 @@
-//! Dropped buckets: deletes their remaining rows, a limited number with each command.
-//! Does not own: how a bucket is dropped (`bucket_steps`), which stored bytes become free (`apply`).
+//! Deletes the remaining rows of dropped buckets, a limited number with each command. `bucket_steps` drops a bucket,
+//! and `apply` decides which stored bytes become free.
+//!
 //! Invariant: a dropped bucket has a mark in the system group until all its rows are deleted, so that every leader of
-//! its owner's group continues.
+//! its owner's group continues the work.
 
 use std::time::Duration;
 
@@ -21,10 +22,10 @@ use crate::metadata::view::MetadataView;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time between two checks while there are marks, because another node may have stopped halfway.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Number of rows that one command deletes. It takes some milliseconds, so that other requests have their turn.
+/// Number of rows that one command deletes. That takes only some milliseconds, so other requests are not held up.
 const ROWS: u32 = 1_000;
 
-/// Can be cancelled at any point, because every step is one command.
+/// Runs the job. It can be cancelled at any point, because every step is one command.
 pub(crate) async fn run(client: MetadataClient) {
     let (mut marks, mut seen) = (Vec::new(), None);
     loop {

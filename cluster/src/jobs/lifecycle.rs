@@ -1,7 +1,8 @@
-//! Lifecycle job: checks the buckets that have lifecycle rules, and proposes to delete what has expired.
-//! Owns: the schedule, size and speed of the steps, and the number of deleted items.
-//! Does not own: what has expired (`lifecycle`), deleting it (`apply`).
-//! Invariant: while no bucket is marked, it waits for a change of the system group and costs nothing.
+//! Lifecycle job: checks the buckets that have lifecycle rules, and proposes to delete what has expired. This module
+//! schedules and paces the steps, and counts the deleted items. `lifecycle` decides what has expired, and `apply`
+//! deletes it.
+//!
+//! Invariant: while no bucket is marked, the job waits for a change of the system group and costs nothing.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -35,7 +36,8 @@ const PAGE_PAUSE: Duration = Duration::from_millis(10);
 /// Maximum number of versions in one command, during which requests of the same group wait for some milliseconds.
 const EXPIRED_AT_ONCE: usize = 250;
 
-/// Cheap to clone. The task and the readers of its status share one state.
+/// The job that applies lifecycle rules. Clones are cheap, and share the state between the task and the readers of its
+/// status.
 #[derive(Clone)]
 pub(crate) struct LifecycleJob {
     client: MetadataClient,
@@ -56,14 +58,15 @@ struct Counts {
     aborted_uploads: AtomicU64,
 }
 
-/// A bucket's number is unique only within its user.
+/// Identifies a bucket. Its number alone is unique only within its user.
 type Bucket = (UserId, BucketId);
 
 /// State of the marked buckets.
 #[derive(Default)]
 struct Marked {
     buckets: HashMap<Bucket, LifecycleMarkRecord>,
-    /// The mark of the rules and the day for which each bucket was last completed. The time can also go back.
+    /// For each bucket, the mark of the rules and the day for which it was last completed. The day is a range, because
+    /// the time can also go back.
     done: HashMap<Bucket, (LifecycleMarkRecord, Range<u64>)>,
 }
 
@@ -79,7 +82,7 @@ impl LifecycleJob {
         }
     }
 
-    /// Can be cancelled at any point, because every step is one command.
+    /// Runs the job. It can be cancelled at any point, because every step is one command.
     pub(crate) async fn run(self) {
         let (mut marked, mut seen) = (Marked::default(), None);
         loop {
@@ -129,7 +132,7 @@ impl LifecycleJob {
         }
     }
 
-    /// Returns the length of their day.
+    /// Applies the lifecycle rules of one bucket. Returns the length of a day under those rules, in milliseconds.
     async fn apply_rules(&self, (user, bucket): Bucket) -> Result<u64> {
         let owner = user.key_of(bucket);
         let read = move |view: &dyn MetadataView| {
@@ -216,8 +219,8 @@ impl LifecycleJob {
         }
     }
 
-    /// Waits between two steps. Fails if another node leads the group, because that one checks the bucket from the
-    /// beginning.
+    /// Waits between two steps. Fails if this node no longer leads the group, because the new leader checks the bucket
+    /// from the beginning.
     async fn pause(&self, owner: OwnerKey) -> Result<()> {
         tokio::time::sleep(PAGE_PAUSE).await;
         match self.client.leads(owner) {
@@ -240,7 +243,8 @@ impl LifecycleJob {
     }
 }
 
-/// Whether the upload has expired. Those of other regions are aborted elsewhere (`arrivals`).
+/// Returns whether the upload has expired. Uploads from other regions never do here, because `bucket_steps` aborts
+/// them.
 fn has_expired(rules: &LifecycleRecord, upload: &UploadRecord, now_ms: u64) -> bool {
     let expiry = rules.upload_expiry(&upload.key, upload.initiated_ms);
     !upload.is_arrival() && expiry.is_some_and(|expiry| expiry.at_ms <= now_ms)

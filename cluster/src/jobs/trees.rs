@@ -1,9 +1,9 @@
-//! Tree job: deletes what has expired in trees: abandoned uploads and copies, old trash, old revisions and the tail
-//! of the feed.
-//! Owns: the order and limits of the work. Every step is one command, so that it can stop anywhere.
-//! Does not own: which revisions are kept (`thinning`), what a step does (`apply`).
-//! Invariant: works on the trees whose group this node leads. If two nodes believe that they lead a group, they propose
-//! the same work, which has an effect only once.
+//! The retention job for the file trees of drives. It deletes abandoned uploads and copies, old trash, old revisions
+//! and the tail of the feed. Every step is one command, so the job can stop anywhere. `thinning` decides which
+//! revisions are kept, and `apply` what a step does.
+//!
+//! Invariant: the job works on the trees whose group this node leads. If two nodes believe that they lead a group, they
+//! propose the same work, which has an effect only once.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use crate::metadata::view::MetadataView;
 
 mod thinning;
 
-/// How long data of trees is kept that is not current.
+/// How long trees keep data that is not current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeRetention {
     /// How long deleted entries can be restored from the trash.
@@ -192,7 +192,8 @@ impl Tree<'_> {
         let before_ms = keep.map_or(0, |keep| self.past_ms(keep));
         let mut thinning = Thinning::new(self.now_ms);
         let mut after: Option<(EntryId, u64)> = None;
-        // File and time of the revision before this one in the list. If it is of the same file, it replaced this one.
+        // The file and time of the previous revision in the list. If that belongs to the same file, it replaced the
+        // current one.
         let mut newer: Option<(EntryId, u64)> = None;
         loop {
             let revisions = self.read(move |view, tree| tree::query::all_revisions(view, tree, after, PAGE)).await?;

@@ -1,8 +1,9 @@
-//! Announces the address of a starting member, before it waits for any other node.
-//! Owns: repeating the announcement until it is on record, and accepting announcements of other nodes.
+//! Announces the address of a starting member, before it waits for any other node, and accepts the announcements of
+//! other nodes.
 //!
 //! If the address of a node changes while it is down, the others keep calling the old one, and the node needs them to
-//! record the new one. So it calls them at their known addresses, and they record it.
+//! record the new one. So it calls them at their known addresses until one has recorded it.
+//!
 //! Invariant: a node can only change the address of the node that its certificate names.
 
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::peer::authority::PeerKey;
 use crate::peer::{AddressBook, Caller, Handler, Method, Payload, Peers};
 
-/// Enough to read and change the system group, with an election before it.
+/// The timeout of a call. It is enough to read and change the system group, with an election before it.
 const CALL_TIME_MAX: Duration = Duration::from_secs(10);
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -83,8 +84,7 @@ impl Handler for AnnouncementService {
     }
 }
 
-// The announcement of a starting member.
-// Owns: the encoding of `Method::ANNOUNCE`.
+// The announcement of a starting member, which is the request of `Method::ANNOUNCE`.
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("announcement")]
@@ -97,7 +97,8 @@ pub struct Announcement {
 // At each start, a member records its addresses and its release, and renews its certificate in time.
 
 impl Membership {
-    /// Commits only what is not on record yet. `Conflict`: the node was removed, or belongs to another disk.
+    /// Records a node's addresses and release, if they have changed. Fails with `Conflict` if the node was removed, or
+    /// belongs to another disk.
     pub async fn report(&self, node: NodeId, disk: DiskId, addresses: NodeAddresses, release: &str) -> Result<()> {
         let record = self.inner.metadata.read(Route::System, move |view| membership::query::node(view, node)).await?;
         let refused = |why: &str| Err(Error::new(ErrorKind::Conflict, format!("node {} {why}", node.0)));

@@ -1,5 +1,5 @@
-//! Records node 1, the authority and the groups, at every start until all of this is done. A store that began with one
-//! node does so at its next start, so that it can grow.
+//! The founder records node 1, the certificate authority and the groups, at every start until all of this is done. A
+//! store that began with one node does so at its next start, so that it can grow.
 
 use onggi_storage_engine::format::Level;
 use onggi_storage_engine::metadata_store::MetadataStore;
@@ -20,10 +20,9 @@ use crate::metadata::view::record;
 use crate::peer::authority::PeerCredentials;
 use crate::store_view::StoreView;
 
-// Commits a change of membership, and returns a refusal as an error.
-
 impl Membership {
-    /// Idempotent. `authority` is the one that issued the founder's own certificate.
+    /// Records the founder, the certificate authority and the groups. This is idempotent. `authority` is the one that
+    /// issued the founder's own certificate.
     pub async fn found(&self, founder: NewNode, authority: &AuthorityRecord) -> Result<NodeId> {
         let disk = founder.disk;
         let known =
@@ -102,7 +101,7 @@ pub struct MembershipRecords {
 }
 
 impl MembershipRecords {
-    /// Blocking.
+    /// Reads the records from the local store. Blocks.
     pub fn read(store: &MetadataStore, disk: &DiskId) -> Result<Self> {
         let view = StoreView::new(store.snapshot());
         // This is checked first, because unknown formats would cause a less clear error.
@@ -117,7 +116,7 @@ impl MembershipRecords {
 }
 
 impl Membership {
-    /// A refusal becomes a `Conflict` that says what to do.
+    /// Commits a change of membership. A refusal becomes a `Conflict` error that says what to do.
     pub(crate) async fn commit(&self, change: SystemChange) -> Result<Outcome> {
         match self.inner.metadata.commit(Change::System(change)).await? {
             Outcome::Refused(refusal) => Err(Error::new(ErrorKind::Conflict, refusal.to_string())),

@@ -1,4 +1,5 @@
-//! Answers an invited node. Every member can do this.
+//! Admits invited nodes. Every member can do this.
+//!
 //! Invariant: a caller gets the master key only after the system group has admitted it under the token that its
 //! certificate names.
 
@@ -24,7 +25,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::peer::authority::{Authority, PUBLIC_KEY_BYTES};
 use crate::peer::{Caller, Handler, Payload};
 
-/// A hundred times the normal weight.
+/// The largest weight of a node: a hundred times the normal one.
 const WEIGHT_MAX: u32 = 10_000;
 
 /// Handler of `Method::JOIN`.
@@ -57,7 +58,7 @@ impl Handler for JoinService {
 }
 
 impl Membership {
-    /// The same token and disk always give the same node, with a new certificate.
+    /// Admits an invited node. The same token and disk always give the same node, with a new certificate.
     pub async fn admit(&self, token: TokenId, request: JoinRequest) -> Result<JoinResponse> {
         check(&request.node).map_err(|problem| Error::new(ErrorKind::Conflict, problem))?;
         let JoinRequest { public_key, node, newest } = request;
@@ -117,9 +118,8 @@ fn check(node: &NewNode) -> std::result::Result<(), String> {
     Ok(())
 }
 
-// The request of an invited node, and the response that makes it a member.
-// Owns: the encoding of `Method::JOIN`. These messages are only sent over mutual TLS, because the answer contains the
-// master key.
+// The request of an invited node (`Method::JOIN`), and the response that makes it a member. These messages are only
+// sent over mutual TLS, because the response contains the master key.
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("join request", version = 2)]
@@ -127,7 +127,7 @@ pub struct JoinRequest {
     /// The public key that will identify the node. The private key never leaves it.
     pub public_key: [u8; PUBLIC_KEY_BYTES],
     pub node: NewNode,
-    /// The newest format level that it can write.
+    /// The newest format level that the node can write.
     pub newest: Level,
 }
 
@@ -163,7 +163,7 @@ pub(crate) struct NewToken {
 }
 
 impl Membership {
-    /// `zone`: the zone of the node that joins with this token, whatever the node says.
+    /// Creates a join token. `zone` becomes the zone of the node that joins with it, whatever the node says.
     pub async fn invite(&self, lifetime: Duration, zone: Option<String>) -> Result<Invitation> {
         let NewToken { token, now_ms, expires_ms } = self.new_token(lifetime);
         let credentials = self.authority().await?.issue_join(token, now_ms, expires_ms)?;

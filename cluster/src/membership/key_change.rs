@@ -23,7 +23,7 @@ impl Membership {
         Ok(KeyState { earlier: self.inner.master_keys.all().len() - 1, is_changing })
     }
 
-    /// Can be repeated with the same key.
+    /// Begins changing the master key to `new`. The call can be repeated with the same key.
     pub async fn begin_key_change(&self, new: &MasterKey) -> Result<()> {
         if !self.inner.metadata.reaches(Level(3)).await {
             return Err(Error::new(
@@ -32,7 +32,7 @@ impl Membership {
             ));
         }
         let (KeyState { earlier, is_changing }, keys) = (self.master_key_state().await?, &self.inner.master_keys);
-        // The other nodes learn the new key through the one that this node has.
+        // Check that this node has the cluster's current key, because the other nodes learn the new key through it.
         self.authority().await?;
         let why = match (is_changing, keys.newest() == *new) {
             (true, true) => return Ok(()),
@@ -44,7 +44,7 @@ impl Membership {
         Err(Error::new(ErrorKind::Conflict, why))
     }
 
-    /// Does nothing if no change is under way.
+    /// Completes a change of the master key. Does nothing if none is in progress.
     pub async fn finish_key_change(&self) -> Result<()> {
         match self.master_keys_on_record().await?.filter(|record| record.handover.is_some()) {
             Some(record) => {

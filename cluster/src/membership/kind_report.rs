@@ -19,8 +19,8 @@ use crate::placement::Parts;
 const LEVEL: Level = Level(3);
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Groups leave a fast disk while it still takes their changes: when objects can use less than one part in this many of
-/// it, and less than so many bytes.
+/// Groups leave a fast disk while it still accepts their changes: when objects can use less than 1/N of it, and less
+/// than this many bytes.
 const MARGIN_PART: u64 = 20;
 const MARGIN_BYTES_MAX: u64 = 2 << 30;
 
@@ -72,13 +72,15 @@ impl KindReport {
     }
 }
 
-/// That a disk rotates matters only once there is an SSD, or to correct its record.
+/// Returns whether the kind should be recorded. A hard disk is recorded only once there is an SSD, or to correct its
+/// record.
 fn is_worth_a_record(kind: DiskKind, node: NodeId, recorded: &BTreeMap<NodeId, DiskKindRecord>) -> bool {
     kind != DiskKind::Hdd || recorded.values().any(|record| record.node == node || record.kind == DiskKind::Ssd)
 }
 
-/// Groups that leave free their own space. They return only when twice as much is free, or they would come and go.
-/// A disk that has refused a snapshot of `refused_bytes` is full, too: the move of that group would never end.
+/// Returns how much free space a full fast disk needs before groups return, or `None` if it is not full. Groups that
+/// leave free their own space, so they return only when twice as much is free, or they would flap. A disk that has
+/// refused a snapshot of `refused_bytes` is full too, because the move of that group would never end.
 fn free_bytes_needed(
     recorded: Option<u64>,
     free_bytes: u64,

@@ -1,5 +1,6 @@
 //! Records which formats this node can write, and reads which ones the cluster writes (docs/internals/data-layout.md).
-//! Invariant: nothing is committed while the record is correct, so it continues after a crash at any point.
+//!
+//! Invariant: the job commits only if the record is wrong, so it can resume after a crash at any point.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +31,10 @@ pub(crate) struct LevelReport {
     pub level: FormatLevel,
 }
 
-/// The records of the system group, as far as they are applied here.
+/// The levels in the system group, as far as its log is applied here.
 struct RecordedLevels {
     cluster: Level,
-    /// `None`: the node is not a member, or not yet.
+    /// The recorded level of this node, or `None` if it is not a member, or not yet.
     node: Option<Level>,
 }
 

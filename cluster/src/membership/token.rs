@@ -1,5 +1,5 @@
-//! The token that an operator copies from a member to a machine that should join.
-//! Owns: its contents. They include a private key, so whoever has the token can join, once, until it expires.
+//! Tokens that an operator copies by hand. A join token goes from a member to a machine that should join. It includes a
+//! private key, so whoever has the token can join, once, until it expires.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::membership::join_service::NewToken;
 use crate::metadata::system_change::SystemChange;
 use crate::peer::authority::{PeerCredentials, PeerKey};
 
-// The token that an operator copies from one region to another, so that the two know each other.
-// Owns: its contents: the authority of the cluster that created it, and a proof that the bearer was invited.
+// A region token goes from one region to another, so that the two know each other. It contains the authority of the
+// cluster that created it, and a proof that the bearer was invited.
 
 const TEXT: TokenText = TokenText { name: "join token", prefix: "onggi-join-" };
 
@@ -66,10 +66,10 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-// The text of a token, as an operator copies it from one machine to another.
-// Invariant: a text that was cut or mistyped is distinguished from one that was never a token.
+// The text of a token, as an operator copies it from one machine to another. Invariant: a text that was truncated or
+// mistyped is distinguished from one that was never a token.
 
-/// Three times the length of our own tokens.
+/// The longest accepted text: three times the length of the tokens that Onggi creates.
 pub(crate) const TEXT_BYTES_MAX: usize = 8192;
 
 const CHECKSUM_BYTES: usize = 4;
@@ -108,7 +108,8 @@ impl TokenText {
 
 const REGION_TOKEN_TEXT: TokenText = TokenText { name: "region token", prefix: "onggi-region-" };
 
-/// It has the contents of a join token, but the name in its certificate permits another call.
+/// A token that invites another region. It has the contents of a join token, but the name in its certificate permits
+/// another call.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RegionToken(pub JoinToken);
 
@@ -159,7 +160,7 @@ impl Membership {
         Ok(RegionInvitation { token, expires_ms })
     }
 
-    /// Returns what a node of this cluster presents to other regions, with a new key. It expires after
+    /// Returns new credentials that a node of this cluster presents to other regions. They expire after
     /// `REGION_CERTIFICATE_DAYS`.
     pub async fn region_credentials(&self) -> Result<PeerCredentials> {
         self.authority().await?.issue_region(self.now_ms())

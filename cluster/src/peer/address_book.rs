@@ -1,6 +1,5 @@
-//! The addresses of peers, and the disk of each.
-//! Does not own: the authoritative data, which is in the system group. The task that follows that group replaces the
-//! entries here.
+//! The addresses of peers, and the disk of each. The authoritative data is in the system group, and the task that
+//! follows that group replaces the entries here.
 //!
 //! A node that comes back at another address announces it to its peers (`announce`) before it is on record, because the
 //! record needs a majority, and the majority may need that node. The announced address counts until the record changes.
@@ -16,13 +15,13 @@ use crate::id::NodeId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerEntry {
-    /// "host:port".
+    /// The address, as "host:port".
     pub address: String,
-    /// A node that answers with another disk is not this node, whatever its certificate says.
+    /// The node's disk. A node that answers with another disk is not this node, whatever its certificate says.
     pub disk: DiskId,
 }
 
-/// Cheap to clone; all clones share their state.
+/// The addresses of all peers. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct AddressBook {
     entries: Arc<watch::Sender<BTreeMap<NodeId, PeerEntry>>>,
@@ -38,7 +37,7 @@ struct Sources {
 
 struct Announced {
     address: String,
-    /// The address that was on record at that time.
+    /// The address that was on record at the time of the announcement.
     instead_of: String,
 }
 
@@ -49,7 +48,7 @@ impl AddressBook {
         Self { entries: Arc::new(watch::Sender::new(entries)), sources: Arc::new(Mutex::new(sources)) }
     }
 
-    /// Notifies the waiting tasks only if something has changed.
+    /// Replaces the recorded entries. Notifies the waiting tasks only if something has changed.
     pub fn replace(&self, entries: BTreeMap<NodeId, PeerEntry>) {
         let mut sources = self.sources.lock();
         sources

@@ -1,7 +1,7 @@
-//! The cluster's own certificate authority, by which nodes know each other.
-//! Owns: its key (encrypted in the system group), and the certificates that it issues to members, to invited nodes, and
-//! for other regions.
-//! Does not own: who is a member (the system group), and how a connection checks a certificate (the transport).
+//! The cluster's own certificate authority, by which nodes authenticate each other. Its key is stored encrypted in the
+//! system group. It issues certificates to members, to invited nodes, and for other regions. The system group knows who
+//! is a member, and the transport checks certificates.
+//!
 //! Invariant: a certificate has one DNS name, which identifies the bearer (`PeerName`, `RegionName`).
 
 mod peer_name;
@@ -27,16 +27,18 @@ pub use peer_name::RegionName;
 
 const AUTHORITY_DAYS: i64 = 20 * 365;
 
-/// A node renews its own certificate long before, with the authority's record and the master key.
+/// The lifetime of a node's certificate. The node renews it long before it expires, with the authority's record and the
+/// master key.
 pub const NODE_CERTIFICATE_DAYS: i64 = 365;
 
-/// Each process creates a new one, and renews it long before it expires (`region_api`).
+/// The lifetime of a region certificate. Each process creates a new one, and renews it long before it expires
+/// (`region_api`).
 pub const REGION_CERTIFICATE_DAYS: i64 = 30;
 
 /// Certificates are valid from a little earlier, because the clocks of machines differ.
 const SKEW: Duration = Duration::hours(1);
 
-/// An uncompressed point of P-256 (SEC 1 §2.3.3).
+/// The size of an uncompressed point of P-256 (SEC 1 §2.3.3).
 pub const PUBLIC_KEY_BYTES: usize = 65;
 
 pub struct Authority {
@@ -61,7 +63,8 @@ impl Authority {
         Ok(AuthorityRecord { certificate: self.certificate.clone(), sealed_key })
     }
 
-    /// `Corrupt`: the record is from another cluster, or was encrypted with another master key.
+    /// Decrypts the authority from its record. Fails with `Corrupt` if the record is from another cluster, or was
+    /// encrypted with another master key.
     pub fn open(cluster: ClusterId, record: &AuthorityRecord, secret_box: &SecretBox) -> Result<Self> {
         let key = secret_box.open(&sealed_name(&cluster), &record.sealed_key)?;
         let key = KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(key), &PKCS_ECDSA_P256_SHA256)
@@ -155,7 +158,8 @@ impl PublicKeyData for PublicKey<'_> {
     }
 }
 
-/// The name depends only on the cluster, so that the issuer can be rebuilt from the key alone.
+/// Returns the parameters of the authority's certificate. Its name depends only on the cluster, so that the issuer can
+/// be rebuilt from the key alone.
 fn authority_params(cluster: &ClusterId, now: OffsetDateTime) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -167,7 +171,8 @@ fn authority_params(cluster: &ClusterId, now: OffsetDateTime) -> CertificatePara
     params
 }
 
-/// Access keys contain no space, so this cannot be one of them.
+/// Returns the name under which the authority's key is encrypted. Access keys contain no space, so it cannot collide
+/// with one.
 fn sealed_name(cluster: &ClusterId) -> String {
     format!("authority of {}", hex::encode(cluster))
 }
@@ -186,7 +191,7 @@ fn failed(what: &str, cause: rcgen::Error) -> Error {
 /// The credentials of a member, or of an invited node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PeerCredentials {
-    /// DER.
+    /// The bearer's certificate, in DER.
     pub certificate: Bytes,
     pub key: PeerKey,
     /// The certificate (DER) of the authority that must have issued the certificates of both sides.
@@ -199,7 +204,7 @@ impl PeerCredentials {
         vec![CertificateDer::from(self.certificate.to_vec())]
     }
 
-    /// Returns the key with which the bearer proves that they belong to it.
+    /// Returns the private key that belongs to the certificate.
     pub fn private_key(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.key.der().to_vec()).into()
     }
@@ -216,7 +221,7 @@ impl PeerKey {
         Ok(Self(key.serialize_der().into()))
     }
 
-    /// `Corrupt` if it is not a P-256 key.
+    /// Wraps a key in DER. Fails with `Corrupt` if it is not a P-256 key.
     pub fn from_der(der: Bytes) -> Result<Self> {
         let key = Self(der);
         key.public_key()?;

@@ -1,5 +1,5 @@
-//! Opens a connection to a node, and verifies that it is the right one.
-//! Owns: the steps TCP, TLS, hello out, hello in, within the time limit for the handshake.
+//! Opens a connection to a node, and verifies that it is the right one. The steps are TCP, TLS, sending a hello and
+//! receiving one, all within the time limit for the handshake.
 
 use std::error::Error as _;
 use std::io;
@@ -58,7 +58,7 @@ pub enum DialFault {
     Removed,
     /// Another process runs with this node's identity.
     AlreadyRunning,
-    /// The other side finds this node's certificate expired.
+    /// The other side considers this node's certificate expired.
     Expired,
     Other,
 }
@@ -84,7 +84,7 @@ impl From<io::Error> for DialError {
 }
 
 impl Dial<'_> {
-    /// The error is `Unavailable`, or `hello::REMOVED`. No call was sent.
+    /// Connects and does the handshake. The error is `Unavailable`, or `REMOVED`. In both cases no call was sent.
     pub async fn dial(self) -> Result<Dialed> {
         let (address, limit) = (self.address.to_owned(), self.handshake);
         let connected = tokio::time::timeout(limit, self.handshake()).await;
@@ -128,13 +128,13 @@ impl Dial<'_> {
     }
 }
 
-// The first frame in each direction. It says who speaks, and in which protocol.
-// Owns: its record, and what both sides check before anything else is sent. The certificate proves which node speaks.
-// The hello adds its disk, because a node that was set up again on an empty disk, with its old certificate, would vote
-// and acknowledge without what it knew before. It also adds the start of the node, because a copy of a data directory
-// has the certificate and the disk of the original.
+// The hello is the first frame in each direction. It identifies the sender and its protocol, which both sides check
+// before anything else is sent. The certificate proves which node it is. The hello adds its disk, because a node that
+// was set up again on an empty disk, with its old certificate, would vote and acknowledge without what it knew before.
+// It also adds a random number for each start of the node, because a copy of a data directory has the certificate and
+// the disk of the original.
 
-/// The protocols that this release speaks.
+/// The range of protocol versions that this release supports.
 const PROTOCOL_MIN: u16 = 1;
 
 const PROTOCOL_MAX: u16 = 1;
@@ -142,11 +142,12 @@ const PROTOCOL_MAX: u16 = 1;
 /// The kind of a permanent refusal: the node was removed. All other refusals may be temporary.
 pub const REMOVED: ErrorKind = ErrorKind::NotFound;
 
-/// The kind of the refusal of a node that has a connection from another start. Earlier releases take it for any temporary
-/// refusal.
+/// The kind of the refusal for a node that already has a connection from another process. Earlier releases treat it
+/// like any temporary refusal.
 pub const ALREADY_RUNNING: ErrorKind = ErrorKind::Overloaded;
 
-/// Releases up to format level 3 send every temporary refusal as `Conflict`, so only their text tells this one apart.
+/// Returns whether a refusal means that the node is already running. Releases up to format level 3 send every temporary
+/// refusal as `Conflict`, so only its text identifies this one.
 fn is_already_running(kind: ErrorKind, text: &str) -> bool {
     kind == ALREADY_RUNNING || (kind == ErrorKind::Conflict && text.contains("is already running"))
 }
@@ -156,7 +157,7 @@ pub struct Hello {
     pub protocol_min: u16,
     pub protocol_max: u16,
     pub cluster: ClusterId,
-    /// 0 for an invited node, which has no number yet.
+    /// The sender's node number. It is 0 for an invited node, which has no number yet.
     pub node: NodeId,
     pub disk: DiskId,
     /// Class of the connection, as the caller wants it.
@@ -204,7 +205,7 @@ impl Hello {
         Self { protocol_min, protocol_max, cluster, node, disk, class, release: release.to_owned(), start: 0 }
     }
 
-    /// Checks the protocol and the cluster of the speaker. Returns the problem as an error.
+    /// Checks the protocol and the cluster of the sender. Returns the problem as an error.
     pub fn check(&self, cluster: &ClusterId) -> std::result::Result<(), String> {
         if self.protocol_min > PROTOCOL_MAX || self.protocol_max < PROTOCOL_MIN {
             return Err(format!(
@@ -235,8 +236,8 @@ pub struct InvitedCall<'a> {
 }
 
 impl InvitedCall<'_> {
-    /// Any member of the cluster may answer. Nothing is sent to anyone else. The kinds of the error are those of
-    /// `Transport::call`.
+    /// Sends the join request. Any member of the cluster may answer, and nothing is sent to anyone else. The kinds of
+    /// the error are those of `Transport::call`.
     pub async fn join(self, payload: Payload, limit: Duration) -> Result<Bytes> {
         let limits = PeerLimits::default();
         let dial = Dial {

@@ -23,13 +23,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::error::ErrorKind;
 use crate::peer::{Method, Payload, payload_bytes};
 
-/// The largest chunk that can be configured, 16 MiB, and its metadata.
+/// The largest frame: the largest chunk that can be configured, 16 MiB, and its metadata.
 pub const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024 + 64 * 1024;
 
-/// Limit until the other side has identified itself.
+/// The largest frame that is accepted until the other side has identified itself.
 pub const HELLO_BYTES_MAX: usize = 4096;
 
-/// Longer texts are truncated.
+/// The longest text of a failure. Longer texts are truncated.
 const TEXT_BYTES_MAX: usize = 2048;
 
 const LENGTH_BYTES: usize = 4;
@@ -56,7 +56,7 @@ pub enum Frame {
 }
 
 impl Frame {
-    /// `bytes` is a frame without its length.
+    /// Decodes a frame. `bytes` does not include the length prefix.
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         let mut decoder = Decoder::new(bytes);
         let kind = decoder.u8()?;
@@ -128,7 +128,7 @@ impl Outgoing {
 pub struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
-    /// Maximum time for the next byte within a frame. Between frames the reader waits without a limit.
+    /// Maximum time for the rest of a frame once it has begun. Between frames the reader waits without a limit.
     stall: Duration,
     /// When the frame in the buffer began.
     begun: Option<Instant>,
@@ -139,7 +139,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { io, buffer: BytesMut::new(), stall, begun: None }
     }
 
-    /// Returns `None` at a clean end. Cancel-safe, because data that was read stays in the buffer.
+    /// Reads the next frame, or returns `None` at a clean end. Cancel-safe, because data that was read stays in the
+    /// buffer.
     pub async fn next(&mut self, bytes_max: usize) -> io::Result<Option<Frame>> {
         loop {
             let missing = match self.buffer.first_chunk::<LENGTH_BYTES>() {
@@ -176,7 +177,7 @@ fn invalid(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// The meaning of a number never changes.
+/// Returns the wire number of an error kind. The meaning of a number never changes.
 pub fn error_number(kind: ErrorKind) -> u8 {
     match kind {
         ErrorKind::NotFound => 1,
@@ -191,7 +192,8 @@ pub fn error_number(kind: ErrorKind) -> u8 {
     }
 }
 
-/// A number that this release does not know becomes the most cautious kind.
+/// Returns the error kind for a wire number. A number that this release does not know becomes `OutcomeUnknown`, the
+/// most cautious kind.
 pub fn error_kind(number: u8) -> ErrorKind {
     match number {
         1 => ErrorKind::NotFound,
@@ -206,16 +208,15 @@ pub fn error_kind(number: u8) -> ErrorKind {
     }
 }
 
-// Takes frames from a queue and writes them to a connection, many small ones in one packet.
-// Owns: when to flush. This happens whenever the queue is empty, so nothing waits for a timer, and a burst shares its
-// packets.
+// Takes frames from a queue and writes them to a connection, many small ones in one packet. It flushes whenever the
+// queue is empty, so nothing waits for a timer, and a burst shares its packets.
 
 /// The size of four TLS records.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// An element in the queue of a connection.
 pub trait Queued {
-    /// Returns `None` if it need not be written.
+    /// Returns the frame, or `None` if it no longer needs to be written.
     fn to_write(self) -> Option<Outgoing>;
 }
 

@@ -1,5 +1,4 @@
-//! Dispatches calls to the handlers of this node.
-//! Owns: finding the handler of a call, and checking whether the caller may call it.
+//! Dispatches calls to the handlers of this node, after checking that the caller may make them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +15,7 @@ macro_rules! methods {
         impl Method {
             $(pub const $name: Method = Method($number);)*
 
-            /// A number that this release does not know counts as bulk.
+            /// Returns the class of the method. A number that this release does not know counts as bulk.
             pub fn class(self) -> Class {
                 match self.0 {
                     $($number => Class::$class,)*
@@ -40,7 +39,7 @@ macro_rules! methods {
 pub trait Handler: Send + Sync + 'static {
     fn handle(&self, from: Caller, payload: Bytes) -> BoxFuture<'static, Result<Payload>>;
 
-    /// A call within the process, whose payload may still be in pieces.
+    /// Handles a call from within the process, whose payload may still be in pieces.
     fn handle_pieces(&self, from: Caller, payload: Payload) -> BoxFuture<'static, Result<Payload>> {
         self.handle(from, concatenate(payload))
     }
@@ -56,11 +55,11 @@ where
     }
 }
 
-/// The way that a request took, and its answer will take.
+/// How a request arrived, and how its answer will return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     Network,
-    /// Memory of this process, where data needs no checksum.
+    /// Through the memory of this process, where data needs no checksum.
     Process,
 }
 
@@ -92,7 +91,7 @@ impl Handlers {
         Self::default()
     }
 
-    /// Panics if the method already has a handler, because two parts of the program would claim it.
+    /// Adds a handler. Panics if the method already has one, because two parts of the program would claim it.
     pub fn with(mut self, method: Method, handler: impl Handler) -> Self {
         let taken = self.by_method.insert(method, Arc::new(handler));
         assert!(taken.is_none(), "{method:?} has two handlers");
@@ -129,8 +128,8 @@ impl Handlers {
     }
 }
 
-// The methods that can be called on a peer.
-// Owns: their numbers, which never change their meaning, and which class of connections carries which method.
+// The methods that can be called on a peer, and the class of connections that carries each. Their numbers never change
+// their meaning.
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Method(pub u16);

@@ -1,5 +1,4 @@
-//! Estimates whether a peer is up, and how far away it is.
-//! Owns: the estimate, from what was received. Does not own: pings to a silent peer (`mesh`).
+//! Estimates from received messages whether a peer is up, and its round-trip time. `mesh` pings a silent peer.
 //!
 //! A peer counts as down if it does not answer or cannot be reached, and as up as soon as anything comes from it.
 
@@ -31,14 +30,14 @@ impl Trouble {
 pub struct Health {
     node: NodeId,
     start: Instant,
-    /// Microseconds after `start`; 0 for never.
+    /// When the peer was last heard, in microseconds after `start`; 0 for never.
     heard_us: AtomicU64,
     /// When the first request was sent that the peer has not answered; 0 if there is none.
     asked_us: AtomicU64,
     measured_us: AtomicU64,
-    /// Smoothed; 0 before the first measurement.
+    /// The smoothed round-trip time; 0 before the first measurement.
     round_trip_us: AtomicU64,
-    /// `i64::MIN`: unknown.
+    /// How far the peer's clock is ahead; `i64::MIN` if unknown.
     clock_ahead_ms: AtomicI64,
     down: AtomicBool,
     /// The last reason why it does not answer.
@@ -84,7 +83,7 @@ impl Health {
         }
     }
 
-    /// Records that something was sent to the peer which it answers immediately.
+    /// Records that a request was sent which the peer should answer immediately.
     pub fn asked(&self) {
         // Only the first request counts.
         let _ = self.asked_us.compare_exchange(0, self.now_us().max(1), Ordering::Relaxed, Ordering::Relaxed);
@@ -95,7 +94,7 @@ impl Health {
         self.since(&self.heard_us)
     }
 
-    /// Returns for how long the peer has owed an answer.
+    /// Returns for how long the oldest unanswered request has been waiting.
     pub fn silence(&self) -> Duration {
         match self.asked_us.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
@@ -121,7 +120,7 @@ impl Health {
         self.clock_ahead_ms.store(ahead_ms, Ordering::Relaxed);
     }
 
-    /// Returns the value of the last answer, or `None` for a peer that is down.
+    /// Returns how far the peer's clock was ahead at its last answer, or `None` if that is unknown or the peer is down.
     pub fn clock_ahead_ms(&self) -> Option<i64> {
         let ahead_ms = self.clock_ahead_ms.load(Ordering::Relaxed);
         (self.is_up() && ahead_ms != i64::MIN).then_some(ahead_ms)
@@ -144,7 +143,7 @@ impl Health {
 // The time that a node returns when it is pinged, and the difference between clocks that follows from it. It is
 // optional, because not all releases send or request it.
 
-/// Returns the current time in milliseconds since 1970.
+/// Returns the answer to a ping: the current time in milliseconds since 1970.
 pub fn say() -> Payload {
     vec![Bytes::copy_from_slice(&SystemClock.unix_ms().to_be_bytes())]
 }

@@ -1,5 +1,5 @@
-//! A connection that another node has opened.
-//! Owns: authenticating the caller, reading its requests in order, and sending the answers in any order.
+//! Serves a connection that another node has opened: authenticates the caller, reads its requests in order, and sends
+//! the answers in any order.
 
 use std::io;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Queued for Outgoing {
 }
 
 impl Incoming {
-    /// The caller of this function has to limit the time.
+    /// Completes the handshake and authenticates the other node. The caller of this function has to apply a timeout.
     pub async fn accept(asked: StartHandshake<TcpStream>, server: &Arc<Server>) -> io::Result<Self> {
         let mesh = &server.mesh.inner;
         let tls = asked.into_stream(mesh.server_config()).await?;
@@ -81,7 +81,8 @@ impl Incoming {
         let bytes_max =
             if class == Class::Control { REQUEST_BYTES_MAX } else { server.mesh.inner.limits.bulk_bytes_max };
         let units_max = bytes_max.div_ceil(UNIT_BYTES);
-        // There is room for the answers to all requests in progress, so that no handler waits for the connection.
+        // The queue has capacity for the answers to all requests in progress, so that no handler waits for the
+        // connection.
         let (answers, mut queue) = mpsc::channel(requests_max);
         let work = Work {
             server: server.clone(),
@@ -94,7 +95,7 @@ impl Incoming {
         };
         let (stop, farewell) = (server.stop.clone(), server.mesh.inner.limits.farewell);
         let read = async {
-            // Both are dropped when reading ends. Then the node may connect from another start.
+            // Both are dropped when reading ends. The node may then connect from a new process.
             let (work, counted) = (work, counted);
             tokio::select! {
                 biased;
@@ -105,7 +106,7 @@ impl Incoming {
             }
         };
         let ended = {
-            // Ends when no request is in progress.
+            // The writer ends when no request is in progress.
             let mut write = std::pin::pin!(write_answers(&mut writer, &mut queue));
             tokio::select! {
                 biased;
@@ -207,7 +208,7 @@ struct Work {
     answers: mpsc::Sender<Outgoing>,
     requests: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
-    /// All permits of `bytes`.
+    /// The total number of permits in `bytes`.
     units_max: usize,
 }
 
@@ -231,7 +232,7 @@ impl Work {
         }
     }
 
-    /// Waits while too many requests are in progress, and reads nothing else meanwhile.
+    /// Starts handling a request. Waits while too many requests are in progress, and reads nothing else meanwhile.
     async fn begin(&self, call: u64, method: Method, payload: Bytes) {
         let units = payload.len().div_ceil(UNIT_BYTES).min(self.units_max);
         let room = acquire(&self.bytes, u32::try_from(units).unwrap_or(u32::MAX)).await;

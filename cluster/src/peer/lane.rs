@@ -1,6 +1,7 @@
-//! Makes calls to one peer over one connection, which is opened when needed and kept open.
-//! Owns: the queue of calls, connecting with a backoff, and reading answers.
-//! Does not own: which lane a call takes (`mesh`), and what is known about the peer (`health`).
+//! Lane: makes calls to one peer over one connection, which is opened when needed and kept open. It queues the calls,
+//! connects with a backoff, and reads the answers. `mesh` chooses the lane for a call, and `health` keeps what is known
+//! about the peer.
+//!
 //! Invariant: calls are sent in the order in which they were made. If a connection breaks, calls that were not sent are
 //! sent on the next one, and no call is ever sent twice.
 
@@ -32,7 +33,7 @@ pub trait Connect: Send + Sync + 'static {
     fn connect(&self) -> BoxFuture<'_, Result<Dialed>>;
 }
 
-/// The lane ends when this is dropped.
+/// A handle to a lane. The lane's task ends when this is dropped.
 pub struct Lane {
     queue: mpsc::Sender<QueuedCall>,
     shared: Arc<Shared>,
@@ -81,7 +82,7 @@ impl Lane {
         Self { queue, shared, room: Arc::new(Semaphore::new(BYTES_QUEUED_MAX / ROOM_UNIT_BYTES)) }
     }
 
-    /// The call is in the queue when this returns.
+    /// Starts a call. It is in the queue when this returns.
     pub fn call(&self, method: Method, payload: Payload) -> Result<LaneCall> {
         self.shared.check_refusal()?;
         let bytes = super::payload_bytes(&payload);
@@ -110,7 +111,7 @@ impl Lane {
         *self.shared.refusal.lock() = None;
     }
 
-    /// Gives up the connection, if there is one, because nothing comes from the other side. Calls that were sent on it
+    /// Closes the connection, if there is one, because nothing comes from the other side. Calls that were sent on it
     /// fail.
     pub fn give_up_connection(&self) {
         self.shared.suspect.notify_waiters();
@@ -221,7 +222,8 @@ impl<C: Connect> LaneTask<C> {
     }
 }
 
-/// Returns without an error if there was nothing to send for long, or the lane was dropped.
+/// Writes queued calls to the connection. Returns without an error if there was nothing to send for `idle`, or the lane
+/// was dropped.
 async fn write_calls(
     writer: &mut DialedWriter,
     first: QueuedCall,
@@ -259,15 +261,14 @@ async fn read_answers(reader: &mut DialedReader, shared: &Shared) -> std::io::Re
     }
 }
 
-// The calls of one lane, from when they are made until they are answered.
-// Owns: which calls were sent (an unanswered one may have been executed) and which were not (they were certainly not
-// executed). A call whose caller is gone leaves nothing behind.
+// The calls of one lane, from when they are made until they are answered. It tracks which calls were sent, and so may
+// have been executed even without an answer, and which were not. A call whose caller is gone leaves nothing behind.
 
 #[derive(Default)]
 pub struct Pending {
     calls: Mutex<HashMap<u64, Call>>,
     last_call: AtomicU64,
-    /// Bytes of all unanswered calls, and a fixed amount for each. This is the load before a new call.
+    /// The load of the lane: the bytes of all unanswered calls, plus a fixed amount for each.
     load: AtomicUsize,
 }
 
@@ -284,7 +285,7 @@ impl Pending {
         self.load.load(Ordering::Relaxed)
     }
 
-    /// Returns `None` if there are too many calls.
+    /// Registers a call. Returns `None` if there are too many.
     pub fn add(self: &Arc<Self>, bytes: usize) -> Option<Waiting> {
         let (answer, answered) = oneshot::channel();
         let call = self.last_call.fetch_add(1, Ordering::Relaxed) + 1;
@@ -315,8 +316,8 @@ impl Pending {
         self.answer(call, Err(Error::new(ErrorKind::Unavailable, why)));
     }
 
-    /// The connection is gone. Calls that were sent may have been executed, and the others wait for the next
-    /// connection.
+    /// Fails the calls that were sent on a broken connection, because they may have been executed. The others wait for
+    /// the next connection.
     pub fn connection_broke(&self, why: &str) {
         let sent: Vec<Call> = self.calls.lock().extract_if(|_, call| call.sent).map(|(_, call)| call).collect();
         for call in sent {

@@ -6,15 +6,14 @@ use parking_lot::Mutex;
 
 #[derive(Clone, Debug)]
 pub struct PeerLimits {
-    /// Time in which the other machine has to answer at all. It is short, so that a node is found soon after its
-    /// network is back.
+    /// The timeout for a TCP connection. It is short, so that a node is found soon after its network is back.
     pub connect: Duration,
     /// Time from the first byte of a connection to the hello of the other side.
     pub handshake: Duration,
     /// A connection without calls is closed after this time.
     pub idle: Duration,
-    /// Maximum time for writing a frame, and for the next bytes of a frame that is being received. The largest frame
-    /// needs at least 0.5 MiB/s when it is written.
+    /// Maximum time for writing a frame, and for receiving the rest of a frame that has begun. The largest frame needs
+    /// at least 0.5 MiB/s.
     pub stall: Duration,
     /// Pause between attempts to reach a node. It doubles from the minimum to the maximum, and up to half of it is
     /// added at random.
@@ -50,19 +49,19 @@ impl Default for PeerLimits {
     }
 }
 
-/// Calls and bytes that may wait for one connection. Any more are refused as `Overloaded`.
+/// The most calls and bytes that may wait for one connection. Any more are refused as `Overloaded`.
 pub const CALLS_QUEUED_MAX: usize = 1024;
 
 pub const BYTES_QUEUED_MAX: usize = 32 * 1024 * 1024;
 
-/// Unanswered calls that one connection may have. Any more are refused as `Overloaded`.
+/// The most unanswered calls on one connection. Any more are refused as `Overloaded`.
 pub const CALLS_IN_FLIGHT_MAX: usize = 4096;
 
 /// Connections to one peer for large payloads: enough to use several cores for encryption.
 pub const BULK_CONNECTIONS: usize = 4;
 
-/// Requests of one connection that a node processes at once. It reads no more of them meanwhile. Few large ones are
-/// allowed, so that their answers, up to a chunk each, fit into memory.
+/// The most requests of one connection that a node processes at once. It reads no more of them meanwhile. Only few bulk
+/// requests are allowed, so that their answers, up to a chunk each, fit into memory.
 pub const CONTROL_REQUESTS_MAX: usize = 1024;
 
 pub const BULK_REQUESTS_MAX: usize = 16;
@@ -70,15 +69,15 @@ pub const BULK_REQUESTS_MAX: usize = 16;
 /// Total size of the requests of one connection that a node processes at once. It is above the largest frame.
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Connections that a node accepts: the first number in total, or the second one for each member if that is more.
+/// A node accepts `CONNECTIONS_MIN` connections in total, or `CONNECTIONS_PER_NODE` for each member if that is more.
 pub const CONNECTIONS_MIN: usize = 64;
 
 pub const CONNECTIONS_PER_NODE: usize = 8;
 
-/// Connections whose callers are not authenticated yet.
+/// The most connections whose callers are not authenticated yet.
 pub const HANDSHAKES_MAX: usize = 64;
 
-// Logs a message that anyone can cause, and at any rate, at most once a minute.
+// Throttles a log message to once a minute, for messages that anyone can cause at any rate.
 
 const INTERVAL: Duration = Duration::from_secs(60);
 

@@ -1,6 +1,6 @@
-//! A network of simulated nodes in one process, for tests and simulation.
-//! Owns: what a real network does to calls: delay, loss, cuts in one direction, and nodes that are down.
-//! The same seed gives the same random numbers. Time is tokio's, so a test may pause it.
+//! A network of simulated nodes in one process, for tests and simulation. It does to calls what a real network does:
+//! delay, loss, cuts in one direction, and nodes that are down. The same seed gives the same random numbers. Time is
+//! tokio's, so a test may pause it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -43,7 +43,7 @@ impl Default for NetworkOptions {
     }
 }
 
-/// Cheap to clone; all clones share their state.
+/// The simulated network. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Network {
     inner: Arc<Mutex<NetworkState>>,
@@ -53,7 +53,7 @@ struct NetworkState {
     options: NetworkOptions,
     dice: StdRng,
     up: BTreeMap<NodeId, UpNode>,
-    /// How often each node went down. Calls from before that reach nobody.
+    /// How often each node went down. A transport that was created before the last time reaches nobody.
     deaths: BTreeMap<NodeId, u64>,
     cut: BTreeSet<(NodeId, NodeId)>,
     links: BTreeMap<(NodeId, NodeId, Class), Link>,
@@ -72,7 +72,7 @@ struct UpNode {
     life: CancellationToken,
 }
 
-/// The fate of a message.
+/// Whether and when a message arrives.
 enum Delivery {
     After(Duration),
     Lost,
@@ -129,7 +129,7 @@ impl Network {
         self.inner.lock().cut.clear();
     }
 
-    /// Tells all nodes that the disks of these are slow.
+    /// Makes all nodes see the disks of `nodes` as slow.
     pub fn set_slow(&self, nodes: &[NodeId]) {
         self.inner.lock().slow = nodes.iter().copied().collect();
     }
@@ -196,7 +196,7 @@ struct MemoryPeers {
 }
 
 impl MemoryPeers {
-    /// The call is on its way when this returns.
+    /// Sends a call. It is in transit when this returns.
     fn send(&self, to: NodeId, method: Method, payload: Payload) -> Result<Sent> {
         let (from, context) = (self.node, || format!("{method:?} to node {}", to.0));
         let mut inner = self.network.inner.lock();
@@ -318,7 +318,8 @@ impl Link {
     }
 }
 
-/// Ends when the link is dropped, because the network has removed one of its nodes.
+/// Delivers the calls of a link in order. Ends when the link is dropped, because the network has removed one of its
+/// nodes.
 async fn deliver(network: Network, from: NodeId, to: NodeId, callee: UpNode, mut calls: mpsc::Receiver<CallInTransit>) {
     while let Some(call) = calls.recv().await {
         // A call with a shorter delay than the previous one waits behind it.

@@ -1,7 +1,6 @@
-//! This node's connections to all others.
-//! Owns: which lane a call takes, opening lanes when they are needed and closing them with their peer, and pinging
-//! silent peers.
-//! Does not own: who the peers are (`AddressBook`), and incoming calls (`server`).
+//! This node's connections to all others. The mesh chooses the lane for each call, opens lanes when they are needed,
+//! closes them when their peer is removed, and pings silent peers. `AddressBook` says who the peers are, and `server`
+//! handles incoming calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -40,7 +39,7 @@ pub struct MeshOptions {
     pub limits: PeerLimits,
 }
 
-/// Cheap to clone; all clones share their state.
+/// The transport over real connections. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Mesh {
     pub(super) inner: Arc<MeshState>,
@@ -65,7 +64,7 @@ struct Peer {
     health: Arc<Health>,
     control: Lane,
     bulk: [OnceLock<Lane>; BULK_CONNECTIONS],
-    /// When it was last called, except for pings. A peer that is not needed gets no pings.
+    /// When the peer was last called, except for pings. A peer that is not needed gets no pings.
     called: RwLock<Instant>,
 }
 
@@ -192,7 +191,7 @@ impl MeshState {
         }
         let lane_of = |slot: &'a OnceLock<Lane>| slot.get_or_init(|| self.open_lane(node, class, &peer.health));
         let load = |slot: &OnceLock<Lane>| slot.get().map_or(0, Lane::load);
-        // The first of equal ones is used, so that unnecessary ones are never opened.
+        // Among equal loads the first lane wins, so that unnecessary ones are never opened.
         peer.bulk.iter().min_by_key(|slot| load(slot)).map_or(&peer.control, lane_of)
     }
 
@@ -216,7 +215,7 @@ impl MeshState {
         let peers = self.peers.read();
         for peer in peers.values() {
             let called = peer.called.read().elapsed() < self.limits.idle;
-            // A node that is down gets no calls for this reason, so it has to be pinged until it is found again.
+            // Callers avoid a node that is down, so it has to be pinged until it is found again.
             if called || !peer.health.is_up() {
                 peer.look_after(&self.limits);
             }
@@ -235,7 +234,7 @@ impl Peer {
         if was_heard && self.health.since_measured() < limits.measure_interval {
             return;
         }
-        // A refusal is not news, because the peer is tried again after its backoff.
+        // A refused ping is ignored, because the peer is tried again after its backoff.
         let Ok(ping) = self.control.call(Method::PING, Vec::new()) else { return };
         self.health.asked();
         let (peer, limit, start) = (self.clone(), limits.down_after, Instant::now());

@@ -1,6 +1,7 @@
 //! Calls other nodes of the same process directly, and all others through the mesh.
-//! Invariant: the contract of `Transport` applies within the process. A call that was handed over has an unknown
-//! outcome only if it takes too long.
+//!
+//! Invariant: the contract of `Transport` also applies within the process. A call that was passed to its handler has an
+//! unknown outcome only if it takes too long.
 
 use std::time::Duration;
 
@@ -50,7 +51,8 @@ impl Transport for Neighbours {
         // The call is handed over before this returns, so that calls stay in order. It runs in a task, because handlers
         // must not be dropped.
         let mut handled = server.handlers.handle_pieces(Caller::Node(self.mesh.inner.node), method, payload);
-        // Cached bytes are best read by the thread that sends them, and runs must reach the disk in their order.
+        // Poll these once on the calling thread: cached bytes are best read by the thread that sends them, and
+        // prefetches must reach the disk in their order.
         if matches!(method, Method::CHUNK_READ | Method::INLINE_READ | Method::CHUNK_PREFETCH)
             && let Some(answer) = handled.as_mut().now_or_never()
         {

@@ -1,6 +1,6 @@
-//! Serves calls from other nodes to one node of this process.
-//! Owns: who is accepted, how many connections there are, and how much work one of them may cause at once.
-//! Does not own: what a method does (`Handlers`), and the port (`local_nodes`).
+//! Serves calls from other nodes to one node of this process. It decides who is accepted, and limits the connections
+//! and the work that each may cause at once. `Handlers` implement the methods, and `LocalNodes` owns the port.
+//!
 //! Invariant: nothing is sent on a connection before its certificate is verified.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -25,15 +25,16 @@ use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, CONNECTIONS_MIN, CONNECTIONS_PER_
 use crate::peer::mesh::Mesh;
 use crate::peer::{Caller, Handlers, tls};
 
-/// Connections of one node. This is twice its lanes, for connections that the node has given up and this side has not
-/// noticed.
+/// The most connections from one node. This is twice its lanes, to allow for connections that the node has dropped
+/// without this side noticing.
 const CONNECTIONS_OF_ONE_NODE_MAX: usize = 12;
 
 pub(super) struct Server {
     pub mesh: Mesh,
     pub handlers: Handlers,
     pub stop: CancellationToken,
-    /// Calls from nodes of this process. They count at the callee, so that a disk that hangs uses up only its own.
+    /// Permits for calls from nodes of this process. They are counted at the callee, so that a hung disk uses up only
+    /// its own.
     pub local_calls: Arc<Semaphore>,
     open: AtomicUsize,
     by_node: Mutex<BTreeMap<NodeId, VecDeque<Arc<Connection>>>>,
@@ -41,7 +42,7 @@ pub(super) struct Server {
 
 /// An open connection of a node.
 struct Connection {
-    /// The start number in the node's hello.
+    /// The random number in the node's hello, which identifies its process.
     start: u64,
     heard: Mutex<Instant>,
     superseded: CancellationToken,
@@ -81,10 +82,10 @@ impl Server {
         })
     }
 
-    /// Counts a connection until the result is dropped. If there is one too many, the oldest connection of the node
-    /// ends: the node gave it up after a network failure that only this side has not noticed. `None`: the node is still
-    /// heard from another start, so there are two of it. A node that was started again has closed its old connections,
-    /// or has been silent since.
+    /// Registers a connection until the result is dropped. If there is one too many, the oldest connection of the node
+    /// is closed: the node dropped it after a network failure that only this side has not noticed. Returns `None` if
+    /// another process with this node's identity is still active. A node that was merely restarted has closed its old
+    /// connections, or has been silent on them since.
     pub fn count(self: &Arc<Self>, node: NodeId, start: u64) -> Option<NodeConnection> {
         let (heard, superseded) = (Mutex::new(Instant::now()), CancellationToken::new());
         let connection = Arc::new(Connection { start, heard, superseded });
@@ -137,7 +138,7 @@ impl NodeConnection {
         *self.connection.heard.lock() = Instant::now();
     }
 
-    /// Ends when the node has opened too many newer connections.
+    /// Waits until the node has opened too many newer connections.
     pub async fn superseded(&self) {
         self.connection.superseded.cancelled().await;
     }
@@ -155,18 +156,17 @@ impl Drop for NodeConnection {
     }
 }
 
-// The nodes of this process that answer calls. Each has its own disk, number and certificate.
-// Owns: the port that they share, and which node a connection is for, according to the server name in its TLS hello.
-// Does not own: which callers are accepted (`server`), and which nodes exist (the process).
-// Invariant: nothing but the server name is read from a connection before its certificate is verified.
+// The nodes of this process that answer calls. Each has its own disk, number and certificate. They share one port, and
+// the server name in the TLS hello selects the node for a connection. Invariant: nothing but the server name is read
+// from a connection before its certificate is verified.
 
 /// Pause after an error of the listener, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Cheap to clone; all clones share their state.
+/// The nodes of this process. Clones are cheap and share their state.
 #[derive(Clone, Default)]
 pub struct LocalNodes {
-    /// `None`: the node is here, but does not answer yet, or has stopped answering.
+    /// The server of each node, or `None` if the node does not answer yet, or has stopped answering.
     nodes: Arc<RwLock<BTreeMap<NodeId, Option<Arc<Server>>>>>,
 }
 
@@ -188,7 +188,7 @@ impl LocalNodes {
         self.nodes.write().insert(node, None);
     }
 
-    /// Accepts connections until `stop`. `handshake`: how long each caller may take to authenticate.
+    /// Accepts connections until `stop`. `handshake` is how long each caller may take to authenticate.
     pub async fn listen(self, listener: TcpListener, handshake: Duration, stop: CancellationToken) {
         let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         let refused = Arc::new(LogThrottle::default());
@@ -240,7 +240,7 @@ impl LocalNodes {
         }
     }
 
-    /// `None`: the node is not in this process. `Some(None)`: it does not answer.
+    /// Returns the server of a node: `None` if the node is not in this process, and `Some(None)` if it does not answer.
     pub(super) fn get(&self, node: NodeId) -> Option<Option<Arc<Server>>> {
         self.nodes.read().get(&node).cloned()
     }

@@ -1,5 +1,6 @@
-//! Which nodes have a slow disk, for everybody who chooses a node to call.
-//! Does not own: finding that out (`data::disks::latency`).
+//! Remembers which nodes have a slow disk, for all code that chooses a node to call. `data::disks::latency` detects
+//! them.
+//!
 //! Invariant: a slow disk is only avoided. Its node stays up, and answers every call as before.
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use crate::error::Result;
 use crate::id::NodeId;
 use crate::peer::{Method, Payload, Peers, Shared, Transport, Trouble, Way};
 
-/// Another transport, with the slow disks that this node knows of.
+/// Wraps a transport, and adds the slow disks that this node knows of.
 pub struct SlowDisks {
     peers: Peers,
     until: RwLock<BTreeMap<NodeId, Instant>>,

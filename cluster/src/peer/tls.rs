@@ -1,8 +1,9 @@
-//! TLS between nodes. Only version 1.3 is used, and both sides present a certificate of the cluster's authority.
-//! Owns: how a certificate is checked, and whom it identifies. Does not own: who issues certificates (`authority`).
-//! Sessions are not resumed, so that each connection authenticates both sides.
-//! The dates of a member's certificate are not checked: a wrong clock must not cut a node off, or it could not learn the
-//! time. The system group's records say who is a member. The dates of an invitation are checked.
+//! TLS between nodes: how a certificate is checked, and whom it identifies. `authority` issues the certificates. Only
+//! version 1.3 is used, and both sides present a certificate of the cluster's authority. Sessions are not resumed, so
+//! that each connection authenticates both sides.
+//!
+//! The dates of a member's certificate are not checked: a wrong clock must not cut a node off, or it could not learn
+//! the time. The system group's records say who is a member. The dates of an invitation are checked.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use super::authority::{PeerCredentials, PeerName};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, NodeId};
 
-/// The number of no node. A caller uses it to accept any node.
+/// A number that no node has. A caller uses it to accept any node.
 pub const ANY_NODE: NodeId = NodeId(0);
 
 /// The TLS configuration of a node for both ends of connections.
@@ -103,7 +104,8 @@ pub fn is_expired(error: &std::io::Error) -> bool {
     matches!(cause, Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired)))
 }
 
-/// Runs `verify` at `now`, or else at a time at which the certificate is valid.
+/// Runs `verify` and ignores the certificate's dates: if they do not cover `now`, it runs again at a time at which the
+/// certificate is valid.
 fn at_any_time<T>(
     now: UnixTime,
     verify: impl Fn(UnixTime) -> std::result::Result<T, rustls::Error>,

@@ -1,7 +1,9 @@
-//! Finds the SSDs that are kept for groups, because they have hard disks beside them (docs/internals/volumes.md). Pure.
+//! Finds the SSDs that are reserved for groups, because their host also has hard disks (docs/internals/volumes.md). The
+//! code is pure.
+//!
 //! Invariants: such an SSD lowers neither the failures to tolerate nor the erasure code, and only a lone one raises the
-//! former; a volume leaves it only for a place that is as safe; hard disks take volumes from it up to half of their size,
-//! and give it some only beyond three quarters, so no volume goes back and forth.
+//! former. A volume leaves it only for a place that is as safe. Hard disks take volumes from it until they are half
+//! full, and give it some only beyond three quarters, so no volume moves back and forth.
 
 use std::collections::{BTreeMap, BTreeSet};
 

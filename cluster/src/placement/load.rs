@@ -1,5 +1,5 @@
-//! Determines how much a group holds, and where to split it. Blocking, and pure for one state.
-//! Owns: the walk over the owners, which reads one record of each.
+//! Determines how much a group holds, and where to split it, by reading one record of each owner. The code blocks, and
+//! its result depends only on the state that it reads.
 
 use crate::error::Result;
 use crate::metadata::bucket::{Counters, OwnerRecord};
@@ -12,10 +12,10 @@ use crate::raft::work::{Halving, Middle};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct GroupLoad {
-    /// Users who have any of the keys.
+    /// The number of users who have any of the group's keys.
     pub owners: u64,
     pub totals: Counters,
-    /// Where to divide the entries. `None`: one owner has all of them, or there are none.
+    /// Where to split the entries in half. `None` if one owner has all of them, or there are none.
     pub middle: Option<Middle>,
 }
 
@@ -35,7 +35,7 @@ impl GroupLoad {
         let (mut load, mut of_keys, mut last_user) = (Self::default(), Vec::new(), None);
         for owner in spread::keys_in(view, range)? {
             let found: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
-            // What is left of a deleted spread bucket does not tell its user.
+            // The remains of a deleted spread bucket do not identify its user.
             let user =
                 found.as_ref().map(|found| found.user_key(owner)).or(spread::is_user_key(owner).then_some(owner));
             if user.is_some() && user != last_user {

@@ -1,6 +1,6 @@
-//! Determines how much each group holds and who leads it, by asking a node that has the group, and how much work it
-//! has, by asking its leader. Also begins splits that an operator wants.
-//! Does not own: how load is measured (`load`, `work`), and the steps of a split (`mover::splitter`).
+//! Reports on each group: how much it holds and who leads it, by asking a node that has the group, and how much work it
+//! has, by asking its leader. It also begins the splits that an operator requests. `load` and `work` measure the load,
+//! and `mover::splitter` carries out a split.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +24,13 @@ use crate::placement::load::GroupLoad;
 use crate::raft::work::Work;
 use crate::raft::{Group, GroupSet};
 
-/// Reading a group with a million owners takes some seconds.
+/// The timeout of a call. Reading a group with a million owners takes some seconds.
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Groups that are surveyed at once.
+/// The most groups that are surveyed at once.
 const SURVEYS_MAX: usize = 8;
 
-/// Cheap to clone.
+/// Reports the load of groups. Cheap to clone.
 #[derive(Clone)]
 pub struct LoadReporter {
     parts: Parts,
@@ -43,9 +43,9 @@ pub struct GroupReport {
     pub range: RangeRecord,
     pub voters: Vec<NodeId>,
     pub target: Vec<NodeId>,
-    /// `None`: no node that has the group could be asked.
+    /// The size and leader of the group, or `None` if no node that has it could be asked.
     pub survey: Option<Survey>,
-    /// `None`: the group has no leader, or it could not be asked.
+    /// The group's recent operations, or `None` if it has no leader, or the leader could not be asked.
     pub work: Option<Work>,
     /// The group that is being split off.
     pub child: Option<GroupId>,
@@ -111,7 +111,7 @@ impl LoadReporter {
         })
     }
 
-    /// Returns what the asked node has applied, which may be slightly out of date.
+    /// Returns the size and leader of a group according to one of its replicas, which may be slightly out of date.
     pub async fn survey(&self, group: GroupId) -> Result<Survey> {
         match self.parts.groups.find(group) {
             Some(here) => survey_here(&here, &self.parts.placement.now()).await,
@@ -209,7 +209,7 @@ fn surveyed_range(here: Option<RangeRecord>, mapped: Option<RangeRecord>) -> Opt
     }
 }
 
-// Questions to a node about a group that it has (`GROUP_SURVEY`) or leads (`GROUP_WORK`), and the answers.
+// The request to a node about a group that it has (`GROUP_SURVEY`) or leads (`GROUP_WORK`).
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("survey request")]

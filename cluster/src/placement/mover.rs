@@ -1,9 +1,8 @@
-//! Moves groups to the nodes that the system group has decided on (docs/internals/nodes.md).
-//! Owns: five loops on every node. Each derives its next step from the records, so that it continues after a crash at
-//! any point. `follower` reads where everything is, `rebalancer` decides where groups should be (if this node leads the
+//! Moves groups to the nodes that the system group has decided on (docs/internals/nodes.md). Five loops run on every
+//! node. Each derives its next step from the records, so that it continues after a crash at any point.
+//! `PlacementUpdater` reads where everything is, `rebalancer` decides where groups should be (if this node leads the
 //! system group), `residents` opens and retires this node's groups, `group_mover` changes the members of groups that
-//! this node leads, and `splitter` splits them.
-//! Does not own: which place is good (`planner`).
+//! this node leads, and `splitter` splits them. `planner` computes the placement.
 
 mod gone_nodes;
 mod group_mover;
@@ -85,7 +84,8 @@ impl PlacementUpdater {
         }
     }
 
-    /// Returns when this node's copy has caught up with all that was published, so that the placement never goes back.
+    /// Reads the placement on other nodes while the local copy is stalled. Returns when that copy has caught up with
+    /// all that was published, so that the placement never goes back.
     async fn follow_others(&self) {
         let mut is_ahead = false;
         while self.system.is_stalled() || is_ahead {

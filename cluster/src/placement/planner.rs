@@ -1,10 +1,10 @@
-//! Decides which nodes should have which groups, from the available nodes and the current placement.
-//! Owns: how many replicas a group has, and the order of the steps that place them.
-//! Does not own: when a node counts as gone (`up` is an argument), and how a group gets from its voters to its target
-//! (the mover).
-//! Invariants: the result is pure, and does not depend on the order of the arguments; no two replicas of a group are on
-//! one host, unless there are fewer than three hosts (`disks`); a group never gets fewer replicas than it has, whatever fails; replicas stay in place unless a rule needs
-//! them elsewhere. Planning again after a plan was carried out changes nothing.
+//! Decides which nodes should have which groups, and how many replicas each group has, from the available nodes and the
+//! current placement. The caller says which nodes are up, and the mover takes each group from its voters to its target.
+//!
+//! Invariants: the result is pure, and does not depend on the order of the arguments. No two replicas of a group are on
+//! one host, unless there are fewer than three hosts (`disks`). A group never gets fewer replicas than it has, whatever
+//! fails. Replicas stay in place unless a rule needs them elsewhere. Planning again after a plan was carried out
+//! changes nothing.
 
 mod balance;
 mod disks;
@@ -27,20 +27,20 @@ pub use topology::tie;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeState {
     Active,
-    /// Still serves its groups until they are elsewhere.
+    /// The node is being emptied, and still serves its groups until they are elsewhere.
     Draining,
     Removed,
 }
 
-// Converts records of nodes and groups to the arguments of the planner.
+// A node as the planner sees it.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
     pub node: NodeId,
-    /// Nodes of one host are lost together.
+    /// The node's host. Nodes of one host are lost together.
     pub host: HostId,
     pub zone: String,
-    /// 100 is normal. A node of weight 0 is emptied like a draining one.
+    /// The relative share of the node, where 100 is normal. A node of weight 0 is emptied like a draining one.
     pub weight: u32,
     pub state: NodeState,
     /// `false` if the node has been away for so long that its replicas have to be created elsewhere.
@@ -60,9 +60,9 @@ pub struct GroupView {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Contains every group, even if it stays. Nodes are in ascending order.
+    /// The target of every group, even if it stays. Nodes are in ascending order.
     pub targets: BTreeMap<GroupId, Vec<NodeId>>,
-    /// The nodes that should lead. A group without a target that is up has none.
+    /// The node that should lead each group. A group has none if no node of its target is up.
     pub leaders: BTreeMap<GroupId, NodeId>,
     pub moves: Moves,
 }
@@ -128,8 +128,8 @@ pub fn leaders_in(placement: &Placement, nodes: &[NodeView]) -> BTreeMap<GroupId
     classes(placement, groups).iter().flat_map(|class| leaders(nodes, class)).collect()
 }
 
-/// Divides groups into sets that are balanced separately. Plans go by numbers of groups, so idle groups would offset those
-/// that one heavy user was split into.
+/// Divides groups into sets that are balanced separately. Plans balance the numbers of groups, so otherwise idle groups
+/// would offset those that one heavy user was split into.
 pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupView>> {
     let spread = placement.spread_groups();
     let (heavy, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| spread.contains(&view.group));
@@ -144,7 +144,8 @@ fn balanced(topology: &Topology, groups: &[&GroupView], size: usize) -> Vec<(Gro
     layout.targets().collect()
 }
 
-/// Never returns fewer than there are. An even number, which no plan creates, is rounded up.
+/// Returns how many replicas a group keeps, which is never fewer than it has, up to `replication`. An even number,
+/// which no plan creates, is rounded up.
 fn size_to_keep(group: &GroupView, replication: usize) -> usize {
     group.target.len().min(replication) | 1
 }
@@ -229,7 +230,7 @@ impl NodeView {
 }
 
 impl GroupView {
-    /// The record does not contain the leader and the size.
+    /// Converts a record. The leader and the size are left empty, because the record does not contain them.
     pub fn of(record: &GroupRecord) -> Self {
         let GroupRecord { group, voters, target, .. } = record.clone();
         Self { group, voters, target, leader: None, bytes: 0 }
@@ -238,7 +239,6 @@ impl GroupView {
 
 // Places groups with one replica, while there are fewer than three hosts. A group stays on its host, and the disks of
 // the host share its groups by weight.
-// Owns: which host gets a group that its previous host cannot keep.
 
 pub fn place(
     topology: &Topology,
@@ -258,7 +258,8 @@ pub fn place(
             on_host[host].push(group);
         }
     }
-    // All of them go to the host that has most groups, because data on one host is lost less often than data on two.
+    // Groups that their host cannot keep all go to the host that has the most groups, because data on one host is lost
+    // less often than data on two.
     let fullest = (0..hosts.len()).max_by_key(|host| (on_host[*host].len(), std::cmp::Reverse(*host)));
     if let Some(fullest) = fullest {
         on_host[fullest].extend(homeless);

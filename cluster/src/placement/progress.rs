@@ -1,6 +1,5 @@
-//! Computes what has to be copied until every group is in its place. Pure.
-//! Owns: what counts as left, and how long it takes at the rate of the last seconds.
-//! Does not own: where groups should be (`planner`), and what nodes report about themselves (`data::FillReport`).
+//! Computes what has to be copied until every group is on its target nodes, and how long that takes at the rate of the
+//! last seconds. The code is pure. It uses the targets of `planner`, and the reports of the nodes (`data::FillReport`).
 
 use std::collections::BTreeMap;
 
@@ -10,11 +9,11 @@ use crate::id::{GroupId, NodeId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Groups that are not in their place, including those that wait for their turn.
+    /// Groups that are not on their target nodes, including those that wait for their turn.
     pub groups: Vec<GroupProgress>,
     /// Total rate at which all nodes fetch data.
     pub bytes_per_second: u64,
-    /// Time of the node that takes longest. `None`: it cannot be estimated yet.
+    /// The time that the slowest node still needs, or `None` if it cannot be estimated yet.
     pub seconds_left: Option<u64>,
 }
 
@@ -30,7 +29,7 @@ pub struct GroupProgress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyProgress {
     pub node: NodeId,
-    /// Size of the whole copy, and how much of it is left. `None`: it was not counted yet.
+    /// Size of the whole copy, and how much of it is left. `None` if it was not counted yet.
     pub bytes: Option<u64>,
     pub bytes_left: Option<u64>,
 }
@@ -46,7 +45,8 @@ impl GroupProgress {
 }
 
 impl Progress {
-    /// `planned`: where each group should be. A group that is already moving goes to its recorded target first.
+    /// Computes the progress. `planned` says where each group should be. A group that is already moving goes to its
+    /// recorded target first.
     pub fn of(
         placement: &Placement,
         planned: &BTreeMap<GroupId, Vec<NodeId>>,

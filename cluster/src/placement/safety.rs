@@ -1,6 +1,7 @@
-//! Says how many disks and hosts may fail at this moment, what is being copied, and how much more users can store. Pure.
-//! Does not own: which replicas work, and how much free space a disk has (arguments).
-//! Invariant: whenever this says N, any N can go (docs/internals/safety.md).
+//! Computes how many disks and hosts may fail at this moment, what is being copied, and how much more users can store.
+//! The code is pure: the caller says which replicas work, and how much free space each disk has.
+//!
+//! Invariant: whenever this says N, any N can fail (docs/internals/safety.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,17 +19,19 @@ use crate::placement::{Tolerance, takes_new_blobs, tolerance, volumes};
 pub struct Safety {
     /// How many disks may fail at once, whichever they are, so that everything can still be read and changed.
     pub disks_may_fail: u64,
-    /// The same for hosts.
+    /// How many hosts may fail at once, whichever they are.
     pub hosts_may_fail: u64,
-    /// What these two are meant to be, of hosts from three on, and otherwise of disks.
+    /// How many failures the cluster is meant to tolerate: of hosts if there are at least three, and otherwise of
+    /// disks.
     pub failures_to_tolerate: u64,
-    /// The operator asks for more than that.
+    /// The operator's setting asks for more than `failures_to_tolerate`.
     pub is_tolerance_unmet: bool,
     /// There are two hosts, of which one stores nothing.
     pub has_idle_host: bool,
-    /// With so many more fast disks, a majority of each user group would be on them. 0 if there is none at all.
+    /// How many more fast disks it takes to hold a majority of each user group. 0 if there is no fast disk at all.
     pub fast_disks_missing: u64,
-    /// With so many more hard disks, two disks could fail. 0 unless that is only because SSDs do not count.
+    /// How many more hard disks it takes to tolerate two failed disks. 0 unless the only obstacle is that SSDs do not
+    /// count.
     pub hard_disks_missing: u64,
     /// Volumes that are being copied to other disks, and about how many bytes are left.
     pub volumes_moving: u64,
@@ -37,17 +40,17 @@ pub struct Safety {
     pub seconds_left: u64,
     /// How many more disks or hosts must be up, so that shards can leave those that are lost or being emptied.
     pub domains_missing: u64,
-    /// Volumes of which no disk is up. Their data cannot be read.
+    /// The number of volumes with too few disks up to read their data.
     pub volumes_away: u64,
     /// The bytes that users can still store in large bodies.
     pub room_bytes: u64,
-    /// How these bodies are stored.
+    /// How large bodies are stored at the moment.
     pub layout: Layout,
-    /// The data shards of the operator's code, if bodies do not get it at the moment.
+    /// The data shards of the operator's code, if bodies are not stored with that code at the moment.
     pub unused_data_shards: Option<u8>,
 }
 
-/// `data` of `width` holders have the bytes themselves, the others copies or parity.
+/// How a body is stored: `data` of `width` holders have the bytes themselves, and the others have copies or parity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Layout {
     pub data: u64,
@@ -139,7 +142,7 @@ fn fast_disks_missing(placement: &Placement, is_up: impl Fn(NodeId) -> bool) -> 
     majority(voters).saturating_sub(domains.len()) as u64
 }
 
-/// Something that fails as a whole.
+/// A failure domain: something that fails as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Domain {
     Host(HostId),
@@ -177,7 +180,7 @@ impl Working<'_> {
         nodes.iter().copied().filter(|node| self.nodes.get(node).is_some_and(&holds)).collect()
     }
 
-    /// The weakest volume or group decides.
+    /// Returns how many failure domains may fail, which is the minimum over all volumes and groups.
     fn may_fail(&self, domain_of: DomainOf<'_>) -> u64 {
         let volumes = self.placement.volumes.values().map(|volume| self.spare_of_volume(volume, domain_of));
         let groups = self.placement.groups.values().map(|group| self.spare_of_group(group, domain_of));
@@ -188,15 +191,17 @@ impl Working<'_> {
         let to_read = usize::from(volume.data_shards).max(1);
         let intact = self.those(&volume.holders, |condition| !condition.damaged_volumes.contains(&volume.volume));
         let complete = self.those(&intact, |condition| condition.is_complete);
-        // However many may have missed writes, no body was acknowledged without more of them than this.
+        // At most this many holders can have missed any one write, because every body was acknowledged by a write
+        // quorum.
         let left_out = volume.holders.len().saturating_sub(ReplicaSet::from(volume).needed());
         spare(&complete, to_read, domain_of).max(spare(&intact, to_read + left_out, domain_of))
     }
 
-    /// A group that moves may have its new voters already, or need a majority of both.
+    /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or
+    /// need a majority of both sets.
     fn spare_of_group(&self, group: &GroupRecord, domain_of: DomainOf<'_>) -> u64 {
         let of_voters = |voters: &[NodeId]| {
-            // Half of an even number, which only the disks of one process have, can take over.
+            // With an even number of voters, which only the disks of one process have, half of them can take over.
             let needed = if voters.len().is_multiple_of(2) { voters.len() / 2 } else { majority(voters.len()) };
             spare(&self.those(voters, |condition| !condition.failed_groups.contains(&group.group)), needed, domain_of)
         };
@@ -257,7 +262,7 @@ fn capacity_for_users(
         let is_chosen = up >= needed && volume.data_shards <= code.data_shards_max().into();
         is_chosen.then_some(Layout { data: volume.data_shards.max(1).into(), width: up as u64 })
     };
-    // Before there are volumes, the bytes lie with the groups.
+    // Before there are volumes, the bytes are stored with the groups.
     let voters = placement.groups.values().map(|group| group.voters.len() as u64).min().unwrap_or(1);
     let layout = open().filter_map(layout).max().unwrap_or(Layout { data: 1, width: voters });
     let holders: BTreeSet<NodeId> = open().flat_map(|volume| volume.target.iter().copied()).collect();
@@ -278,7 +283,8 @@ fn capacity_for_users(
     (layout, layout.data * capacity_of_each_holder(free.into_values().collect(), layout.width))
 }
 
-/// Each byte needs space on `width` disks or hosts, so what one of them has beyond the others cannot all be used.
+/// Returns how many bytes each of `width` holders can store. Each byte needs space on `width` disks or hosts, so what
+/// one of them has beyond the others cannot all be used.
 fn capacity_of_each_holder(mut free: Vec<u64>, width: u64) -> u64 {
     free.sort_unstable_by(|one, other| other.cmp(one));
     let without = |largest: u64| free.iter().skip(largest as usize).sum::<u64>() / (width - largest);

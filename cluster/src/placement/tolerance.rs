@@ -10,14 +10,15 @@ use crate::metadata::volume::PARITY_SHARDS_MAX;
 use crate::placement::fast_disks::spared;
 use crate::placement::planner::{NodeState, NodeView, member_hosts};
 
-/// From so many failure domains on, two may be lost unless the operator says otherwise.
+/// From this many failure domains on, the cluster tolerates two failures unless the operator says otherwise.
 const DOMAINS_FOR_TWO: usize = 6;
-/// Three of five voters are a majority.
+/// The fewest hosts that can tolerate two failures: three of five voters are a majority.
 pub const HOSTS_FOR_TWO_MIN: usize = 5;
-/// Of four voters, any two have every committed entry, and the process lets them take over.
+/// The fewest disks of one host that can tolerate two failures: of four voters, any two have every committed entry, and
+/// the process lets them take over.
 pub const DISKS_FOR_TWO_MIN: usize = 4;
 
-/// The operator's setting.
+/// The operator's setting for how many failures to tolerate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tolerance {
     #[default]
@@ -77,8 +78,8 @@ pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
     }
 }
 
-/// Like `failure_domains`, without the SSDs that are kept for groups. If they counted, four hard disks and two SSDs would
-/// have five voters and five shards: each small write would wait for a hard disk, and each large one fill an SSD.
+/// Like `failure_domains`, without the SSDs that are reserved for groups. If they counted, four hard disks and two SSDs
+/// would have five voters and five shards: each small write would wait for a hard disk, and each large one fill an SSD.
 pub fn domains_without_ssds(nodes: &[NodeView], home: HostId) -> usize {
     let ssds = spared(nodes);
     let others: Vec<NodeView> = nodes.iter().filter(|node| !ssds.contains(&node.node)).cloned().collect();

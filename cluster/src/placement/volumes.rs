@@ -1,11 +1,11 @@
-//! Decides which volumes there should be, and on which nodes (docs/internals/volumes.md).
-//! Owns: how many copies and shards there are, and where the next one goes.
-//! Does not own: when a node counts as gone (`is_up` is an argument), and how a node gets the bytes
-//! (`data::repair::volume_sync`).
-//! Invariants: pure; a volume only leaves nodes that the operator declared lost, or that are fuller than others
-//! (`balance`), and one whose nodes are all gone stays as it is; a failure domain has one replica of a volume, or as
-//! many shards as may be lost where there are fewer domains than shards; planning again after a plan was carried out
-//! changes nothing.
+//! Decides which volumes there should be, with how many copies or shards, and on which nodes
+//! (docs/internals/volumes.md). The code is pure. The caller says which nodes are up, and `data::repair::volume_sync`
+//! brings the bytes to a node.
+//!
+//! Invariants: a volume only leaves nodes that the operator declared lost, or that are fuller than others (`balance`),
+//! and a volume whose nodes are all gone stays as it is. A failure domain has one replica of a volume, or as many
+//! shards as may be lost where there are fewer domains than shards. Planning again after a plan was carried out changes
+//! nothing.
 
 mod balance;
 mod recoding;
@@ -25,21 +25,21 @@ use crate::placement::tolerance::{DISKS_FOR_TWO_MIN, domains_without_ssds, failu
 pub use balance::balance;
 pub use recoding::{Sizes, begin_recodings, tend_recodings};
 
-/// Volumes on each disk. When a disk is lost, so many others can help to replace it, and none of the volumes is more
-/// than a small part of a disk.
+/// The number of volumes on each disk. When a disk is lost, this many others can help to replace it, and no volume is
+/// more than a small part of a disk.
 const VOLUMES_PER_DISK: usize = 32;
 const COPIES_ON_HOSTS: usize = 3;
-/// From so many failure domains on, large blobs have so many data and parity shards. One domain is left over, so that
-/// it can be emptied, and that there are whole volumes after a loss.
+/// The default codes: the least number of failure domains for each, and its data and parity shards. One domain is left
+/// over, so that it can be emptied, and so that there are complete volumes after a loss.
 const SHARDS: [(usize, Shards); 4] = [(12, (8, 2)), (8, (5, 2)), (6, (3, 2)), (4, (2, 1))];
 const COPIES: Shards = (0, 0);
-/// One part in this many of each disk is kept for new data: further copies of old data do not use it.
+/// 1/N of each disk is reserved for new data: additional copies of old data do not use it.
 const KEPT_PART: u64 = 4;
 
 /// The numbers of data and parity shards.
 type Shards = (u16, usize);
 
-/// What the volumes should be like.
+/// The settings that the planned volumes should meet.
 #[derive(Clone, Copy, Debug)]
 pub struct Aim {
     /// The host that has the groups, while there are fewer than three.
@@ -55,7 +55,7 @@ pub struct DiskView {
     pub node: NodeView,
     /// It did not answer for some seconds, and may be lost.
     pub is_away: bool,
-    /// `None`: it has not answered yet.
+    /// Its free space, or `None` if it has not answered yet.
     pub space: Option<DiskSpace>,
 }
 
@@ -81,17 +81,17 @@ enum FailureDomain {
 }
 
 struct Disks<'a> {
-    /// Those that can take replicas.
+    /// The disks that can take replicas.
     usable: Vec<&'a DiskView>,
     usable_domains: usize,
     known: BTreeMap<NodeId, &'a DiskView>,
     by_host: bool,
-    /// The domains that are meant to hold data, up or not.
+    /// The number of domains that are meant to hold data, up or not.
     domains: usize,
     /// The SSDs that get volumes only as a last resort.
     spared: BTreeSet<NodeId>,
     domains_without_ssds: usize,
-    /// Of the volumes that exist.
+    /// The most data shards of any existing volume.
     data_shards_max: u16,
     /// How many replicas or shards each node has, or is getting.
     volume_counts: BTreeMap<NodeId, usize>,
@@ -102,16 +102,17 @@ struct Disks<'a> {
 enum Purpose {
     /// It replaces another one, or belongs to a new volume. No other holder is in its domain.
     Needed,
-    /// No copy was lost, so this one is not worth the space for new data.
+    /// An additional copy although none was lost. It is not worth the space that is reserved for new data.
     Extra,
-    /// Like `Needed`, but with two shards in a domain.
+    /// Like `Needed`, but a domain may get two shards.
     Crowded,
 }
 
 /// How many other holders of a volume are in a domain, and how many of these on the same disk.
 type Crowd = (usize, usize);
 
-/// Returns the host on which everything is while there are fewer than three: the one that has most of `groups`.
+/// Returns the host that holds everything while there are fewer than three: the one that has the most replicas of
+/// `groups`.
 pub fn home<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) -> Option<HostId> {
     let host_of: BTreeMap<NodeId, HostId> = nodes.iter().map(|view| (view.node, view.host)).collect();
     let mut held: BTreeMap<HostId, usize> = BTreeMap::new();
@@ -135,19 +136,20 @@ pub fn steps(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) -> Vec<Volu
         *new.entry((volume.data_shards, volume.parity_shards())).or_default() += usize::from(takes_blobs);
         steps.extend(step);
     }
-    // New data does not wait for a disk that may be lost.
+    // New volumes avoid a disk that may be lost, so that new data does not wait for it.
     let mut present = Disks::new(disks, aim.home, volumes, |disk| !disk.is_away);
     let first = volumes.last().map_or(1, |last| last.volume.0 + 1);
     for shards @ (data_shards, parity) in all.shards(aim).into_iter().chain([COPIES]) {
         let width = if shards == COPIES { present.copies(aim) } else { usize::from(data_shards) + parity };
         let wanted = (VOLUMES_PER_DISK * present.usable.len()).div_ceil(width);
-        // Each kind is spread evenly by itself. Otherwise new disks would be in all volumes of a new kind, and full first.
+        // The volumes of each code are spread evenly by themselves. Otherwise new disks would be in all volumes of a
+        // new code, and fill up first.
         present.volume_counts =
             count_by_node(volumes.iter().filter(|volume| (volume.data_shards, volume.parity_shards()) == shards));
         let missing = (first..).take(wanted.saturating_sub(new.get(&shards).copied().unwrap_or(0)));
         let holders: Vec<Vec<NodeId>> = missing.map(|number| present.place(VolumeId(number), width)).collect();
-        // Without space for all of them, a later plan creates them. Each command follows the last volume, so there is
-        // one.
+        // Without space for all of them, a later plan creates them. Each command names the last existing volume, so a
+        // plan has only one.
         if !holders.is_empty() && holders.iter().all(|holders| holders.len() == width) {
             steps.push(VolumeStep::Create { data_shards, holders });
             break;
@@ -182,14 +184,14 @@ fn count_by_node<'a>(volumes: impl Iterator<Item = &'a VolumeRecord>) -> BTreeMa
     counts
 }
 
-/// Returns the copies of a small body, whose losses shards must survive, too. Hosts have one more than a reply waits for
-/// where only one may fail, so that a slow host delays nobody.
+/// Returns the number of copies of a small body. Shards must survive as many losses as these copies. Across hosts with
+/// one tolerated failure, there is one more copy than a reply waits for, so that a slow host delays nobody.
 fn full_copies(by_host: bool, failures: usize) -> usize {
     if by_host { COPIES_ON_HOSTS } else { failures + 1 }
 }
 
 impl<'a> Disks<'a> {
-    /// `counts`: whether a disk is considered for placements.
+    /// Collects the disks. `counts` says whether a disk is considered for placements.
     fn new(disks: &'a [DiskView], home: HostId, volumes: &[VolumeRecord], counts: impl Fn(&DiskView) -> bool) -> Self {
         let nodes: Vec<NodeView> = disks.iter().map(|disk| disk.node.clone()).collect();
         let by_host = member_hosts(&nodes) >= HOSTS_MIN;
@@ -218,7 +220,8 @@ impl<'a> Disks<'a> {
         self.spared.contains(&node)
     }
 
-    /// On a machine with too few working disks, new data has fewer copies until there is another disk.
+    /// Returns the number of copies for new volumes. On a machine with too few working disks, new data has fewer copies
+    /// until there is another disk.
     fn copies(&self, aim: Aim) -> usize {
         let full = full_copies(self.by_host, aim.failures);
         if self.by_host { full } else { full.min(self.usable.len()).max(1) }
@@ -232,14 +235,14 @@ impl<'a> Disks<'a> {
         self.known.get(&node).map_or(FailureDomain::Disk(node), |disk| domain(&disk.node, self.by_host))
     }
 
-    /// Returns the shards of large blobs, if there are enough domains. Those that are down count, too.
+    /// Returns the code for large blobs, if there are enough domains. Domains that are down count too.
     fn shards(&self, aim: Aim) -> Option<Shards> {
         match aim.code {
             Code::Copies => None,
             Code::Shards(data) if self.domains >= usize::from(data) + PARITY_SHARDS_MAX => {
                 Some((data.into(), PARITY_SHARDS_MAX))
             }
-            // Too few domains for the operator's code get what they would get without it.
+            // With too few domains for the operator's code, the automatic choice applies.
             Code::Auto | Code::Shards(_) => {
                 // SSDs count only for a code that is in use, or for the narrowest one that survives two failures.
                 let counted = self.domains_without_ssds.max(if aim.failures > 1 { DISKS_FOR_TWO_MIN } else { 0 });
@@ -253,7 +256,7 @@ impl<'a> Disks<'a> {
         }
     }
 
-    /// Returns whether a volume takes new blobs, or will when it is where it should be.
+    /// Returns whether a volume takes new blobs, or will once it has reached `target`.
     fn takes_blobs(&self, volume: &VolumeRecord, target: &[NodeId]) -> bool {
         let is_up = |node: &&NodeId| self.known.get(*node).is_some_and(|disk| disk.node.up && !disk.is_away);
         let needed = match volume.data_shards {
@@ -272,7 +275,7 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns a step if shards should move: from domains that are lost or being emptied, and from crowded ones to
-    /// emptier ones. Each shard that stays keeps its place.
+    /// emptier ones. Each shard that stays keeps its position in the code.
     fn new_places_of_shards(&mut self, volume: &VolumeRecord) -> Option<VolumeStep> {
         let is_up = |node: &&NodeId| self.known.get(*node).is_some_and(|disk| disk.node.up);
         if volume.holders.iter().filter(is_up).count() < usize::from(volume.data_shards) {
@@ -281,7 +284,7 @@ impl<'a> Disks<'a> {
         let mut target = volume.target.clone();
         let may_crowd = self.usable_domains < target.len() && volume.parity_shards() == PARITY_SHARDS_MAX;
         let purpose = if may_crowd { Purpose::Crowded } else { Purpose::Needed };
-        // A shard that is being copied goes elsewhere before one that is complete.
+        // Prefer to move a shard that is still being copied over one that is complete.
         let mut numbers: Vec<usize> = (0..target.len()).collect();
         numbers.sort_by_key(|number| volume.holders.get(*number) == target.get(*number));
         for number in numbers {
@@ -292,7 +295,7 @@ impl<'a> Disks<'a> {
             let is_set_aside = |disk: &&DiskView| disk.node.role.is_metadata_only && disk.node.takes_replicas();
             let works = is_usable || self.known.get(&node).is_some_and(is_set_aside);
             let is_better = |other: &NodeId| {
-                // Writers count each node once, so one with a shard gets another one only where it has to.
+                // Writers count each node once, so a node with a shard gets another one only if there is no other way.
                 let is_free =
                     purpose == Purpose::Crowded || !volume.holders.contains(other) || volume.holders[number] == *other;
                 let there = self.crowd(&target, *other);
@@ -339,7 +342,7 @@ impl<'a> Disks<'a> {
             let Some(node) = self.next(volume.volume, &target, purpose) else { break };
             target.push(node);
         }
-        // Those that cannot be replaced stay on record, in case they return.
+        // Holders that cannot be replaced stay on record, in case they return.
         let mut others: Vec<NodeId> = volume.target.iter().copied().filter(|node| !target.contains(node)).collect();
         others.sort_by_key(|node| !is_up(node));
         // The operator may empty one of two disks: a reply waited for both, so the other one has everything. And the old
@@ -369,9 +372,9 @@ impl<'a> Disks<'a> {
         holders
     }
 
-    /// Returns the best node for one more replica beside `target`: in a zone with few of them, then a hard disk, then
-    /// with few replicas for its weight. Where domains have two shards, an emptier one comes first, and then another disk
-    /// of the same host.
+    /// Returns the best node for one more replica beside `target`. It prefers a zone with few of them, then a hard
+    /// disk, then a disk with few replicas for its weight. Where domains have two shards, an emptier domain comes
+    /// first, and then another disk of the same host.
     fn next(&self, volume: VolumeId, target: &[NodeId], purpose: Purpose) -> Option<NodeId> {
         let most = if purpose == Purpose::Crowded { PARITY_SHARDS_MAX } else { 1 };
         let is_apart = |disk: &&&DiskView| self.crowd(target, disk.node.node).0 < most;

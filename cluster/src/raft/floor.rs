@@ -1,6 +1,7 @@
 //! Floor: the log position of a group's last split. A replica without state accepts nothing older, because older
 //! entries may write to owners that now belong to another group with records on this node
 //! (docs/internals/consensus.md).
+//!
 //! Invariant: such a replica refuses entries up to the floor and older snapshots, until a snapshot from the floor or
 //! later is applied. A replica that already has a state or a log has no floor.
 
@@ -19,7 +20,7 @@ use crate::raft::options::{Entry, LeaderId, LogId, Membership, StoredMembership}
 #[derive(Clone, Copy, Debug)]
 pub struct Floor {
     group: GroupId,
-    /// 0 means no floor.
+    /// The log index of the floor, or 0 if there is none.
     index: u64,
 }
 
@@ -32,9 +33,9 @@ impl Floor {
         self.index > 0
     }
 
-    /// An error ends the append stream of the leader. Its log is purged up to the floor, or will be, and then it sends
-    /// a snapshot. Entries after one that is missing here are let through: openraft does not write them, but reports a
-    /// conflict, from which the leader learns that a snapshot is needed.
+    /// Checks whether entries may be appended. An error ends the append stream of the leader. Its log is purged up to
+    /// the floor, or will be, and then it sends a snapshot. Entries after one that is missing here are let through:
+    /// openraft does not write them, but reports a conflict, from which the leader learns that a snapshot is needed.
     pub fn admit_entries(&self, applied: Option<u64>, behind: Option<&LogId>, entries: &[Entry]) -> Result<()> {
         let first = entries.first().map(|entry| entry.log_id.index);
         let is_gap = applied.is_none() && behind.is_some();
@@ -42,7 +43,7 @@ impl Floor {
         if is_allowed { Ok(()) } else { self.refuse() }
     }
 
-    /// `snapshot` is the position of the snapshot.
+    /// Checks whether a snapshot at the position `snapshot` may be installed.
     pub fn admit_snapshot(&self, applied: Option<u64>, snapshot: Option<&LogId>) -> Result<()> {
         let is_behind = snapshot.is_some_and(|snapshot| snapshot.index >= self.index);
         if self.is_passed(applied) || is_behind { Ok(()) } else { self.refuse() }
@@ -63,8 +64,9 @@ impl Floor {
 // Invariant: all replicas begin with the same position and members, because they take them from the log entry of the
 // split.
 
-/// No leader has term 0, so every proposed entry comes after this one. The index is not 0, because openraft could send
-/// a log that begins there to a member without state, and such a member must get a snapshot.
+/// The first log id of a group that a split creates. No leader has term 0, so every proposed entry comes after it. The
+/// index is not 0, because openraft could send a log that begins there to a member without state, and such a member
+/// must get a snapshot.
 const FIRST: LogId = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: 1 };
 
 /// Returns the first position of the new group. As after the install of a snapshot, the group has a state, but its log
@@ -75,12 +77,11 @@ pub fn first_position(of_parent: &StoredMembership) -> AppliedRecord {
     AppliedRecord { last_applied: Some(FIRST), membership: StoredMembership::new(Some(FIRST), membership) }
 }
 
-// Lost entries: a member lacks entries that it has confirmed. Either it was started from an old copy of its disk, or
-// the disk lost synced data.
-// Owns: detecting this, on the leader and on the member itself. Such a member must not continue, because the majority
-// that committed those entries may have included it. openraft considers this a bug of the caller, so the leader hides
-// the answer from openraft and continues with the other members. The member itself notices a leader that insists on
-// appending after entries that it lacks.
+// Detects, on the leader and on the member itself, that a member lacks entries that it has confirmed. Either it was
+// started from an old copy of its disk, or the disk lost synced data. Such a member must not continue, because the
+// majority that committed those entries may have included it. openraft considers this a bug of the caller, so the
+// leader hides the answer from openraft and continues with the other members. The member itself notices a leader that
+// insists on appending after entries that it lacks.
 
 /// The last entry that a follower has confirmed to the leader of a term.
 #[derive(Default)]
@@ -154,8 +155,8 @@ impl Refusals {
         });
     }
 
-    /// Fails, now and from then on, if a log with the entries `sent` cannot have the one that is `applied` here. For the
-    /// current leader's log, that means that a member of its majority has lost entries.
+    /// Fails, now and from then on, if the log that contains the entries `sent` cannot also contain the entry that is
+    /// `applied` here. For the current leader's log, that means that a member of its majority has lost entries.
     pub fn check_history(&self, applied: Option<LogId>, mut sent: impl Iterator<Item = LogId>) -> Result<()> {
         let contradicts = |sent: &LogId, applied: LogId| {
             sent.index <= applied.index && sent.leader_id > applied.leader_id

@@ -1,6 +1,6 @@
-//! Format: our own encoding of the data that openraft stores, so that an upgrade of openraft never changes the format
-//! on disk.
-//! Owns: vote, log id, log entry, applied position with membership. Each begins with a version byte.
+//! Onggi's own encoding of the data that openraft stores, so that an upgrade of openraft never changes the format on
+//! disk. It covers votes, log ids, log entries, and the applied position with its membership. Each begins with a
+//! version byte.
 
 use std::collections::BTreeSet;
 
@@ -130,7 +130,7 @@ pub fn encode_entry_front(encoder: &mut Encoder, entry: &Entry) {
     }
 }
 
-/// Returns empty bytes for an entry that is not a command.
+/// Returns the command of an entry, or empty bytes for an entry that is not a command.
 pub fn command_of(entry: &Entry) -> &Bytes {
     static NONE: Bytes = Bytes::new();
     match &entry.payload {

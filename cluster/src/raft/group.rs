@@ -1,7 +1,6 @@
-//! Group: this node's replica of one Raft group, from opening to stopping.
-//! Owns: becoming readable after a start, proposals, the status.
-//! Does not own: reads (`linearizable`), log purges (`log`), the members (`group_members`), retries and request ids
-//! (`metadata::client`), the mapping from owners to groups (`placement`).
+//! Group: this node's replica of one Raft group, from opening to stopping. This file covers becoming readable after a
+//! start, proposals, and the status. Reads are in `linearizable`, log purges in `log`, and members in `group_members`.
+//! The metadata client handles retries and request ids, and `placement` maps owners to groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +42,8 @@ use crate::raft::linearizable::ReadRounds;
 use crate::raft::options::{Applied, EncodedCommand, StoredMembership, TypeConfig};
 use crate::raft::work::WorkMeter;
 
-/// Applying a batch takes milliseconds. Only a hanging disk, or the install of a large snapshot, takes longer.
+/// How long a stop waits for the state machine. Applying a batch takes milliseconds. Only a hanging disk, or the
+/// install of a large snapshot, takes longer.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// Pause between attempts to read from a group that has no leader yet.
 const READY_POLL: Duration = Duration::from_millis(5);
@@ -85,13 +85,13 @@ pub struct Group {
     /// Index after the last entry that was committed when the last heartbeat was made. The next heartbeat sends it
     /// (`heartbeats`).
     pub(super) beat_committed: AtomicU64,
-    /// The same in the last heartbeat that another node has sent.
+    /// The committed position in the last heartbeat that was received from another node.
     pub(super) heard_committed: AtomicU64,
     pub(super) store: MetadataStore,
     pub(super) log_store: LogStore,
     pub(super) keys: Arc<GroupKeys>,
-    /// Checked before each write. A write that hits a full disk would fail the disk, and with it every group on this
-    /// node.
+    /// The health of the disk, which is checked before each write. A write that hits a full disk would fail the disk,
+    /// and with it every group on this node.
     pub(super) disk: Arc<Health>,
     pub(super) work: WorkMeter,
     pub(super) floor: Floor,
@@ -262,7 +262,7 @@ impl Group {
         self.refusals.lost()
     }
 
-    /// Returns the index of an entry that is committed here, if the other voters have gone on without it.
+    /// Returns the index of an entry that is committed here, if the other voters have continued without it.
     pub fn overwritten_entry(&self) -> Option<u64> {
         self.refusals.overwritten()
     }
@@ -295,8 +295,8 @@ impl Group {
         }
     }
 
-    /// Whether the Raft core has panicked. The replica then does nothing until the group is reopened. The metrics do
-    /// not show this, because the core writes them, so the status does from this call on.
+    /// Returns whether the Raft core has panicked. The replica then does nothing until the group is reopened. The
+    /// metrics do not show this, because the core writes them, so this call also sets a flag that `status` reports.
     pub(super) async fn has_panicked(&self) -> bool {
         let has_panicked = matches!(self.raft.is_initialized().await, Err(Fatal::Panicked));
         if has_panicked && !self.is_core_dead.swap(true, Ordering::Relaxed) {
@@ -344,7 +344,7 @@ impl Group {
         Ok(self.store.flush().await?)
     }
 
-    /// The last membership in the log, committed or not.
+    /// Returns the last membership in the log, committed or not.
     async fn membership(&self) -> Result<StoredMembership> {
         let membership = self.raft.with_raft_state(|state| (**state.membership_state.effective()).clone());
         membership.await.map_err(|fatal| self.internal("read the members", fatal))

@@ -1,5 +1,6 @@
-//! Group keys: the key ranges of the metadata store that hold the state of one group.
-//! Owns: the ranges that a snapshot contains, an install replaces and a retirement deletes.
+//! Group keys: the key ranges of the metadata store that hold the state of one group. A snapshot contains these ranges,
+//! an install replaces them, and a retirement deletes them.
+//!
 //! Invariant: the ranges follow the state at its applied position, not the current partition map, because a replica
 //! that lags still has its old range. A group that was split, or created by a split, has a `RangeRecord`. Any other
 //! state has the range that the group was founded with.
@@ -33,7 +34,7 @@ pub struct OwnersRange {
     pub floor: u64,
 }
 
-/// The ranges of a state.
+/// The key ranges of a group's state.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct StateKeys {
     /// Ranges of records. Those about the group itself come first.

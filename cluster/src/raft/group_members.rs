@@ -1,5 +1,5 @@
-//! Group members: the voters, learners and leader of a group.
-//! Owns: changes of these, which can all be repeated safely. Does not own: who should be a member (`placement`).
+//! Reads and changes the voters, learners and leader of a group. All changes can be repeated safely. `placement`
+//! decides who should be a member.
 //!
 //! A node becomes a voter in two steps. It catches up as a learner, which has no vote, and then joint consensus
 //! replaces the set of voters. If a leader fails during a change, the next one completes it when it is asked for the
@@ -57,14 +57,15 @@ impl Group {
         joint.last().filter(|_| is_half).map(|voters| voters.iter().copied().map(NodeId).collect())
     }
 
-    /// Whether the group is running and its disk works. Otherwise, openraft keeps reporting the last state, and the
-    /// leader of an idle group does not even notice that its disk has failed.
+    /// Returns whether the group is running and its disk works. This needs its own check, because after a failure
+    /// openraft keeps reporting the last state, and the leader of an idle group does not even notice that its disk has
+    /// failed.
     pub(super) fn is_at_work(&self) -> bool {
         self.metrics.borrow_watched().running_state.is_ok() && self.disk.poison().check().is_ok()
     }
 
-    /// Returns false if the other voters should continue without this node. An only voter serves reads for as long as
-    /// it can.
+    /// Returns whether this replica still serves the group. It does not after a failure if other voters can continue
+    /// without it. An only voter serves reads for as long as it can.
     pub fn takes_part(&self) -> bool {
         self.is_at_work() || !self.has_other_voters()
     }
@@ -174,8 +175,9 @@ impl Group {
         voter_sets(metrics.membership_config.membership()).have_majority(|node| !self.network.is_full(node))
     }
 
-    /// Whether a voter has used up its reserve, and no majority without it is known to work. That voter then takes all
-    /// entries (`admit_replication`), so the leader takes only changes that work on a full disk.
+    /// Returns whether a voter has used up its reserve of free space, and no majority without it is known to work. That
+    /// voter then accepts all entries (`admit_replication`), so the leader accepts only changes that work on a full
+    /// disk.
     pub fn majority_lacks_reserve(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -223,7 +225,7 @@ impl Group {
         changed.map(|_| ()).map_err(|error| self.write_error("change the members", error))
     }
 
-    /// Whether this node votes, in either set while one replaces the other.
+    /// Returns whether this node is a voter, in either set during joint consensus.
     fn is_voter(&self) -> bool {
         is_voter_in(self.metrics.borrow_watched().membership_config.membership(), self.node)
     }
@@ -233,7 +235,8 @@ impl Group {
     }
 }
 
-/// Called often, so it avoids `Membership::voter_ids`, which creates a new set for each call.
+/// Returns whether `node` is a voter. It is called often, so it avoids `Membership::voter_ids`, which creates a new set
+/// for each call.
 pub(super) fn is_voter_in(membership: &Membership, node: NodeId) -> bool {
     membership.get_joint_config().iter().any(|voters| voters.contains(&node.0))
 }

@@ -1,7 +1,5 @@
-//! Group set: all Raft groups of this node.
-//! Owns: opening, closing, deleting and finding groups, and the tasks that send heartbeats, reopen groups and purge
-//! logs.
-//! Does not own: which groups should exist (`placement`).
+//! Group set: all Raft groups of this node. It opens, closes, deletes and finds groups, and runs the tasks that send
+//! heartbeats, reopen groups and purge logs. `placement` decides which groups should exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +33,7 @@ use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::Peers;
 
-/// Pause after a late change has failed, because each attempt may read gigabytes.
+/// Pause after a background open or retirement has failed, because each attempt may read gigabytes.
 const LATE_RETRY: Duration = Duration::from_secs(30);
 
 /// Configuration and components that all groups of the node share.
@@ -138,8 +136,9 @@ impl GroupSet {
         Ok(state.is_some() || has_log || self.install_bytes(group).await?.is_some())
     }
 
-    /// Runs `change`, which opens or retires a group. If it has to wait for the install of a large snapshot, it goes on in
-    /// the background, so that it holds up neither a start nor other groups. Does nothing while such a change is running.
+    /// Runs `change`, which opens or retires a group. If it has to wait for the install of a large snapshot, it
+    /// continues in the background, so that it delays neither a start nor other groups. Does nothing while such a
+    /// change is running.
     pub async fn now_or_late(self: &Arc<Self>, group: GroupId, change: BoxFuture<'static, Result<()>>) -> Result<()> {
         let is_running = self.late.lock().get(&group).is_some_and(|task| !task.is_finished());
         if is_running {
@@ -173,7 +172,7 @@ impl GroupSet {
     async fn install_bytes(&self, group: GroupId) -> Result<Option<u64>> {
         let files = self.options.snapshot_files.clone();
         let look = blocking::run("look for an install", move || Ok(snapshot_install::unfinished_bytes(&files, group)?));
-        // A stop waits for the task that keeps asking this.
+        // Fail if the disk hangs, because a stop waits for the task that keeps calling this.
         self.options.disk.poison().unless_it_hangs(async { Ok(look.await) }).await?
     }
 
@@ -225,7 +224,7 @@ impl GroupSet {
         chosen
     }
 
-    /// `visit` must be quick, because no group can be opened or closed during the call.
+    /// Calls `visit` for each open group. It must be quick, because no group can be opened or closed during the call.
     pub(super) fn for_each(&self, mut visit: impl FnMut(&Arc<Group>)) {
         let owners = self.owners.read();
         std::iter::once(&self.system).chain(owners.values()).for_each(&mut visit);
@@ -253,7 +252,7 @@ impl GroupSet {
         }
     }
 
-    /// Notes for each node that answers whether its disk has the free space to take all entries.
+    /// Records, for each node that answers, whether its disk has the free space to accept all entries.
     pub fn note_reserves(&self, reserves: BTreeMap<NodeId, bool>) {
         *self.network.reserves.lock() = reserves;
     }
@@ -285,7 +284,7 @@ impl GroupSet {
         }
     }
 
-    /// If true, messages of other nodes are not passed to any group.
+    /// Returns whether the node is stopping. Messages of other nodes are then not passed to any group.
     pub fn is_stopping(&self) -> bool {
         self.jobs.stop_token().is_cancelled()
     }

@@ -1,6 +1,5 @@
-//! Group split: what splits of a group mean for its replicas and their logs.
-//! Owns: the range of the applied state, and the log that begins after a split. Does not own: the split itself
-//! (`metadata::apply`), the order of its steps (`placement::mover`).
+//! What a split means for the replicas of a group and their logs: the range of the applied state, and the log that
+//! begins after a split. `metadata::apply` does the split itself, and `placement::mover` orders its steps.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +37,7 @@ impl Group {
     }
 
     pub(super) fn admit_entries(&self, behind: Option<&LogId>, entries: &[Entry]) -> Result<()> {
-        // Called for every append, and hardly any group has a floor.
+        // Skip the check if possible: this is called for every append, and hardly any group has a floor.
         if self.floor.is_set() { self.floor.admit_entries(self.applied_index(), behind, entries) } else { Ok(()) }
     }
 
@@ -120,8 +119,8 @@ impl GroupSet {
         Ok(Some(applied.membership.membership().voter_ids().map(NodeId).collect()))
     }
 
-    /// Whether a group may be opened here. It may if this disk has its state, log or snapshot, or if none of `others`
-    /// can write to the range of its owners.
+    /// Returns whether a group may be opened here. It may if this disk has its state, log or snapshot, or if none of
+    /// `others` can write to the range of its owners.
     pub async fn has_space_for(&self, keys: &GroupKeys, others: impl IntoIterator<Item = GroupKeys>) -> Result<bool> {
         let (store, log_store) = (self.metadata_store().clone(), self.log_store().clone());
         let of_open = |others: GroupKeys| match self.find(others.group()) {
@@ -159,7 +158,7 @@ impl Disk {
         Ok(self.view.get(&keys.applied())?.is_some())
     }
 
-    /// Whether opening the group would make a state, from its log or by completing an install.
+    /// Returns whether opening the group would create a state, from its log or by completing an install.
     fn can_restore(&self, keys: &GroupKeys) -> Result<bool> {
         let log = self.log_store.state(keys.group().0)?;
         Ok(log.last.is_some() || log.purged.is_some() || snapshot_install::has_intent(&self.files, keys.group())?)
@@ -179,8 +178,8 @@ impl Disk {
     }
 }
 
-/// Flushes the state of a group whose log is empty. Otherwise, the log could continue from a state that a crash takes
-/// back.
+/// Flushes the state of a group whose log is empty. Otherwise, the log could continue from a state that is lost in a
+/// crash.
 pub async fn flush_first_state(store: &MetadataStore, log_store: &LogStore, keys: &GroupKeys) -> Result<()> {
     let log = log_store.state(keys.group().0)?;
     let is_new = log.last.is_none() && log.purged.is_none();

@@ -1,11 +1,10 @@
-//! Sends heartbeats for the groups that this node leads, and starts elections in groups whose leader is
-//! silent.
-//! Owns: the timing of heartbeats and elections, which openraft would otherwise do for each group separately.
-//! Does not own: the elections themselves (openraft). Safety never depends on time.
+//! Sends heartbeats for the groups that this node leads, and starts elections in groups whose leader is silent. One
+//! timer does this for all groups, where openraft would have one for each. The elections themselves are openraft's, and
+//! safety never depends on time.
 //!
-//! An idle group causes no work of its own. Once per interval, a node sends one heartbeat to each other node,
-//! with a beat for every group that it leads and the other node follows. The receiver checks the beats without waking
-//! the groups. Only if it does not follow that leader in that term, or lacks committed entries, does the leader send a
+//! An idle group causes no work of its own. Once per interval, a node sends one heartbeat to each other node, with a
+//! `Beat` for every group that it leads and the other node follows. The receiver checks the beats without waking the
+//! groups. Only if it does not follow that leader in that term, or lacks committed entries, does the leader send a
 //! heartbeat of the group itself, which resolves the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,19 +160,19 @@ impl Group {
     /// node that is not a voter, or has no disk space for a vote, does not send any.
     fn look_for(&self, voters: BTreeSet<NodeId>) {
         for voter in voters.into_iter().filter(|voter| *voter != self.node) {
-            // The result is not needed here, because the peers keep track of it (`majority_is_up`).
+            // The result is not needed here, because the transport records which peers are up (`majority_is_up`).
             spawn(self.network.peers.call(voter, Method::PING, Vec::new(), self.options.majority_limit));
         }
     }
 
-    /// Returns the answer to a candidate whose log has less than this replica had when it left the group. If `None`,
-    /// the group decides.
+    /// Returns a refusal for a candidate whose log has less than this replica had when it left the group. With `None`,
+    /// openraft decides.
     pub(super) fn refuse_by_promise(&self, request: &VoteRequest<TypeConfig>) -> Option<VoteResponse<TypeConfig>> {
         let is_forbidden = self.promise.forbids(request.last_log_id.as_ref());
         is_forbidden.then(|| VoteResponse::new(self.metrics.borrow_watched().vote, self.promise.log_id(), false))
     }
 
-    /// Returns the answer to a pre-vote while there is a leader. If `None`, the group decides.
+    /// Returns a refusal of a pre-vote while there is a leader. With `None`, openraft decides.
     pub(super) fn refuse_pre_vote(&self) -> Option<VoteResponse<TypeConfig>> {
         // These borrow the metrics themselves, so they must be evaluated first. A second borrow while the first is held
         // would deadlock with a waiting writer.
@@ -187,9 +186,8 @@ impl Group {
     }
 }
 
-// Patience: the election timeout of a follower.
-// Owns: when the leader was last heard, and the random timeouts that keep two followers from starting elections at the
-// same moment.
+// The election timeout of a follower. It tracks when the leader was last heard, and draws the random timeouts that keep
+// two followers from starting elections at the same moment.
 
 pub struct ElectionTimer {
     min: Duration,
@@ -271,12 +269,12 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-// Handing over: a leader that has asked another node to take over accepts no proposals for the rest of its term. If the
-// other node does not take over, this leader must not prevent an election.
+// Tracks a leadership transfer. A leader that has asked another node to take over accepts no proposals for the rest of
+// its term. If the other node does not take over, this leader must not prevent an election.
 
 #[derive(Default)]
 pub struct HandingOver {
-    /// The term of the last handover. 0 means none, because the first term is 1.
+    /// The term of the last transfer. 0 means none, because the first term is 1.
     term: AtomicU64,
 }
 

@@ -41,7 +41,7 @@ use crate::store_view::StoreView;
 
 pub struct ReadGate {
     node: NodeId,
-    /// Loaded for every read; changed only while `seen` is locked.
+    /// Whether the gate is open. It is loaded for every read, and changed only while `seen` is locked.
     sole_voter: AtomicBool,
     /// True while a snapshot replaces the state record by record.
     installing: AtomicBool,
@@ -52,7 +52,7 @@ pub struct ReadGate {
 
 #[derive(Default)]
 struct Seen {
-    /// `None` until the log was read at the start. The gate cannot open before.
+    /// The state of the log at startup, or `None` until it was read. The gate cannot open before.
     start: Option<LogStart>,
     /// Index of the last membership that is known to be in the log.
     appended: Option<u64>,
@@ -68,7 +68,7 @@ struct Seen {
 /// A term in which this node has applied an entry of its own, in this run.
 pub struct Leadership {
     pub id: LeaderId,
-    /// Those of the last membership in the log, which is applied.
+    /// The voters of the last membership in the log, which is applied.
     pub voters: VoterSets,
 }
 
@@ -88,17 +88,17 @@ impl ReadGate {
         Self { node, sole_voter, installing, seen: Mutex::default(), owners: Mutex::default() }
     }
 
-    /// If true, no other node can have acknowledged a change that is not applied here.
+    /// Returns whether the gate is open. If so, no other node can have acknowledged a change that is not applied here.
     pub fn is_sole_voter(&self) -> bool {
         self.sole_voter.load(Ordering::Acquire)
     }
 
-    /// If this returns false, a view that was taken *before* the call is complete.
+    /// Returns whether a snapshot is being installed. If not, a view that was taken *before* the call is complete.
     pub fn is_installing(&self) -> bool {
         self.installing.load(Ordering::Acquire)
     }
 
-    /// Returns the owners that the group decides about. Call this *after* taking a view, so that the view is not newer
+    /// Returns the range of owners that the group holds. Call this *after* taking a view, so that the view is not newer
     /// than the answer.
     pub fn owners(&self) -> Option<RangeRecord> {
         *self.owners.lock()
@@ -138,7 +138,7 @@ impl ReadGate {
             own.map(|own| Arc::new(Leadership { id: own.leader_id, voters: voter_sets(membership.membership()) }));
     }
 
-    /// Must be called before the vote is stored.
+    /// Records a vote. Must be called before the vote is stored.
     pub fn votes_for(&self, leader: LeaderId) {
         let mut seen = self.seen.lock();
         seen.vote = seen.vote.max(Some(leader));
@@ -148,13 +148,14 @@ impl ReadGate {
         self.seen.lock().vote
     }
 
-    /// Must be called before the entries up to `index` are applied.
+    /// Records a commit. Must be called before the entries up to `index` are applied.
     pub fn commits(&self, index: u64) {
         let mut seen = self.seen.lock();
         seen.committed = seen.committed.max(Some(index));
     }
 
-    /// Must be called before another node is told that the entries up to `index` are committed.
+    /// Records a commit that is being sent. Must be called before another node is told that the entries up to `index`
+    /// are committed.
     pub fn sends_commit(&self, index: u64) {
         let mut seen = self.seen.lock();
         seen.sent = seen.sent.max(Some(index));
@@ -189,11 +190,10 @@ impl ReadGate {
     }
 }
 
-// Read rounds: a leader with other voters asks the majority once for many reads.
-// Owns: which reads share a round. A read can only join a round that has not begun, because the majority must be asked
-// after the read arrived.
+// Read rounds: a leader with other voters asks the majority once for many reads. A read can only join a round that has
+// not begun, because the majority must be asked after the read arrived.
 
-/// Errors are shared as kind and text.
+/// The result of a round. Errors are shared as kind and text.
 type Outcome = std::result::Result<u64, (ErrorKind, Arc<str>)>;
 
 type Round = Shared<BoxFuture<'static, Outcome>>;
@@ -201,7 +201,7 @@ type Round = Shared<BoxFuture<'static, Outcome>>;
 pub struct ReadRounds {
     /// The round that has not begun yet. It removes itself when it begins.
     next: Mutex<Option<Round>>,
-    /// One round at a time; the next one collects readers meanwhile.
+    /// Allows one round at a time. The next round collects readers meanwhile.
     turn: Arc<Semaphore>,
 }
 
@@ -238,9 +238,8 @@ impl ReadRounds {
     }
 }
 
-// Group reads: views that contain every change that was acknowledged before the read.
-// Owns: when a read needs a majority, and reads on followers: the leader provides the read index, and the follower
-// waits until it has applied it.
+// Group reads: views that contain every change that was acknowledged before the read. On a follower, the leader
+// provides the read index, and the follower waits until it has applied it.
 
 impl Group {
     /// Returns a view that contains every change that was acknowledged before the call, on any node. Fails with

@@ -39,7 +39,8 @@ impl Group {
         if self.applied_index() >= Some(index) { self.local_view().ok() } else { None }
     }
 
-    /// Like `read_index`, on any replica. Returns `None` if the nodes of this process cannot tell.
+    /// Like `read_index`, on any replica. Returns `None` if the nodes of this process cannot confirm the leader by
+    /// themselves.
     pub(super) fn local_read_index(&self) -> Option<u64> {
         let replica_on = |node: NodeId| Self::in_process(&self.network.peers, node, self.id);
         let (leadership, index) = replica_on(self.leader_hint()?)?.gate.leadership()?;

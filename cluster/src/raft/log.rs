@@ -1,6 +1,7 @@
-//! Log: implements the log storage of openraft for one group, on top of the log store.
-//! Owns: encoding entries, votes and positions (`format`), and telling the read gate about memberships, votes and commits.
-//! Does not own: batching and syncing, which `LogStore` does for all groups together.
+//! Implements the log storage of openraft for one group, on top of the log store. It encodes entries, votes and
+//! positions (`format`), and reports memberships, votes and commits to the read gate. `LogStore` batches and syncs for
+//! all groups together.
+//!
 //! Invariant: votes, entries, truncations and purges go through the single queue of the store, in the order in which
 //! openraft issued them.
 
@@ -141,7 +142,8 @@ impl RaftLogStorage<TypeConfig> for Log {
         self.store.save_vote(self.group.0, VoteRecord(*vote).to_bytes()).await.map_err(io::Error::other)
     }
 
-    /// Not synced. With an outdated value, more entries are applied again after the election, but none is lost.
+    /// Saves the committed position without a sync. With an outdated value, more entries are applied again after the
+    /// election, but none is lost.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.gate.commits(committed.index);
@@ -214,18 +216,17 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (from, to)
 }
 
-// Log purge: removes log entries that are in the flushed state, unless a member still needs them.
-// Owns: for which members the log is kept, and for how long.
-// Does not own: what is flushed (`snapshot`), the purge itself (openraft). A member that lacks purged entries gets a
-// snapshot, which takes minutes for a large group. Entries that are written in the meantime must still be in the log
-// when the snapshot is installed. Otherwise, the member would need another snapshot, and so on for ever.
+// Log purge: has openraft remove the log entries that are in the flushed state, unless a member still needs them. A
+// member that lacks purged entries gets a snapshot, which takes minutes for a large group. Entries that are written in
+// the meantime must still be in the log when the snapshot is installed. Otherwise, the member would need another
+// snapshot, and so on for ever.
 
 /// With less free space, entries are not kept for members. This is far more than the reserve below which the disk
 /// refuses objects.
 const FREE_BYTES_MIN: u64 = 4 << 30;
 
-/// For so many pairs of a snapshot, one more entry is kept. A snapshot moves far more pairs in a second than a group can
-/// commit entries.
+/// One more log entry is kept for every this many key-value pairs of a snapshot. A snapshot moves far more pairs in a
+/// second than a group can commit entries.
 const PAIRS_PER_ENTRY: u64 = 4;
 
 /// Positions in the log. Each is the index after the last entry that it includes.
@@ -234,7 +235,7 @@ struct LogEnds {
     purged: u64,
     flushed: u64,
     last: u64,
-    /// Of the largest snapshot that was sent.
+    /// The key-value pairs of the largest snapshot that was sent.
     snapshot_pairs: u64,
 }
 
@@ -267,7 +268,8 @@ impl Group {
         self.raft.trigger().snapshot().await.map_err(|fatal| self.internal("purge the log", fatal))
     }
 
-    /// Returns false on followers, because only the leader sends entries.
+    /// Returns whether a member still needs entries that a purge would remove. Always false on followers, because only
+    /// the leader sends entries.
     fn is_log_awaited(&self, flushed: u64) -> bool {
         let metrics = self.metrics.borrow_watched();
         let Some(members) = &metrics.replication else { return false };

@@ -1,7 +1,6 @@
-//! Message: our own encoding of the messages between the members of a group, so that releases with different versions
-//! of openraft understand each other.
-//! Owns: votes, leadership transfers and the steps of a snapshot, with their answers. Appends and heartbeats are below.
-//! Every message begins with a version byte. In requests, the group comes next.
+//! Onggi's own encoding of the messages between the members of a group, so that releases with different versions of
+//! openraft understand each other: votes, leadership transfers, the steps of a snapshot, appends and heartbeats, with
+//! their answers. Every message begins with a version byte. In requests, the group comes next.
 
 use bytes::Bytes;
 use onggi_storage_engine::error::{Error, Result};
@@ -260,7 +259,6 @@ impl RaftField for AppendResponse {
 }
 
 // Heartbeat message: one message to another node about all groups that the sender leads and the other node follows.
-// Owns: the encoding of the message and its answer.
 
 /// States that the sender leads this group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
@@ -277,8 +275,8 @@ pub struct Heartbeat {
     pub beats: Vec<Beat>,
 }
 
-/// The groups in which the receiver does not follow as it should. The leader sends each of them a heartbeat. Groups
-/// that the receiver does not have are left out.
+/// The answer to a heartbeat: the groups in which the receiver does not follow the sender, or lacks committed entries.
+/// The leader sends each of them a heartbeat of its own. Groups that the receiver does not have are left out.
 #[derive(Debug, PartialEq, Eq, Field, Record)]
 #[record("heartbeat answer")]
 pub struct HeartbeatAnswer {

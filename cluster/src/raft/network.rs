@@ -1,7 +1,6 @@
-//! Network: connects the groups of this node with their replicas on other nodes.
-//! Owns: sending the calls of openraft to peers, in order and pipelined, and mapping failed calls to errors of
-//! openraft.
-//! Does not own: connections and frames (`peer`), the encoding of messages (`message`, `message`).
+//! Network: connects the groups of this node with their replicas on other nodes. It sends the calls of openraft to
+//! peers, in order and pipelined, and maps failed calls to errors of openraft. `peer` manages connections and frames,
+//! and `message` encodes the messages.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -47,14 +46,14 @@ type RpcError = RPCError<TypeConfig>;
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
-/// Appends in flight from one group to one follower. Proposals are mostly sent one by one, and those beyond this number
-/// miss the follower's next sync.
+/// The most appends in flight from one group to one follower. Proposals are mostly sent one by one, and those beyond
+/// this number miss the follower's next sync.
 const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
-/// Snapshots that this node sends at a time, all groups and peers together.
+/// The most snapshots that this node sends at a time, over all groups and peers.
 const SNAPSHOTS_SENDING_MAX: usize = 2;
 
-/// A node counts as full for so long after it refused entries. The leader keeps sending them.
+/// A node counts as full for this long after it refused entries. The leader keeps sending them.
 const FULL_FOR: Duration = Duration::from_secs(2);
 
 /// The parts of the network layer that all groups of the node share.
@@ -146,7 +145,7 @@ impl PeerGroup {
         decode(&answer)
     }
 
-    /// The request is queued when this completes.
+    /// Sends an append. The request is queued when this completes.
     async fn send_append(self, request: AppendRequest) -> SentAppend {
         let permit = self.network.budgets.take(self.peer, entry_bytes(&request)).await;
         let (term, previous, last) = (request.vote.leader_id.term, request.prev_log_id, last_log_id(&request));
@@ -158,7 +157,7 @@ impl PeerGroup {
         &self,
         request: AppendRequest,
     ) -> impl Future<Output = Result<AppendEntriesResponse<TypeConfig>, RpcError>> + Send + use<> {
-        // openraft tells the others of a commit before it tells the log.
+        // Record the commit here, because openraft sends it to the other members before it passes it to the log.
         if let Some(committed) = request.leader_commit {
             self.gate.sends_commit(committed.index);
         }
@@ -204,8 +203,8 @@ impl SentAppend {
     }
 }
 
-/// `Unreachable` makes openraft wait before it tries again. `Network` lets it try again at once, which is fine after a
-/// call that has already waited for an answer.
+/// Maps an error to openraft's. `Unreachable` makes openraft wait before it tries again. `Network` lets it try again at
+/// once, which is fine after a call that has already waited for an answer.
 pub(super) fn rpc_error(error: &Error) -> RpcError {
     match error.kind() {
         ErrorKind::OutcomeUnknown => NetworkError::new(error).into(),
@@ -311,7 +310,8 @@ fn until_failure<'s>(
 // Append budget: limits the bytes of log entries in flight to each peer, over all groups, so that a follower that
 // catches up neither fills the memory nor delays heartbeats for long.
 
-/// More than a fast network has in flight (10 Gbit/s × 1 ms is 1.2 MiB), and 70 ms of transfer at 1 Gbit/s.
+/// The most bytes in flight to one peer. That is more than a fast network has in flight (10 Gbit/s × 1 ms is 1.2 MiB),
+/// and 70 ms of transfer at 1 Gbit/s.
 const APPEND_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 const UNIT_BYTES: usize = 1024;

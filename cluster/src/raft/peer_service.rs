@@ -1,6 +1,5 @@
-//! Peer service: handles the messages of other nodes to the groups of this node.
-//! Owns: finding the group of a message, and passing on messages in the order in which they arrived.
-//! Does not own: the meaning of a message (openraft), its encoding (`message`, `message`).
+//! Peer service: handles the messages of other nodes to the groups of this node. It finds the group of each message,
+//! and passes messages on to openraft in the order in which they arrived. `message` has their encoding.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -36,8 +35,9 @@ use crate::raft::options::{SnapshotMeta, TypeConfig, Vote};
 
 type Answer = BoxFuture<'static, Result<Payload>>;
 
-/// Appends that were answered here, and that openraft keeps until its next sync, all groups together. Reads send them at
-/// any rate, and a disk may hang for ever. Further ones wait for the sync, which makes the leader wait, too.
+/// The most appends, over all groups, that were answered early and that openraft keeps until its next sync. Reads send
+/// them at an unlimited rate, and a disk may hang for ever. Further appends wait for the sync, which makes the leader
+/// wait too.
 const ANSWERED_EARLY_MAX: usize = 1024;
 
 /// Adds the handlers of the groups to `handlers`.
@@ -81,7 +81,8 @@ impl Service {
         if group.gate.is_installing() {
             return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
-        // A new leader serves no read until its blank entry is committed, and sends that after entries which are here.
+        // Blank entries are exempt from the space check: a new leader serves no read until its blank entry is
+        // committed, and sends it after entries that are here already.
         let last_here = group.metrics.borrow_watched().last_log_index;
         let mut new = request.entries.iter().filter(|entry| Some(entry.log_id.index) > last_here);
         // If the disk is full, the leader continues with the other members, and sends this again.
@@ -103,7 +104,7 @@ impl Service {
         {
             group.refusals.accepted();
             group.patience.heard();
-            // The group still learns what is committed.
+            // Pass the request to openraft anyway, so that the group learns what is committed.
             spawn(queued_now(async move {
                 let answer = group.raft.append_entries(request).await;
                 drop(permit);
@@ -178,7 +179,8 @@ impl Service {
     fn begin_snapshot(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let begin = SnapshotBegin::from_bytes(&payload)?;
         let group = self.group_led_by(from, begin.group, &begin.vote)?;
-        // An install outlives a Raft core that stops, and a new transfer would replace the file that it needs after a crash.
+        // An install outlives a Raft core that stops, and a new transfer would replace the file that the install needs
+        // after a crash.
         if group.gate.is_installing() {
             return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
@@ -251,8 +253,9 @@ fn is_of_a_stale_stream(request: &AppendRequest) -> bool {
     request.leader_commit.is_some_and(|commit| commit.leader_id.term > leader.term)
 }
 
-/// Whether an append has no entries, follows one that is synced here, and comes from the leader that has this node's vote.
-/// Reads confirm the leader with such appends, and openraft would answer only after syncing all *later* entries, too.
+/// Returns whether an append can be answered without openraft: it has no entries, follows one that is synced here, and
+/// comes from the leader that has this node's vote. Reads confirm the leader with such appends, and openraft would
+/// answer only after syncing all *later* entries too.
 fn is_answered_at_once(group: &Group, request: &AppendRequest) -> bool {
     if !request.entries.is_empty() {
         return false;

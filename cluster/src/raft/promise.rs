@@ -1,10 +1,10 @@
 //! Promise: a replica that has left a group and deleted its log must not vote for a candidate whose log has less than
-//! its own had.
-//! Otherwise, it could help to elect a replica that never got the entries that it had confirmed. Such a candidate lags
-//! so far behind that it still counts this node among the voters.
+//! its own had. Otherwise, it could help to elect a replica that never got the entries that it had confirmed. Such a
+//! candidate lags so far behind that it still counts this node among the voters.
+//!
 //! Invariant: a replica that returns votes as if it still had the log that it left with. It becomes a voter again only
-//! once it has caught up, and then its own log requires more than the promise. One whose database was replaced stays a
-//! voter, and so must not vote for itself, either, until then.
+//! once it has caught up, and then its own log requires more than the promise. A replica whose database was replaced
+//! stays a voter, and so must not vote for itself either until it has caught up.
 
 use bytes::Bytes;
 use onggi_storage_engine::format::Record;
@@ -45,7 +45,7 @@ impl VoteRestriction {
 }
 
 impl Group {
-    /// Whether the log has less than was promised. Such a replica must not stand for election.
+    /// Returns whether the log ends before the promised entry. Such a replica must not start an election.
     pub async fn is_behind_promise(&self) -> bool {
         if self.promise.log_id().is_none() {
             return false;

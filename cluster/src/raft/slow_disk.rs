@@ -1,6 +1,8 @@
-//! What a replica leaves to the others while its disk is slow: leading, and reads.
-//! Does not own: when a disk is slow (`data::disks::latency`).
-//! Invariant: the replica still votes and takes entries, and leads if no other can, so a group never stops for it.
+//! While its disk is slow, a replica leaves leadership and reads to the others. `data::disks::latency` decides when a
+//! disk is slow.
+//!
+//! Invariant: the replica still votes and accepts entries, and leads if no other can, so a slow disk never stops a
+//! group.
 
 use std::sync::Arc;
 
@@ -13,10 +15,11 @@ use crate::id::NodeId;
 use crate::raft::group::Group;
 use crate::raft::group_members::voter_sets;
 
-/// A voter that lacks more entries is not counted on to go on without the leader.
+/// A voter that lacks more entries than this does not count towards the majority that could continue without the
+/// leader.
 const ENTRIES_BEHIND_MAX: u64 = 1024;
 
-/// For so many election timeouts without a leader, a replica on a slow disk lets the others try.
+/// For this many election timeouts without a leader, a replica on a slow disk leaves elections to the others.
 const ELECTIONS_LEFT_TO_OTHERS: u32 = 4;
 
 impl Group {
@@ -25,12 +28,13 @@ impl Group {
         self.has_slow_disk() && self.has_other_voters() && self.term_of_leadership().is_none()
     }
 
-    /// Must be held while a read of the records waits for the disk, so that a disk that hangs is noticed without writes.
+    /// Returns a guard that must be held while a read of the records waits for the disk, so that a hung disk is noticed
+    /// even without writes.
     pub fn reading(&self) -> Pending<'_> {
         self.disk.poison().reading()
     }
 
-    /// Waits until one more query may wait for the disk on a thread.
+    /// Waits for a permit to run one more query on a blocking thread.
     pub async fn query_turn(&self) -> Turn {
         self.disk.poison().turn(Work::Query).await
     }
@@ -39,8 +43,8 @@ impl Group {
         self.stands_aside() && self.patience.since_heard() < self.options.election_max * ELECTIONS_LEFT_TO_OTHERS
     }
 
-    /// Hands over leadership, if the other voters are a majority. Needs no disk: should the successor never be asked, the
-    /// heartbeats stop, and the others hold an election.
+    /// Transfers leadership to a faster voter, if the other voters are a majority. This needs no disk: even if the
+    /// successor is never asked, the heartbeats stop, and the others hold an election.
     pub(super) fn leave_to_faster_voters(self: Arc<Self>) {
         let Some(term) = self.term_of_leadership() else { return };
         let peers = &self.network.peers;
@@ -63,7 +67,7 @@ impl Group {
         self.network.peers.is_slow(self.node)
     }
 
-    /// Returns `None` unless this node leads, and has not begun to hand over.
+    /// Returns the current term if this node leads and has not begun to transfer leadership.
     fn term_of_leadership(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         let term = metrics.current_term;

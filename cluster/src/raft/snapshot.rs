@@ -1,7 +1,8 @@
 //! Snapshot: the state of a group at one applied position. Snapshots allow the log to be purged, and bring other nodes
-//! up to date.
-//! Owns: the positions that openraft may treat as snapshots, and replacing the state of a group by a received one.
-//! Does not own: the file format (`snapshot_file`), sending (`snapshot_send`), receiving (`snapshot_receive`).
+//! up to date. This module chooses the positions that openraft may treat as snapshots, and replaces the state of a
+//! group by a received one. See `snapshot_file` for the format, and `snapshot_send` and `snapshot_receive` for the
+//! transfer.
+//!
 //! Invariant: the position of a snapshot that openraft keeps is never ahead of the flushed state, because openraft
 //! purges the log up to it.
 //!

@@ -53,7 +53,8 @@ pub enum BlockKind {
 pub struct SnapshotFiles {
     pub fs: Arc<dyn FileSystem>,
     pub directory: PathBuf,
-    /// Checked before each write. A snapshot may be larger than the free space, and a disk that is written full fails.
+    /// The health of the disk, which is checked before each write. A snapshot may be larger than the free space, and a
+    /// disk that is written full fails.
     pub disk: Arc<Health>,
 }
 
@@ -92,7 +93,7 @@ impl SnapshotFiles {
         Ok(Arc::new(file))
     }
 
-    /// Path of the snapshot to install. A group has only one, and a new snapshot replaces the old one.
+    /// Returns the path of the snapshot to install. A group has only one, and a new snapshot replaces the old one.
     pub fn staging_path(&self, group: GroupId) -> PathBuf {
         self.directory.join(format!("group-{}.snapshot", group.0))
     }
@@ -223,7 +224,7 @@ fn decode_header(header: &[u8]) -> Result<(GroupId, AppliedRecord)> {
     Ok((group, applied))
 }
 
-/// Makes the bytes of the file, piece by piece. The same state always gives the same bytes.
+/// Produces the bytes of a snapshot file, piece by piece. The same state always gives the same bytes.
 pub struct SnapshotEncoder {
     state: Arc<GroupState>,
     /// The magic and the header, until the first piece is taken.

@@ -1,5 +1,6 @@
-//! Snapshot install: replaces the state of a group by that of a snapshot file, completely or not at all.
-//! Owns: the intent, a small file next to the snapshot, which marks an install as begun.
+//! Snapshot install: replaces the state of a group by that of a snapshot file, completely or not at all. The intent, a
+//! small file next to the snapshot, marks an install as begun.
+//!
 //! Invariant: a partly replaced state is never visible after a crash. The intent is durable before the first record
 //! changes, and is removed only after the new state was flushed. While it exists, opening the group repeats the
 //! install.
@@ -105,7 +106,8 @@ impl Install {
         remove_if_there(fs.remove(&self.files.staging_path(self.keys.group())))
     }
 
-    /// Writes one batch per block. The state is incomplete until the last one, which the intent makes safe.
+    /// Replaces the state, with one batch per block. The state is incomplete until the last one, which the intent makes
+    /// safe.
     fn replace(&self, file: &SnapshotFile) -> engine::Result<()> {
         // The old state may have a larger range than the new one, if the group was split in between. No other group on
         // this node uses that range (docs/internals/consensus.md).
@@ -138,8 +140,9 @@ impl Install {
         self.store.apply(batch)
     }
 
-    /// Without its file, a partly replaced state is lost. The replica may be a voter, so it must not just begin anew:
-    /// the node gets a new database, which keeps its promises (docs/internals/damage.md).
+    /// Marks the database as damaged if the snapshot file is missing or corrupt, because the partly replaced state is
+    /// then lost. The replica may be a voter, so it must not just begin anew: the node gets a new database, which keeps
+    /// its promises (docs/internals/damage.md).
     fn failed(&self, error: engine::Error) -> engine::Error {
         match error.kind {
             engine::ErrorKind::Corrupt | engine::ErrorKind::NotFound => {

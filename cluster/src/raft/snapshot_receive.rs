@@ -1,6 +1,6 @@
-//! Snapshot receive: writes the blocks of a leader's snapshot to the staging file of a group, which is then installed.
-//! Owns: which transfer may write to the staging file of a group, the order of its blocks, and their rate.
-//! Does not own: verifying the file (`snapshot_file`), installing it (`snapshot_install`).
+//! Receives a leader's snapshot: writes its blocks, in order and rate-limited, to the staging file of a group, to which
+//! only one transfer at a time may write. `snapshot_file` then verifies the file, and `snapshot_install` installs it.
+//!
 //! Invariant: the bytes of a group's staging file never change while it is being installed.
 
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ struct Slots {
     last_transfer: u64,
 }
 
-/// Errors are shared as kind and text.
+/// The result of an install. Errors are shared as kind and text.
 type Installed = std::result::Result<Vote, (ErrorKind, Arc<str>)>;
 
 struct Ended {
@@ -150,7 +150,7 @@ impl SnapshotReceiver {
         }))
     }
 
-    /// Writes a block, and returns when the next one may come. The last block may come again.
+    /// Writes a block, and returns when the rate limit allows the next one. The last block may be sent again.
     pub async fn block(&self, from: NodeId, group: GroupId, transfer: u64, offset: u64, block: Bytes) -> Result<()> {
         let bytes = block.len() as u64;
         let (file, latest) = {
@@ -180,7 +180,8 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Frees the space of a transfer that has failed. A full disk refuses the next one, which would replace the file.
+    /// Frees the space of a transfer that has failed. Otherwise a full disk would refuse the next transfer, which would
+    /// replace the file.
     async fn abandon(&self, from: NodeId, group: GroupId, transfer: u64) {
         let file = {
             let mut slots = self.slots.lock();
@@ -279,7 +280,8 @@ fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving) -> Resul
     Ok(file)
 }
 
-/// Returns until when the sender of a block may be kept waiting, if `part` of the snapshot has arrived at `now`.
+/// Returns until when the sender of a block may be kept waiting, if the fraction `part` of the snapshot has arrived at
+/// `now`.
 fn may_wait_until(begun: Instant, part: f64, now: Instant) -> Instant {
     (begun + PACED_TIME_MAX.mul_f64(part)).min(now + BLOCK_WAIT_MAX)
 }

@@ -1,12 +1,12 @@
-//! Snapshot send: sends the state of a group to a follower that lacks purged log entries.
-//! Owns: the order of the steps, their time limits, and repeating a step whose answer was lost.
-//! Does not own: the bytes (`snapshot_file`).
-//! Invariant: nothing is written to this disk, so that a full one can give its groups away.
+//! Sends the state of a group to a follower that lacks purged log entries. This module orders the steps, limits their
+//! time, and repeats a step whose answer was lost. `snapshot_file` produces the bytes.
 //!
-//! Steps: ask whether the follower would accept a snapshot, read the state to learn its size, offer it until it is
-//! accepted, read it again and send it, and end the transfer, which the follower answers once it has installed the
-//! snapshot. While the follower is down, openraft tries again five times a second, but the first step fails and nothing is
-//! read.
+//! Invariant: nothing is written to this disk, so that a full disk can give its groups away.
+//!
+//! The steps are: ask whether the follower would accept a snapshot, read the state to learn its size, offer it until it
+//! is accepted, read it again and send it, and end the transfer, which the follower answers once it has installed the
+//! snapshot. While the follower is down, openraft tries again five times a second, but the first step fails and nothing
+//! is read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,14 +38,15 @@ struct Limits {
     total: Duration,
 }
 
-/// The follower only writes a block to a file.
+/// The limits for sending a block, which the follower only writes to a file.
 const BLOCK: Limits = Limits { call: Duration::from_secs(10), total: Duration::from_secs(30) };
 
-/// The follower verifies the whole file, and writes it to its store. Release 0.2.0 refuses a second call.
+/// The limits for ending a transfer, at which the follower verifies the whole file and writes it to its store. Release
+/// 0.2.0 refuses a second call.
 const END: Limits = Limits { call: Duration::from_secs(10 * 60), total: Duration::from_secs(24 * 60 * 60) };
 
-/// For how long, and how often, a follower is asked that is busy with others, or briefly away. Otherwise the state would
-/// have to be read from its beginning again.
+/// For how long, and how often, a call is retried if the follower is busy with other transfers, or briefly away.
+/// Otherwise the state would have to be read from its beginning again.
 const AWAY_TIME_MAX: Duration = Duration::from_secs(10);
 
 const AWAY_PAUSE: Duration = Duration::from_millis(500);
@@ -60,7 +61,7 @@ type Result<T> = std::result::Result<T, SendError>;
 /// The snapshots that this node sends or has sent, which decide how much of a log is kept (`log`).
 #[derive(Default)]
 pub struct SentSnapshots {
-    /// The pairs of each group's largest snapshot. Each transfer holds a clone.
+    /// The number of key-value pairs in each group's largest snapshot. Each transfer holds a clone of the `Arc`.
     pairs: Mutex<BTreeMap<GroupId, Arc<AtomicU64>>>,
 }
 
@@ -73,7 +74,7 @@ impl SentSnapshots {
         self.pairs.lock().get(&group).map_or(0, |pairs| pairs.load(Ordering::Relaxed))
     }
 
-    /// The transfer lasts until the result is dropped.
+    /// Registers a transfer, which lasts until the result is dropped.
     fn begin(&self, group: GroupId) -> Arc<AtomicU64> {
         self.pairs.lock().entry(group).or_default().clone()
     }
@@ -108,7 +109,7 @@ pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Res
     Ok(SnapshotResponse::new(vote))
 }
 
-/// Returns the size of the snapshot, and the number of its transfer.
+/// Reads the state to measure it, and offers the snapshot. Returns its size, and the number of its transfer.
 async fn measure_and_offer(
     target: &PeerGroup,
     vote: Vote,
@@ -141,7 +142,7 @@ async fn begin(target: &PeerGroup, vote: Vote, file_bytes: u64) -> Result<u64> {
     Ok(transfer)
 }
 
-/// Reads each block while the one before is on its way.
+/// Sends all blocks, reading each while the one before is in flight.
 async fn send_blocks(target: &PeerGroup, transfer: u64, state: Arc<GroupState>) -> Result<()> {
     let (mut encoder, mut piece) = read_first(state).await?;
     let mut offset = 0;
@@ -194,8 +195,8 @@ fn unreadable(error: &Error) -> SendError {
     unreachable(error)
 }
 
-/// Used for failures of this node, too. openraft then waits and tries again, instead of stopping the leader because of
-/// one follower.
+/// Returns `Unreachable`, which is used for failures of this node too. openraft then waits and tries again, instead of
+/// stopping the leader because of one follower.
 fn unreachable(error: &Error) -> SendError {
     Unreachable::new(error).into()
 }

@@ -1,8 +1,8 @@
-//! State machine: applies the committed entries of a group to the metadata store.
-//! Owns: the batches, each of which has the records of many entries and the applied position, the replies after a
-//! batch, and the applied position of the group.
-//! Does not own: the meaning of a command (`metadata::apply`), when the chunks of freed blobs are deleted
-//! (`data::sweep`) and those of referenced ones fetched (`data::repair`).
+//! State machine: applies the committed entries of a group to the metadata store. Each batch has the records of many
+//! entries and the applied position, and is followed by the replies. `metadata::apply` decides what a command means.
+//! The data path deletes the chunks of freed blobs (`data::garbage`), and fetches those of referenced ones
+//! (`data::repair`).
+//!
 //! Invariant: the applied position never changes without the records of its entry. Replies are sent after the write.
 
 use std::io;
@@ -103,7 +103,7 @@ impl StateMachine {
         self.applier = Some(decided.applier);
         self.gate.applied(self.applied.last_applied.as_ref(), &self.applied.membership);
         self.blob_changes.freed(decided.blobs.freed);
-        // If this is the only member, it has written all bytes itself, and need not look for any.
+        // If this is the only member, it has written all bytes itself, and need not check for missing ones.
         if self.is_shared() {
             self.blob_changes.referenced(decided.blobs.referenced);
         }
@@ -147,7 +147,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if !force {
             return self.snapshots.of_flushed_position().await;
         }
-        // At a start, openraft needs a snapshot that covers the purged entries. A disk that cannot flush has one, too.
+        // At a start, openraft needs a snapshot that covers the purged entries. On a disk that cannot flush, the
+        // flushed position serves as that snapshot.
         let flushed = if self.store.is_degraded() { self.snapshots.of_flushed_position().await } else { None };
         Some(flushed.unwrap_or_else(|| self.snapshots.of_state(&self.applied)))
     }
@@ -161,7 +162,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // install.
         self.gate.install_begins();
         let installed = self.snapshots.install(meta, snapshot).await;
-        // openraft passes on only the text of an error. The engine notes those of the database and the log itself.
+        // Handle the error here, because openraft passes on only its text. The engine records errors of the database
+        // and the log itself.
         self.applied = installed.inspect_err(|error| self.store.note_fatal(error)).map_err(io::Error::other)?;
         self.gate.decides_about(recorded_range(&self.store, &self.keys).await.map_err(io::Error::other)?);
         self.applier = None;
@@ -187,10 +189,9 @@ fn command_bytes(entry: &Entry) -> usize {
     }
 }
 
-// Apply batch: applies a run of committed log entries in one write. Blocking.
-// Owns: the batch of records, inline payloads and the applied position.
-// Invariant: an entry sees the changes of all entries before it, including those of the same batch. An entry that this
-// release does not know stops the group on this node, and nothing of its batch is written.
+// Applies a run of committed log entries in one write, with their records, inline payloads and the applied position.
+// This blocks. Invariant: an entry sees the changes of all entries before it, including those of the same batch. An
+// entry that this release does not know stops the group on this node, and nothing of its batch is written.
 
 pub struct ApplyBatch {
     pub store: MetadataStore,
@@ -270,7 +271,8 @@ impl ApplyBatch {
     }
 }
 
-/// Checks the format level of the state, because a newer release may have written it, on this node or in a snapshot.
+/// Opens the applier for a state. Checks its format level first, because a newer release may have written it, on this
+/// node or in a snapshot.
 fn open(state: &dyn MetadataView, group: GroupId, level: &FormatLevel) -> Result<Applier> {
     let decisions: Option<DecisionsRecord> = record(state, &GroupSpace(group).decisions())?;
     level.heard(decisions.unwrap_or_default().level)?;

@@ -1,8 +1,7 @@
-//! Replica on disk: reads the replica of a group on a stopped node, and can make it the only voter
-//! (docs/internals/consensus.md).
-//! Owns: reading the end of the log and the voters without opening the group, and the log entry by which a replica
-//! takes over.
-//! Does not own: the choice of that replica (`recovery::plan`).
+//! Reads the end of the log and the voters of a replica on a stopped node, without opening the group, and can make the
+//! replica the only voter by appending a log entry (docs/internals/consensus.md). `recovery::plan` chooses that
+//! replica.
+//!
 //! Invariant: a replica takes over only if its log still ends where it did when the plan was made.
 
 use std::collections::BTreeSet;
@@ -118,7 +117,7 @@ impl StoredReplica {
         if end_of_log(engine.log_store(), group).await?.is_some_and(|last| position(&last) < end) {
             engine.log_store().purge_through(group.0, end.index, LogIdRecord(self::log_id(end)).to_bytes()).await?;
         }
-        // The vote of a leader that was elected.
+        // Store the vote of an elected leader.
         let vote = VoteRecord(Vote { leader_id, committed: true });
         engine.log_store().save_vote(group.0, vote.to_bytes()).await?;
         let only_voter = Membership::new_with_defaults(vec![BTreeSet::from([node.0])], []);

@@ -17,12 +17,12 @@ use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
 use crate::raft::group::Group;
 
-/// The work in the last minute.
+/// The operations of a group in the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("work")]
 pub struct Work {
     pub operations: u64,
-    /// Where to divide the operations. `None`: all were for one owner, or there were none.
+    /// Where to split the operations in half. `None` if all were for one owner, or there were none.
     pub middle: Option<Middle>,
 }
 
@@ -38,7 +38,7 @@ const MINUTE_MS: u64 = 60_000;
 /// Owners in the sample of a minute. With 256, the middle is usually off by 3 % of the operations.
 const SAMPLE_MAX: usize = 256;
 
-/// The bits below these count the operations of a minute, and the others contain the number of the minute.
+/// The low bits of `Minute::count` that count operations. The higher bits contain the number of the minute.
 const COUNT_BITS: u32 = 40;
 
 pub struct WorkMeter {
@@ -105,8 +105,8 @@ impl Minute {
         }
     }
 
-    /// Each owner in the sample stands for the same number of operations. An operation that counts in full has
-    /// `MINUTE_MS` shares.
+    /// Adds the sampled owners of this minute with their weights. Each stands for the same number of operations, and an
+    /// operation that counts in full has the weight `MINUTE_MS`.
     fn add_shares(&self, number: u64, counted_ms: u64, shares: &mut Vec<(OwnerKey, u64)>) {
         let count = self.count.load(Ordering::Relaxed);
         if count >> COUNT_BITS != number {
@@ -154,10 +154,10 @@ impl Middle {
     }
 }
 
-/// The smaller half of a split must have at least one part in this many.
+/// The smaller half of a split must have at least 1/N of the whole.
 pub const SMALLER_HALF_PART: u64 = 4;
 
-/// Finds the best place while it gets the owners in order.
+/// Finds the best split point. It must get the owners in order.
 pub struct Halving {
     all: u64,
     below: u64,
@@ -185,8 +185,8 @@ impl Halving {
         (self.below, self.last) = (self.below + amount, Some(owner));
     }
 
-    /// Returns `None` if one owner has everything, or there is nothing. Divides a user only if no place between two users
-    /// is good enough, because the user's quota is then no longer exact.
+    /// Returns the best split point, or `None` if one owner has everything, or there is nothing. Divides a user only if
+    /// no point between two users is good enough, because the user's quota is then no longer exact.
     pub fn middle(self) -> Option<Middle> {
         let best = self.best?;
         let enough = best.smaller_half(self.all).min(self.all.div_ceil(SMALLER_HALF_PART));

@@ -1,5 +1,7 @@
-//! Finds disks that have gone on alone, each without the other, so that a group has two histories (split brain).
-//! Invariant: only committed entries that contradict each other count, so a disk that is merely behind is never reported.
+//! Finds disks that have each continued without the other, so that a group has two histories (split brain).
+//!
+//! Invariant: only committed entries that contradict each other count, so a disk that is merely behind is never
+//! reported.
 
 use onggi_storage_engine::StorageEngine;
 
@@ -8,7 +10,8 @@ use crate::error::Result;
 use crate::id::GroupId;
 use crate::raft::StoredReplica;
 
-/// Takes the report and the engine of two disks whose nodes are stopped.
+/// Returns whether any group has diverged between two disks. Takes the report and the engine of each, whose nodes must
+/// be stopped.
 pub async fn have_diverged(one: (&DiskReport, &StorageEngine), other: (&DiskReport, &StorageEngine)) -> Result<bool> {
     let has_voter = |replica: &ReplicaReport, node: u64| replica.voters.iter().any(|voters| voters.contains(&node));
     for ours in &one.0.replicas {
@@ -25,14 +28,15 @@ pub async fn have_diverged(one: (&DiskReport, &StorageEngine), other: (&DiskRepo
     Ok(false)
 }
 
-/// Whether `longer` has committed at least as many entries as `shorter`, but not the last of those.
+/// Returns whether `longer` has committed at least as many entries as `shorter`, but not the last entry that `shorter`
+/// has committed.
 async fn contradicts(longer: &StorageEngine, shorter: &StorageEngine, group: GroupId) -> Result<bool> {
     let Some(end) = StoredReplica::committed(longer, group).await? else { return Ok(false) };
     let Some(last) = StoredReplica::committed(shorter, group).await? else { return Ok(false) };
     if last.index >= end.index {
         return Ok(last.index == end.index && last != end);
     }
-    // Terms never fall along a log.
+    // Terms never decrease along a log.
     if last > end {
         return Ok(true);
     }

@@ -1,8 +1,8 @@
-//! Lost logs: learns from the other voters what a node may have promised before its database was damaged
-//! (docs/internals/damage.md).
-//! Owns: the call `REPLICA_POSITIONS`, and the decision whether a database may be replaced.
-//! Invariant: it is replaced only if all other voters of every group have answered, so that the new vote and promise
-//! cover whatever the node voted for or confirmed, and only if one of them has an undamaged copy.
+//! Asks the other voters what a node may have promised before its database was damaged (docs/internals/damage.md). This
+//! module implements the call `REPLICA_POSITIONS`, and decides whether the database may be replaced.
+//!
+//! A database is replaced only if all other voters of every group have answered, so that the new vote and promise cover
+//! whatever the node voted for or confirmed, and only if one of those voters has an undamaged copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 use crate::raft::{LogPosition, StoredReplica, lost_log};
 
-/// The answer needs a pass over the logs of a node.
+/// Timeout of the call. It is long because the other node has to read through its logs to answer.
 const CALL_LIMIT: Duration = Duration::from_secs(20);
 
 /// Why a database cannot be replaced now.
@@ -42,16 +42,16 @@ pub enum Obstacle {
 #[record("positions of replicas")]
 struct Positions {
     is_damaged: bool,
-    /// All groups that the node knows of.
+    /// All groups that the answering node knows of.
     groups: Vec<GroupId>,
-    /// Without those that lack entries which they have confirmed.
+    /// The node's replicas, except those that lack entries which they have confirmed.
     replicas: Vec<Position>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
 struct Position {
     group: GroupId,
-    /// One set, or two while one replaces the other.
+    /// The voters of the group: one set, or two sets during a membership change (joint consensus).
     voters: Vec<Vec<NodeId>>,
     term: u64,
     end_term: u64,
@@ -65,14 +65,15 @@ impl Position {
     }
 }
 
-/// The highest term and the longest log of each group.
+/// For each group, the highest term and the end of the longest log.
 type Bounds = BTreeMap<GroupId, (u64, LogPosition)>;
 
-/// Returns what the new database of `node` begins with. That holds only if `node` has stopped before the call, and does
-/// not run with the old database again.
+/// Returns the vote and the promised log position of each group, with which the new database of `node` starts. The
+/// result is valid only if `node` was stopped before the call, and never runs with the old database again.
 pub async fn lost_logs(peers: &Peers, node: NodeId, others: &[NodeId]) -> Result<Vec<LostLog>, Obstacle> {
     let mut bounds = decide(node, &ask(peers, others).await)?;
-    // Again, because an entry may have passed from a node that had not answered yet to one that had.
+    // Ask a second time, because an entry may have been replicated from a node that had not answered yet to a node that
+    // had.
     for (group, (term, end)) in decide(node, &ask(peers, others).await)? {
         let known = bounds.entry(group).or_insert((term, end));
         *known = (known.0.max(term), known.1.max(end));

@@ -1,6 +1,8 @@
-//! Decides which replica takes over in each group that lost its majority. Pure (docs/internals/consensus.md).
-//! Invariant: a group is not changed if its remaining replicas are a majority. The replica that takes over has
-//! everything that any of them applied.
+//! Decides which replica takes over in each group that has lost its majority (docs/internals/consensus.md). The
+//! functions do no I/O.
+//!
+//! A group is not changed if its remaining replicas are a majority. The replica that takes over has every entry that
+//! any remaining replica has applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,8 @@ pub struct Plan {
     pub untouched: Vec<u32>,
 }
 
-/// `node` becomes the only voter of `group` by an entry of `term`, if its log still ends at `end`.
+/// A forced membership change: `node` becomes the only voter of `group` through a log entry of `term`, provided that
+/// its log still ends at `end`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Takeover {
     pub group: u32,
@@ -31,7 +34,7 @@ pub struct Takeover {
     pub term: u64,
     /// Voters whose disks are lost.
     pub lost: BTreeSet<u64>,
-    /// Remaining voters that have less data, or the same.
+    /// The other remaining voters. Their logs are not longer than that of `node`.
     pub others: BTreeSet<u64>,
 }
 
@@ -96,7 +99,8 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
     Ok(plan)
 }
 
-/// Like `plan`, with only those takeovers that lose nothing: half of the voters are left, so every majority had one of them.
+/// Like `plan`, but keeps only the takeovers that lose no committed entry. That is the case if at least half of the
+/// voters are left, because every majority included one of them.
 pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
     let mut plan = plan(reports, lost)?;
     plan.takeovers.retain(|takeover| {
@@ -111,8 +115,8 @@ pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result
     Ok(plan)
 }
 
-/// Returns the replicas whose log gives them a vote that they have lost in a longer one: by node and group, the last index
-/// of that longer log.
+/// Finds the replicas that are voters according to their own log, but no longer according to the longest log of their
+/// group. Returns the last index of that longest log, by node and group.
 pub fn outdated(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u64>> {
     let mut outdated: BTreeMap<u64, BTreeMap<u32, u64>> = BTreeMap::new();
     for report in reports {
@@ -126,7 +130,7 @@ pub fn outdated(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u64>> {
     outdated
 }
 
-/// Returns the nodes that have a report.
+/// Checks that the reports are consistent with each other and with `lost`. Returns the nodes that have a report.
 fn check(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTreeSet<u64>, PlanRefusal> {
     let first = reports.first().ok_or(PlanRefusal::NoReports)?;
     let mut heard = BTreeSet::new();
@@ -144,7 +148,7 @@ fn check(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTreeSet<u64>, 
     Ok(heard)
 }
 
-/// Returns the groups according to the disk with the newest copy of the system group.
+/// Returns the voters of each group, according to the disk with the newest copy of the system group.
 fn placed(reports: &[DiskReport]) -> BTreeMap<u32, BTreeSet<u64>> {
     let newest = reports.iter().max_by_key(|report| report.replica(0).map(|replica| replica.end));
     let placed = newest.into_iter().flat_map(|report| &report.placed);

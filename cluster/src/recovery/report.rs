@@ -15,7 +15,7 @@ use crate::store_view::StoreView;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskReport {
-    /// 32 hex digits.
+    /// The cluster ID, as 32 hex digits.
     pub cluster: String,
     pub node: u64,
     pub replicas: Vec<ReplicaReport>,
@@ -26,7 +26,7 @@ pub struct DiskReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     pub group: u32,
-    /// One set, or two while one replaces the other.
+    /// The voters of the group: one set, or two sets during a membership change (joint consensus).
     pub voters: Vec<BTreeSet<u64>>,
     pub term: u64,
     pub end: LogPosition,

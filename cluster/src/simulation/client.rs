@@ -1,6 +1,7 @@
-//! Puts, gets, deletes and lists through any running node, and records the answers.
-//! Owns: whether an outcome is recorded as done, refused or unknown. A temporary refusal means that nothing happened,
-//! and is not recorded.
+//! A simulated client, which puts, gets, deletes and lists objects through any running node, and records the answers.
+//!
+//! This module decides whether an outcome is recorded as done, refused or unknown. A temporary refusal means that
+//! nothing happened, and is not recorded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,8 +38,8 @@ use crate::testing::put_object;
 
 /// There are few keys, so that clients access the same ones.
 const KEYS: u64 = 2;
-/// How long a client stays with a node, whatever it answers. A former leader that does not know its successor might
-/// answer wrongly.
+/// How long a client keeps using a node, whatever the node answers. This exposes wrong answers of a former leader that
+/// does not know its successor.
 const STAY_MS: std::ops::Range<u64> = 500..6000;
 
 /// An ETag: MD5, and the number of parts.
@@ -85,17 +86,18 @@ pub struct Client {
     world: World,
     records: Arc<Records>,
     dice: StdRng,
-    /// The node that it uses, and until when.
+    /// The node that the client uses, and the time until which it does so.
     contact: (NodeId, Instant),
 }
 
-/// Whether the change may have happened.
+/// Says whether a change that failed may have been applied nevertheless.
 enum Failed {
     No,
     Perhaps,
 }
 
-/// Returns whether the body of a value is stored encrypted. The disks then have nothing to recognize it by.
+/// Returns whether the body of a value is stored encrypted. Such a body cannot be found by searching the disks for its
+/// bytes.
 fn is_encrypted(value: Value) -> bool {
     value.is_multiple_of(4)
 }
@@ -106,7 +108,7 @@ impl Client {
         Self { number, world, records, dice, contact: (NodeId::FOUNDER, Instant::now()) }
     }
 
-    /// Runs until `stop`, and completes what it has begun.
+    /// Sends requests until `stop` is cancelled. A request in progress is completed.
     pub async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             tokio::time::sleep(Duration::from_millis(self.dice.random_range(20..400))).await;
@@ -159,7 +161,7 @@ impl Client {
             0 | 1 => (Condition::Absent, WriteCondition::MustNotExist),
             2 | 3 => {
                 let written = self.records.values.load(Ordering::Relaxed);
-                // One of the last values that any client wrote.
+                // Pick one of the last values that any client wrote.
                 let value = written.saturating_sub(self.dice.random_range(0..6)).max(1);
                 let etags = vec![tag(value, false), tag(value, true)];
                 (Condition::Is(value), WriteCondition::MustMatch(etags))
@@ -184,7 +186,7 @@ impl Client {
             content,
             etag: tag(value, false),
             random: self.dice.random(),
-            // Never reached, but the groups keep their totals for it.
+            // The quota is never reached, but it makes the groups maintain their totals.
             quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
             ..put_object(owner.bucket, key)
         };
@@ -287,7 +289,7 @@ impl Client {
         self.records.history.lock().listings.push(listing);
     }
 
-    /// Overwrites a key of every owner through this node, within `patience` after a fault.
+    /// Overwrites a key of every owner through this node. Panics if that does not succeed within `patience`.
     pub async fn write_for_all(&mut self, up: &Up, patience: Duration) {
         let end = Instant::now() + patience;
         for owner in self.world.owners() {
@@ -306,7 +308,7 @@ impl Client {
         }
     }
 
-    /// Reads every key through this node at the end of a run, within `patience` after a fault.
+    /// Reads every key through this node at the end of a run. Panics if that does not succeed within `patience`.
     pub async fn read_all(&mut self, up: &Up, patience: Duration) {
         let end = Instant::now() + patience;
         for owner in self.world.owners() {
@@ -335,7 +337,7 @@ async fn get(cluster: &Cluster, records: &Records, owner: Owner, key: &str) -> R
             return Ok(None);
         };
         let VersionKind::Object(object) = version.kind else { return Ok(None) };
-        // Objects in parts have exactly one part here.
+        // In the simulation, multipart objects have exactly one part.
         let content = match &object.content {
             Content::Parts { bucket, upload } => match upload::query::parts(view, owner, *bucket, *upload, 0, 1)?.pop()
             {
@@ -370,7 +372,7 @@ async fn commit(up: &Up, owner: Owner, change: OwnerChange) -> std::result::Resu
         biased;
         () = up.end.cancelled() => Err(Failed::Perhaps),
         outcome = committed => match outcome {
-            // The voters of the group have changed while the bytes were on their way, so these have to be sent again.
+            // The voters of the group changed while the bytes were being written, so the bytes have to be sent again.
             Ok(Outcome::Refused(Refusal::TooFewCopies)) => Err(Failed::No),
             Ok(outcome) => Ok(outcome),
             Err(error) => Err(match error.kind() {

@@ -1,5 +1,8 @@
-//! The database of one node after the other is replaced by an empty one, among other faults (docs/internals/damage.md).
-//! Invariant: a node that has forgotten its logs and votes breaks no promise, so clients notice nothing.
+//! Replaces the database of one node after another with an empty one, while other faults occur
+//! (docs/internals/damage.md).
+//!
+//! This checks that a node which has lost its logs and votes breaks none of its Raft promises, so that clients notice
+//! nothing.
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use crate::id::NodeId;
 use crate::peer::Handlers;
 use crate::recovery::lost_logs;
 
-/// Asks in the place of the stopped node, which has no network.
+/// The node ID under which the other nodes are queried on behalf of the stopped node, which has no network.
 const ASKER: NodeId = NodeId(1000);
 const REPLACEMENTS: usize = 3;
 const ATTEMPTS_MAX: usize = 100;
@@ -24,7 +27,7 @@ pub async fn during(world: &World, trouble: impl Future<Output = ()>) {
         let mut replaced = 0;
         for _ in 0..ATTEMPTS_MAX {
             sleep(Duration::from_millis(world.roll(200..2000))).await;
-            // Like a real process, it stops a node only if the others can probably do without it.
+            // Like a real process, the simulation stops a node only if the others can probably do without it.
             until(world, "all nodes are up", || world.up().len() == world.known().len()).await;
             let node = NodeId(world.roll(1..world.known().len() as u64 + 1));
             replaced += usize::from(replace(world, node).await);
@@ -37,7 +40,8 @@ pub async fn during(world: &World, trouble: impl Future<Output = ()>) {
     futures::join!(replacements, trouble);
 }
 
-/// Returns `false` if the node goes on with its old database, because another one does not answer or is behind.
+/// Replaces the database of `node`. Returns `false` if the node keeps its old database, because another node does not
+/// answer or is behind.
 async fn replace(world: &World, node: NodeId) -> bool {
     let others: Vec<NodeId> = world.known().into_iter().filter(|other| *other != node).collect();
     world.keep_down(node, Crash::Kill);

@@ -1,7 +1,8 @@
-//! Takes the operating system's random numbers from the seed, on simulated threads.
-//! Owns: the function of the C library from which the standard library, `rand` and all other crates get randomness. So
-//! hash maps, IDs, election timeouts and anything else that a library draws are the same for the same seed. Nothing
-//! changes on other threads.
+//! Derives the operating system's random numbers from the seed, on simulated threads.
+//!
+//! This module replaces the function of the C library from which the standard library, `rand` and all other crates get
+//! randomness. Hash maps, IDs, election timeouts and anything else that a library draws are therefore the same for the
+//! same seed. Other threads get real random numbers.
 #![allow(unsafe_code)] // A function that C can call.
 
 use std::fs::File;

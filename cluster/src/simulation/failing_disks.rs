@@ -17,14 +17,14 @@ use crate::placement::Safety;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(240);
-/// A disk with a damaged header of an extent is refused at its start.
+/// Bits are not flipped in an extent's header, because a disk with a damaged header is refused at startup.
 const EXTENT_HEADER_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFaults {
-    /// One disk, among other faults.
+    /// One disk dies, while other faults occur.
     One,
-    /// A second one dies as soon as the status allows it, which is during the rebuild where there are shards.
+    /// A second disk dies as soon as the status allows it. With erasure coding, that is during the rebuild.
     Two,
 }
 
@@ -56,6 +56,7 @@ pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Outp
     }
 }
 
+/// Checks that the rebuild begins at once if the dead disk is marked failed, and otherwise only after `GONE_AFTER`.
 /// `scenario` must have one host with four disks.
 pub async fn check_begin_of_rebuild(scenario: Scenario, is_marked_failed: bool) {
     let world = World::found(1, scenario).await;
@@ -94,7 +95,7 @@ async fn decay_and_die(world: &World) -> NodeId {
         sleep(Duration::from_millis(world.roll(0..3000))).await;
     }
     world.kill_disk(bad);
-    // By then, writes that did not reach all holders have been completed, and the rebuild begins.
+    // After this time, writes that did not reach all holders have been completed, and the rebuild begins.
     sleep(GONE_AFTER).await;
     bad
 }
@@ -112,7 +113,7 @@ fn flip_a_bit(world: &World, node: NodeId) {
     }
 }
 
-/// Adds no disk if the answer is lost.
+/// Adds a disk to the cluster. The disk is not started if the answer to its admission is lost.
 pub async fn add_disk(world: &World) {
     let (Some((_, through)), new) = (world.up().pop(), world.next_number()) else { return };
     world.note(|| format!("node {} joins the cluster", new.0));
@@ -121,7 +122,7 @@ pub async fn add_disk(world: &World) {
     }
 }
 
-/// Does what the manual tells an operator: adds a disk, drains the dead one, and removes it when it is empty.
+/// Follows the manual's procedure: adds a disk, drains the dead disk, and removes it when it is empty.
 pub async fn replace(world: &World, dead: NodeId) {
     world.note(|| format!("the disk of node {} is replaced", dead.0));
     add_disk(world).await;

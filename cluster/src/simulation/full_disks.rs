@@ -22,7 +22,7 @@ use crate::testing::put_object;
 
 const SPACE_BYTES: u64 = 6 << 20;
 const SIZES: [u32; 5] = [400, 9_000, 30_000, CHUNK_BYTES, 3 * CHUNK_BYTES];
-/// So many refusals in a row mean that the store is full, and not only one of its disks.
+/// This many refusals in a row mean that the whole store is full, and not only one of its disks.
 const REFUSALS: usize = 10;
 const RETURNS_WITHIN: Duration = Duration::from_secs(120);
 const RETURNED_PERCENT: u64 = 80;
@@ -52,7 +52,7 @@ pub async fn fill_and_delete(world: &World) {
     let deleted = store.delete_a_third().await;
     let end = world.passed() + RETURNS_WITHIN;
     sleep(Duration::from_millis(world.roll(0..4000))).await;
-    // It must not forget what was deleted.
+    // A node that crashes must not forget what was deleted.
     let crashed = any_up(world);
     world.end(crashed, Crash::ALL[world.roll(0..Crash::ALL.len() as u64) as usize]);
     world.start(crashed);
@@ -81,7 +81,7 @@ fn body(number: u64, bytes: u64) -> Bytes {
 }
 
 impl Store<'_> {
-    /// Returns the bytes that were taken.
+    /// Writes objects until the store is full. Returns the number of bytes that were accepted.
     async fn fill(&mut self) -> u64 {
         let (mut taken, mut refusals) = (0, 0);
         while refusals < REFUSALS {
@@ -111,7 +111,7 @@ impl Store<'_> {
         Ok(())
     }
 
-    /// Returns the bytes that were deleted.
+    /// Deletes about a third of the objects at random. Returns the number of bytes that were deleted.
     async fn delete_a_third(&mut self) -> u64 {
         let third: Vec<Stored> = self.objects.extract_if(.., |_| self.world.roll(0..3) == 0).collect();
         let delete = |stored: &Stored| DeleteObject {

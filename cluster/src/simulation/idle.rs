@@ -1,5 +1,7 @@
-//! Clients use a host of two hard disks and an SSD, and then leave it alone.
-//! Invariant: soon nothing is written to the hard disks or synced, until a stop saves the time.
+//! Clients use a host with two hard disks and an SSD, and then stop sending requests.
+//!
+//! This checks that writes and syncs on the hard disks cease soon afterwards, until a shutdown saves the clock's
+//! checkpoint.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -20,9 +22,10 @@ use crate::testing;
 const SEED: u64 = 5;
 /// With two groups, `node::open` gives these nodes hard disks.
 const HARD_DISKS: [NodeId; 2] = [NodeId(1), NodeId(3)];
-/// Longer than the ten minutes of the clock, the janitor and the tree job. Sweep and repair run every few seconds.
+/// The length of one observation period. It is longer than the ten-minute intervals of the clock, the janitor and the
+/// tree job. Sweep and repair run every few seconds.
 const QUIET: Duration = Duration::from_secs(11 * 60);
-/// The cleanup after the last request may take all but one of these.
+/// The number of observation periods. The cleanup after the last request may take all but one of them.
 const PERIODS_MAX: usize = 4;
 
 #[test]

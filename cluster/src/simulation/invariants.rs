@@ -17,15 +17,15 @@ use super::world::World;
 
 /// Interval for checking the nodes while there are faults.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// After every so many checks, all references to blobs are read, and the states of all replicas compared. Each of these
-/// reads all records.
+/// Every `WALK_EVERY` checks, all references to blobs are read, and every `COMPARE_EVERY` checks, the states of all
+/// replicas are compared. Both read all records.
 const WALK_EVERY: u32 = 5;
 const COMPARE_EVERY: u32 = 40;
-/// Time from the end of all faults until everything is in its place, with elections, snapshots, and back-fills of every
-/// group in turn.
+/// The cluster must converge within this time after the last fault. It allows for elections, snapshots, and back-fills
+/// of every group in turn.
 const CONVERGED_WITHIN: Duration = Duration::from_secs(240);
 
-/// Checks until dropped.
+/// Checks the invariants periodically until the future is dropped.
 pub async fn watch(world: World) {
     let (mut replicas, mut promotions) = (Replicas::default(), Promotions::default());
     for look in 0_u32.. {
@@ -42,7 +42,7 @@ pub async fn watch(world: World) {
     }
 }
 
-/// Waits until every group is in its place, on replicas that agree and have all bytes, and nothing else is stored.
+/// Waits until every group is on its target nodes, its replicas agree and have all bytes, and nothing else is stored.
 pub async fn converge(world: &World) {
     let end = world.passed() + CONVERGED_WITHIN;
     loop {

@@ -1,5 +1,6 @@
-//! As many nodes die at once as the status allows, at any moment of writes, repairs, growth and recoding.
-//! Invariant: whenever the status says N, any N can go.
+//! Kills as many nodes at once as the status allows, at any moment of writes, repairs, growth and recoding.
+//!
+//! This checks that whenever the status says that N nodes may fail, any N nodes can be lost.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
     grow(world).await;
     let may_fail = |safety: Safety| if scenario.is_one_host { safety.disks_may_fail } else { safety.hosts_may_fail };
     for round in 0..ROUNDS {
-        // The first loss may come while old data is still being brought up.
+        // The first loss may come while old data is still being converted to the higher redundancy.
         let wanted = if round == 0 { world.roll(1..3) } else { 2 };
         if round > 0 && world.roll(0..2) == 0 {
             miss_writes(world).await;
@@ -52,14 +53,14 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
 
 async fn grow(world: &World) {
     while world.known().len() < MEMBERS {
-        // Each size stores something in its own way.
+        // Wait so that the cluster stores some data at each size, in the layout of that size.
         sleep(Duration::from_millis(world.roll(2000..7000))).await;
         add_disk(world).await;
         world.start_members();
     }
 }
 
-/// A node is away for a moment, or slow, so that it is up and lacks something.
+/// Kills or isolates a node for a moment, so that afterwards it is up but has missed some writes.
 async fn miss_writes(world: &World) {
     let node = any_up(world);
     world.note(|| format!("node {} misses writes", node.0));

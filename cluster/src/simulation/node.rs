@@ -38,7 +38,7 @@ pub const INLINE_BYTES_MAX: u32 = 64;
 /// Longer than any put takes from its last byte to its commit, with clocks that are wrong by up to
 /// `CLOCK_WRONG_MAX_MS`.
 pub const GRACE: Duration = Duration::from_secs(15);
-/// Where disks die, the time after which one is rebuilt on the others.
+/// In runs where disks die, the time after which a missing disk's data is rebuilt on the other disks.
 pub const GONE_AFTER: Duration = Duration::from_secs(8);
 pub const CLOCK_WRONG_MAX_MS: i64 = 2000;
 pub const SYNC_TIME: Duration = Duration::from_millis(1);
@@ -52,7 +52,7 @@ pub struct Node {
     pub database: MemoryDatabase,
     pub clock: Arc<SimulatedClock>,
     pub process: Process,
-    /// Number of processes so far.
+    /// The number of times that a process was started on this node.
     pub starts: u64,
     pub health: DiskHealth,
 }
@@ -89,7 +89,7 @@ impl Node {
         Self { fs, database, clock, process: Process::None, starts: 0, health: DiskHealth::Good }
     }
 
-    /// Leaves space for `free_bytes` more, or for everything.
+    /// Sets the disk's capacity so that `free_bytes` are free. `None` restores the full capacity.
     pub fn leave_space(&self, free_bytes: Option<u64>) {
         let capacity = free_bytes.map_or(DISK_BYTES, |free| self.fs.used_bytes() + free);
         self.fs.set_capacity(capacity);
@@ -117,7 +117,7 @@ impl Node {
         }
     }
 
-    /// The node must be down.
+    /// Replaces the database with an empty one that starts from `lost`. The node must be down.
     pub fn replace_database(&mut self, lost: &[LostLog]) {
         let replaced = StorageEngine::replace_simulated_database(Path::new(DATA_DIR), &self.environment(), lost);
         self.database = replaced.expect("replaces");
@@ -129,7 +129,8 @@ impl Node {
     }
 }
 
-/// `newest_level` is the difference between two releases.
+/// Starts the cluster code on a simulated node. `newest_level` is the highest format level that the node supports,
+/// which simulates an older or newer release.
 pub async fn open(
     node: NodeId,
     newest_level: Level,
@@ -143,7 +144,7 @@ pub async fn open(
     engine.chunk_store.lanes = 1;
     engine.chunk_store.extent_bytes_max = 1 << 20;
     engine.chunk_store.preallocation_bytes = 64 << 10;
-    // Without it, extents meet a full disk in the middle of a write, which the other runs are to survive.
+    // Without a reserve, extents hit a full disk in the middle of a write. The other runs are meant to survive that.
     engine.chunk_store.reserve_bytes =
         if scenario.accident == Some(Accident::FullDisks) { RESERVE.store_bytes } else { 0 };
     let engine = StorageEngine::open_simulated(engine, environment, database).await?;
@@ -155,9 +156,9 @@ pub async fn open(
         spread_buckets: crate::SpreadBuckets::Never,
         code: scenario.code,
         disk_kind: match (scenario.groups, node.0 % 3) {
-            // That run measures space, which moving groups would change.
+            // The run with full disks measures space, which moving groups would change.
             _ if scenario.accident == Some(Accident::FullDisks) => DiskKind::Unknown,
-            // That run needs six failure domains, and the SSDs of one host do not count.
+            // The run with losses needs six failure domains, and the SSDs of a single host do not count as such.
             _ if scenario.accident == Some(Accident::Losses) && scenario.is_one_host => DiskKind::Unknown,
             (2, 2) => DiskKind::Ssd,
             (2, _) => DiskKind::Hdd,
@@ -175,7 +176,7 @@ pub async fn open(
         sweep_interval: Duration::from_secs(5),
         repair: RepairOptions { pass_interval: Duration::from_secs(10), ..RepairOptions::default() },
         raft: RaftOptions {
-            // There are so few entries that a node needs a snapshot after being away for seconds.
+            // Keep so few entries that a node needs a snapshot after being away for seconds.
             log_entries_kept: 4,
             purge_entries_min: 8,
             purge_interval: Duration::from_secs(2),

@@ -1,5 +1,6 @@
-//! Causes faults, which are drawn from the seed. They follow each other, often before the previous one is over.
-//! Does not own: what must hold nevertheless (`invariants`).
+//! Injects faults, which are drawn from the seed. A fault often begins before the previous one is over.
+//!
+//! The conditions that must hold despite the faults are in `invariants`.
 
 use std::time::Duration;
 
@@ -16,9 +17,9 @@ use crate::metadata::volume::domains_needed;
 
 /// Maximum number of members at a time.
 const NODES_MAX: usize = 7;
-/// How often a removal is tried, once a second.
+/// The maximum number of attempts to remove a node. There is one attempt per second.
 const REMOVALS_MAX: u32 = 15;
-/// Time until a cluster is as small as it can be.
+/// A shrinking cluster must reach its minimum size within this time.
 const SHRUNK_WITHIN: Duration = Duration::from_secs(400);
 
 /// The kinds of faults and changes that may occur in a simulation.
@@ -125,7 +126,7 @@ fn slow_disk(world: &World) {
     for_a_while(world, 500..4000, move |world| set(world, SYNC_TIME));
 }
 
-/// RocksDB may flush at any time.
+/// Flushes the database of a random node, as RocksDB may do at any time.
 fn flush(world: &World) {
     let node = any(world);
     let Some(up) = world.nodes().get(&node).and_then(|node| node.up().cloned()) else { return };
@@ -159,7 +160,7 @@ fn tear_apart(world: &World) {
     for_a_while(world, 200..5000, |world| world.network().heal_all());
 }
 
-/// Another node becomes the leader while this one still believes that it leads.
+/// Isolates a leader, so that another node is elected while the old leader still believes that it leads.
 fn depose(world: &World) {
     let leaders: Vec<NodeId> = world.up().into_iter().filter(|(id, up)| leads(*id, up)).map(|(id, _)| id).collect();
     if leaders.is_empty() {
@@ -177,7 +178,7 @@ fn leads(id: NodeId, up: &Up) -> bool {
 
 fn fill_disk(world: &World) {
     let node = any(world);
-    // There is space for deletes, for votes only, or for nothing.
+    // Leave enough space for deletes, for votes only, or for nothing.
     let free_bytes = [RESERVE.store_bytes, RESERVE.change_bytes, 0][world.roll(0..3) as usize].saturating_sub(1);
     let leave_space = move |world: &World, free_bytes| {
         if let Some(node) = world.nodes().get(&node) {
@@ -205,7 +206,7 @@ fn bad_network(world: &World) {
 
 // ---- members ----
 
-/// Does something through any node that is up. If it fails, it is not tried again.
+/// Runs `work` in the background through a random node that is up. A failure is not retried.
 fn through_any<F: Future<Output = ()> + Send + 'static>(
     world: &World,
     work: impl FnOnce(World, crate::cluster::Cluster) -> F,
@@ -231,7 +232,7 @@ fn join(world: &World) {
     });
 }
 
-/// Sometimes a draining node is made active again.
+/// Sets a random node to draining or, in one of three cases, to active.
 fn drain(world: &World) {
     let node = any(world);
     let state = if world.roll(0..3) == 0 { NodeState::Active } else { NodeState::Draining };
@@ -241,7 +242,8 @@ fn drain(world: &World) {
     });
 }
 
-/// This is refused until the node is empty, and if it is active again.
+/// Tries to remove a draining node. The removal is refused until the node is empty, and also if the node has become
+/// active again.
 fn leave(world: &World) {
     let up = world.up();
     let Some((_, first)) = up.first() else { return };
@@ -260,7 +262,7 @@ fn leave(world: &World) {
     });
 }
 
-/// Gives nodes back, during the faults and after them, until no more may leave.
+/// Drains and removes nodes, during the faults and after them, until the cluster refuses to let another one leave.
 pub async fn shrink(world: World) {
     let mut was_refused = false;
     loop {
@@ -295,7 +297,7 @@ pub async fn shrink(world: World) {
         let drained = through.metadata().commit(Change::System(SystemChange::UpdateNode { node, update })).await;
         world.note(|| format!("node {} is given back: {drained:?}", node.0));
         let is_refused = matches!(drained, Ok(Outcome::Refused(Refusal::TooFewNodes { .. }))) && !is_left;
-        // The first time, this node may not know all members yet.
+        // Wait for a second refusal: at the first one, this node may not know all members yet.
         if std::mem::replace(&mut was_refused, is_refused) && is_refused {
             let least = domains_needed(placement.volumes.values()).max(3);
             assert_eq!(active.len(), least, "so many are needed, and no more");
@@ -312,7 +314,8 @@ fn move_to_zone(world: &World) {
     });
 }
 
-/// Splits a group before any owner. This is refused where a group begins, and during another split.
+/// Splits a group just before a random owner. The split is refused if a group begins there already, or if another split
+/// is in progress.
 fn split_group(world: &World) {
     let owners = world.owners();
     let boundary = owners[world.roll(0..owners.len() as u64) as usize].owner;
@@ -333,8 +336,11 @@ fn weigh(world: &World) {
     });
 }
 
-/// Trouble may give a node the weight 0 after `shrink` has ended, when no other one can take its shards. The status rightly
-/// asks for a node then, so the weight is given back. Returns whether that was needed.
+/// Restores the weight of active nodes with weight 0 if the status reports missing failure domains. Returns whether it
+/// changed a weight.
+///
+/// A fault may set a node's weight to 0 after `shrink` has ended, when no other node can take its shards. The status
+/// then rightly asks for another node.
 pub async fn refill_needed_nodes(world: &World) -> bool {
     let (_, Up { cluster, .. }) = world.up().swap_remove(0);
     let (placement, is_short) = (cluster.placement(), cluster.safety().domains_missing > 0);

@@ -1,7 +1,7 @@
 //! The nodes of one simulation, the network between them, and everything that they share.
-//! Owns: starting and ending processes, and the log of events.
-//! Does not own: what the clients do (`client`), which faults there are and when (`trouble`), and what must hold
-//! (`invariants`).
+//!
+//! This module starts and ends processes, and keeps the log of events. The clients are in `client`, the choice of
+//! faults is in `trouble`, and the checks are in `invariants`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,11 +35,11 @@ use crate::testing::{initialize, new_node};
 const START_AGAIN: Duration = Duration::from_secs(1);
 /// The first nodes begin with earlier releases: node 1 with format level 1, node 2 with level 2.
 const OLD_NODES: u64 = 2;
-/// Enough for splitting a group between them, and each half once more.
+/// The number of owners in each group. It is enough to split the group between them, and then to split again.
 const OWNERS_OF_GROUP: usize = 3;
 pub const QUICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_millis(5);
 
-/// Cheap to clone; all clones share their state.
+/// A handle to one simulation. It is cheap to clone, and all clones share their state.
 #[derive(Clone)]
 pub struct World {
     inner: Arc<WorldState>,
@@ -56,7 +56,7 @@ struct WorldState {
     /// Some owners for each group, each with a bucket.
     owners: Mutex<Vec<Owner>>,
     events: Mutex<Vec<String>>,
-    /// Prints events immediately, for a run that does not end.
+    /// Whether events are printed immediately, which helps with a run that does not end.
     loud: bool,
 }
 
@@ -68,8 +68,8 @@ pub struct Owner {
 }
 
 impl World {
-    /// Founds a cluster with groups of owners and the system group. Each group of owners gets some owners with a bucket.
-    /// The nodes are hosts, or the disks of one host, which fail one by one, too.
+    /// Bootstraps a cluster with the system group and the groups of owners. Each group of owners gets some owners with
+    /// a bucket. The nodes are either separate hosts or the disks of one host; in both cases they can fail one by one.
     pub async fn found(seed: u64, scenario: Scenario) -> Self {
         let network = Network::new(NetworkOptions { seed, delay: QUICK, ..NetworkOptions::default() });
         if scenario.is_one_host {
@@ -176,7 +176,7 @@ impl World {
         self.inner.begun.elapsed()
     }
 
-    /// Returns what a right clock shows.
+    /// Returns the time that a correct clock shows, in Unix milliseconds.
     pub fn true_ms(&self) -> u64 {
         BEGIN_MS + self.passed().as_millis() as u64
     }
@@ -207,8 +207,9 @@ impl World {
         }
         node.starts += 1;
         let (start, scenario, network) = (node.starts, self.inner.scenario, self.inner.network.clone());
-        // The operator uses the first stop of the oldest nodes for an upgrade. So two releases run side by side until then.
-        // A cluster that shrinks, or loses disks, has volumes from the start. Spread buckets need level 3.
+        // The oldest nodes start with an earlier release and are upgraded at their first restart, so two releases run
+        // side by side until then. Exceptions: a cluster that shrinks or loses disks has volumes from the start, and
+        // spread buckets need level 3.
         let is_old = start == 1
             && id.0 <= OLD_NODES
             && !scenario.shrinks
@@ -253,7 +254,7 @@ impl World {
         }
     }
 
-    /// Stops a node like its operator would, so that it completes its work.
+    /// Stops a node gracefully, as its operator would, so that it completes its work.
     pub async fn stop(&self, id: NodeId) {
         let up = {
             let mut nodes = self.nodes();
@@ -279,7 +280,7 @@ impl World {
         }
     }
 
-    /// A removal may have been in progress when the faults ended.
+    /// Waits until the node is up, dead or removed. A removal may have been in progress when the faults ended.
     async fn wait_until_up_or_removed(&self, id: NodeId) {
         let is_removed = || self.inner.buried.lock().contains(&id);
         let is_up = || self.nodes().get(&id).is_some_and(|node| node.up().is_some() || node.health == DiskHealth::Dead);
@@ -326,12 +327,12 @@ impl World {
 
     // ---- members ----
 
-    /// Starts those, too, of which it was not known whether they had been admitted.
+    /// Starts all members, including those whose admission had an unknown outcome.
     pub fn start_members(&self) {
         self.members().into_iter().for_each(|id| self.start(id));
     }
 
-    /// Returns `false` if it is not known whether the node was admitted.
+    /// Admits `node` to the cluster. Returns `false` if it is not known whether the node was admitted.
     pub async fn admit(&self, through: &Cluster, node: NodeId) -> bool {
         if self.inner.scenario.is_one_host {
             let placement = through.placement();
@@ -365,7 +366,7 @@ impl World {
         self.nodes().remove(&id);
     }
 
-    /// Buries nodes whose removal had an unknown outcome.
+    /// Switches off the nodes that the cluster has removed, where the removal had an unknown outcome.
     pub fn bury_removed(&self) {
         let is_removed = |id: &NodeId| {
             let record_of = |up: &Up| up.cluster.placement().nodes.get(id).map(|record| record.state);

@@ -1,6 +1,8 @@
-//! The clock of one host after the other is far ahead or behind, while a client writes versions that are locked and
+//! Sets the clock of one host after another far ahead or behind. Meanwhile a client writes versions that are locked and
 //! expire after 30 days, and tries to delete them.
-//! Invariant: none is deleted or hidden, and none is dated so early that it would be later.
+//!
+//! This checks that no version is deleted or hidden, and that none gets a timestamp so early that it would be deleted
+//! or hidden too soon.
 
 use std::time::Duration;
 
@@ -25,7 +27,8 @@ use crate::metadata::system_change::SystemChange;
 use crate::testing::put_object;
 
 const DAYS: u32 = 30;
-/// Longer than a node takes to ask all hosts, so that it never hears two wrong clocks.
+/// How long all clocks are correct between two faults. It is longer than a node takes to ask all hosts for the time, so
+/// that a node never sees two wrong clocks at once.
 const RIGHT_FOR: Duration = Duration::from_secs(2);
 
 pub struct LockedVersions {
@@ -60,7 +63,7 @@ impl LockedVersions {
         Self { world: world.clone(), bucket, written: Vec::new() }
     }
 
-    /// Runs until it is dropped.
+    /// Sets wrong clocks, and writes and deletes versions, until the future is dropped.
     pub async fn run(&mut self, scenario: Scenario) {
         let world = self.world.clone();
         tokio::join!(biased; set_clocks(&world, scenario), self.keep_using());
@@ -95,7 +98,7 @@ impl LockedVersions {
         }
     }
 
-    /// Call it when the cluster has converged.
+    /// Checks that no version has expired early. Call this when the cluster has converged.
     pub async fn check(self) {
         let (_, up) = self.world.up().swap_remove(0);
         let (owner, bucket) = (UserId::ROOT.owner_key(), self.bucket);
@@ -110,7 +113,8 @@ impl LockedVersions {
     }
 }
 
-/// Only the first nodes get wrong clocks: a disk that is added learns the time from its process, which these lack.
+/// Sets wrong clocks in an endless loop. Only the initial nodes get wrong clocks: a real disk that is added learns the
+/// time from its process, but simulated nodes share no process.
 async fn set_clocks(world: &World, scenario: Scenario) {
     loop {
         sleep(RIGHT_FOR).await;

@@ -1,8 +1,8 @@
-//! In-memory view: answers queries from memory, at once and on an async thread, if it can.
-//! Owns: when to give up: at the first record that is not in memory, or after more records than a look-up needs. Most
-//! requests look up a few recently used records, and a switch to a blocking thread and back costs more than all of
-//! them.
-//! Invariant: what was read before it gave up is not used: the caller reads again, with the view that may block.
+//! Answers queries from memory, directly on an async thread, where that is possible. Most requests look up a few
+//! recently used records, and switching to a blocking thread and back costs more than all these lookups.
+//!
+//! The view gives up at the first record that is not in memory, or after more records than a lookup needs. Whatever it
+//! read until then is discarded, and the caller runs the query again with a view that may block.
 
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};
@@ -13,7 +13,8 @@ use super::StoreView;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::view::{MetadataView, Visit};
 
-/// Records that are visited at once, in some 20 µs. A page of a listing is longer, and is read on a blocking thread.
+/// The maximum number of records that a query may scan on an async thread, which takes about 20 µs. A page of a listing
+/// is longer, and is read on a blocking thread.
 const VISITS_MAX: u32 = 32;
 
 pub struct InMemoryView {
@@ -28,7 +29,8 @@ impl InMemoryView {
         Self { view, visits_left: Cell::new(VISITS_MAX), gave_up: Cell::new(false) }
     }
 
-    /// The answer of the query, or the view to ask again where reads may block.
+    /// Runs `query` and returns its result in `Ok`. If the view had to give up, returns `Err` with a view on which the
+    /// caller repeats the query, on a thread that may block.
     pub fn answer<T>(
         self,
         query: impl FnOnce(&dyn MetadataView) -> Result<T>,
@@ -42,7 +44,7 @@ impl InMemoryView {
         Err(view)
     }
 
-    /// Gives up on a real error, too: the read that may block runs into it again and reports it.
+    /// Gives up if `read` failed. That includes real errors: the blocking read runs into them again and reports them.
     fn or_give_up<T>(&self, read: Result<T>) -> Result<T> {
         self.gave_up.set(self.gave_up.get() || read.is_err());
         read

@@ -32,14 +32,15 @@ p.problem{color:#b3261e;font-weight:600}
 a{color:LinkText}
 :lang(ko){word-break:keep-all}";
 
-/// Takes the first of the two languages that the browser names, as the web page does.
+/// Returns English or Korean, whichever the browser names first, as the web page does.
 pub fn language_of(headers: &HeaderMap) -> Language {
     let tags = text(headers, ACCEPT_LANGUAGE.as_str()).unwrap_or("").split(',');
     let mut codes = tags.filter_map(|tag| tag.trim().split(['-', ';']).next());
     if codes.find(|code| ["en", "ko"].contains(code)) == Some("ko") { Language::Korean } else { Language::English }
 }
 
-/// The sign-in form. `provider`: the name of the identity provider. `error`: why the last attempt failed.
+/// Renders the sign-in form. `provider` is the name of the identity provider, and `error` is why the last attempt
+/// failed.
 pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> Response {
     let language = ask.language;
     let say = |english, korean| language.say(english, korean);
@@ -101,7 +102,7 @@ pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> 
     response
 }
 
-/// For a client without a redirect URI: the user copies the code.
+/// Renders the page from which the user copies the code, for a client without a redirect URI.
 pub fn code(ask: &Ask, code: &Secret) -> Response {
     let text = ask.language.say(
         "<h1>Almost done</h1><p>Copy this code into <b>{client}</b>. It is valid once, for ten minutes.</p>",
@@ -139,7 +140,7 @@ pub fn cannot_sign_in(language: Language, status: StatusCode, code: &str, messag
     page(language, status, "'none'", &main)
 }
 
-/// For a browser that does not go on to the identity provider by itself.
+/// Renders a link to the identity provider, for a browser that does not follow the automatic refresh.
 pub fn going_on(language: Language, url: &str) -> Response {
     let label = language.say("Continue to sign in", "로그인 계속하기");
     page(language, StatusCode::OK, "'none'", &format!("<p><a href=\"{}\">{label}</a></p>", escaped(url)))
@@ -153,7 +154,7 @@ fn body(language: Language, main: &str) -> String {
     format!("<main lang=\"{}\">{main}</main>", language.say("en", "ko"))
 }
 
-/// Returns the paragraph with a refusal. Faults of an app's programmer keep their English details.
+/// Returns the paragraph with an error message. Errors that an app's programmer caused keep their English details.
 fn alert(language: Language, code: &str, message: &str) -> String {
     let said = match language {
         Language::English => sentence(message),

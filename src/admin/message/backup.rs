@@ -3,30 +3,31 @@
 use onggi_cluster::id::BlobId;
 use serde::{Deserialize, Serialize};
 
-/// The most that is read of a blob at once, and the size of its files in a backup.
+/// The most bytes that are read from a blob at once. It is also the size of the blob's files in a backup.
 pub const PIECE_BYTES: u64 = 8 << 20;
 
-/// In the answer of `POST /backup/packs`, each pack begins with its name and the sizes of its two files (4 bytes each, big
-/// endian), which are 0 if the caller has it. A head of zeros ends the answer.
+/// The size of a pack's header in the response to `POST /backup/packs`. The header has the pack's name and the sizes of
+/// its two files (4 bytes each, big endian), which are 0 if the caller already has the pack. A header of zeros ends the
+/// response.
 pub const PACK_HEAD_BYTES: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSource {
     pub cluster: String,
     pub founded_ms: u64,
-    /// The backup that is being restored.
+    /// The time of the backup that is being restored, if a restore is in progress.
     pub restoring_ms: Option<u64>,
     pub release: String,
     pub level: u8,
     pub master_key_check: String,
-    /// Those of all master keys that the cluster has had.
+    /// The check values of all master keys that the cluster has had.
     #[serde(default)]
     pub known_key_checks: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreBegun {
-    /// The records of all users are complete, so only the last steps are left.
+    /// Whether the records of all users are restored, so that only the last steps are left.
     pub has_accounts: bool,
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
-    /// Default: one hour.
+    /// How long the token is valid. Default: one hour.
     #[serde(default)]
     pub lifetime_seconds: Option<u64>,
     #[serde(default)]
@@ -59,7 +59,8 @@ pub struct UpdateNode {
 pub struct Node {
     /// ID of the node, which is one disk.
     pub id: u64,
-    /// The nodes of a host are the disks of one process. Replicas of a group are on different hosts.
+    /// The machine that has this disk. The disks of a machine belong to one process. Replicas of a group are on
+    /// different machines.
     pub host: u64,
     pub state: String,
     /// Whether the responding node can reach it.
@@ -77,7 +78,7 @@ pub struct Node {
     pub joined_ms: u64,
     /// Groups with a replica on this node.
     pub groups: u64,
-    /// Volumes with data on this node, or getting it.
+    /// Volumes that have data on this disk, or are being copied to it.
     #[serde(default)]
     pub volumes: u64,
     /// Groups that are getting a replica on this node.
@@ -144,10 +145,10 @@ pub struct Moves {
     /// Volumes that are being copied to other disks.
     #[serde(default)]
     pub volumes_left: u64,
-    /// How many more disks or machines must be up before all volumes can leave those that are lost or drained.
+    /// How many more disks or machines must be up before all volumes can leave the disks that are lost or drained.
     #[serde(default)]
     pub disks_missing: u64,
-    /// Null: not known yet. The same applies to the following fields.
+    /// The data that is still to be moved. Null means not known yet, here and in the following fields.
     pub bytes_left: Option<u64>,
     pub seconds_left: Option<u64>,
     /// Total size of all incomplete replicas.
@@ -171,7 +172,7 @@ pub struct OwnersGroup {
     pub target: Vec<u64>,
     /// Leader that the queried node knows. Null: there is none, or no node with a replica could be queried.
     pub leader: Option<u64>,
-    /// Null: no node with a replica could be queried. The same applies to the following fields.
+    /// The number of users. Null means that no disk with a replica could be queried, here and in the following fields.
     pub users: Option<u64>,
     pub objects: Option<u64>,
     /// Object versions, delete markers and uploads.
@@ -182,7 +183,7 @@ pub struct OwnersGroup {
     pub operations: Option<u64>,
     /// The new group of a split in progress.
     pub splitting_off: Option<u32>,
-    /// The first 100 buckets in the group that have a key of their own, in the order of these keys.
+    /// The first 100 buckets in the group that have an owner key of their own, in the order of these keys.
     #[serde(default)]
     pub spread_buckets: Vec<String>,
 }

@@ -1,27 +1,28 @@
-//! Messages about the past of the whole cluster: its traffic and its stored bytes.
+//! Messages about the history of the whole cluster: its traffic and its stored bytes.
 
 use onggi_base::observability::traffic::Interval;
 use serde::{Deserialize, Serialize};
 
-/// Requests of clients in the last day, on all machines. Those for the admin API, health, metrics and the web page's
-/// own files are left out.
+/// The requests of clients in the last day, on all machines. Requests for the admin API, health, metrics and the web
+/// page's own files are left out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TotalTraffic {
     pub now_ms: u64,
     pub interval_ms: u64,
     pub hosts: Vec<CountingHost>,
-    /// Those with requests, oldest first.
+    /// The intervals that had requests, oldest first.
     pub intervals: Vec<Interval>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountingHost {
     pub host: u64,
-    /// Its last start; earlier requests are missing. Null: it does not answer, or its release does not count.
+    /// When the machine last started; earlier requests are missing. Null: the machine does not answer, or its release
+    /// does not count requests.
     pub since_ms: Option<u64>,
 }
 
-/// Stored bytes of all users at the end of each day (UTC), oldest first. The last ones are those of now.
+/// The stored bytes of all users at the end of each day (UTC), oldest first. The last value is the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TotalUsage {
     pub first_day_ms: u64,

@@ -9,7 +9,7 @@ use onggi_services::buckets::live_events::{EventPage, Watch};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
-    /// As in the alert rules for Prometheus.
+    /// The alarm's name, as in the alert rules for Prometheus.
     pub name: String,
     pub severity: Severity,
     pub text: String,
@@ -18,9 +18,9 @@ pub struct Alarm {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Wakes somebody.
+    /// Urgent: an operator should be paged.
     Page,
-    /// Can wait for the morning.
+    /// Not urgent: it can wait until the morning.
     Ticket,
 }
 
@@ -34,30 +34,30 @@ pub struct Host {
     pub host: u64,
     pub nodes: Vec<u64>,
     pub web_address: String,
-    /// Null: it does not answer, or its release does not know the question.
+    /// The machine's status. Null: the machine does not answer, or its release does not support this query.
     pub status: Option<Status>,
     pub alarms: Vec<Alarm>,
 }
 
-/// Oldest first.
+/// Finished requests, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requests {
     pub requests: Vec<Finished>,
-    /// The `after` of the next call of a live trace.
+    /// The value to pass as `after` in the next call of a live trace.
     pub next: String,
-    /// Requests of a live trace that did not fit.
+    /// The number of requests that a live trace missed because they did not fit.
     pub missed: u64,
 }
 
-// Between machines.
+// Messages that machines exchange with each other.
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HostQuestion {
     Status,
-    /// With the position of the watch on each host that has answered before.
+    /// Asks for events. The list has the position of the watch on each host that has answered before.
     Events(Box<Watch>, Vec<(u64, u64)>),
     Notable,
-    /// Each host, and its `next` of the last time.
+    /// Asks for live requests. The list has each host with the `next` of its previous answer.
     Live(Vec<(u64, u64)>),
     Traffic,
 }

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ldap {
-    /// Empty if there is no directory.
+    /// The servers of the directory. The list is empty if no directory is configured.
     pub servers: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CheckLdap {
-    /// A name as it is typed to sign in.
+    /// A user name, as it is typed at sign-in.
     #[serde(default)]
     pub user: Option<String>,
 }
@@ -21,7 +21,7 @@ pub struct CheckLdap {
 pub struct LinkLdap {
     /// The user here.
     pub user: String,
-    /// The person's name in the directory, if it is not the user's.
+    /// The person's name in the directory, if it differs from the user's name.
     #[serde(default)]
     pub name: Option<String>,
 }
@@ -29,7 +29,7 @@ pub struct LinkLdap {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckedLdap {
     pub servers: Vec<LdapServer>,
-    /// `None` if nobody was asked for or found.
+    /// The person that was found, or `None` if nobody was asked for or found.
     pub person: Option<LdapPerson>,
     /// Why the search for the person failed.
     pub problem: Option<String>,
@@ -49,18 +49,18 @@ pub struct LdapPerson {
     pub groups: Vec<String>,
     pub teams: Vec<String>,
     pub access: LdapAccess,
-    /// Their user here, from the first sign-in on.
+    /// The person's Onggi user, which exists from the first sign-in on.
     pub user: Option<String>,
 }
 
-/// What the directory gives a person.
+/// The access that the directory grants a person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LdapAccess {
     User,
     Admin,
-    /// Disabled or expired.
+    /// The directory account is disabled or expired.
     Locked,
-    /// In no allowed group.
+    /// The person is in no allowed group.
     NotAllowed,
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LostPage {
     pub lost: Vec<LostItem>,
-    /// The `from` of the next page, unless this is the last one.
+    /// The value to pass as `from` for the next page, unless this page is the last.
     pub next: Option<String>,
 }
 
@@ -17,12 +17,12 @@ pub struct LostItem {
     pub name: String,
     /// `object`, `older version`, `file`, `older revision` or `in the trash`.
     pub kind: String,
-    /// Of an older version.
+    /// The version ID, if the item is an older version.
     pub version: Option<String>,
     pub bytes: u64,
 }
 
-/// One step of a declaration. The answer is the request for the next step, or null.
+/// One step of declaring data lost. The response is the request for the next step, or null after the last step.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareLost {

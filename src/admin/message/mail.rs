@@ -4,27 +4,27 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailStatus {
-    /// Null: the node that answers has none.
+    /// The mail server. Null: the responding machine has none configured.
     pub server: Option<String>,
     pub waiting: u64,
     /// How long ago the oldest mail should have been sent.
     pub late_seconds: u64,
-    /// Why mail waits.
+    /// Why mail is waiting.
     pub problem: Option<String>,
     pub sent: u64,
     pub refused: u64,
-    /// The latest ones, newest first.
+    /// The latest refusals, newest first.
     pub refusals: Vec<MailRefusal>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailRefusal {
     pub time_ms: u64,
-    /// The address, and what the server said.
+    /// The recipient's address, and the mail server's response.
     pub problem: String,
 }
 
-/// Of a user, or of a test. Null: a user has none.
+/// The mail address of a user, or the recipient of a test mail. Null: the user has no address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Addressee {
@@ -35,18 +35,19 @@ pub struct Addressee {
 #[serde(deny_unknown_fields)]
 pub struct Invite {
     pub address: String,
-    /// By default, the address.
+    /// The new user's name. By default, it is the address.
     pub name: Option<String>,
     #[serde(default)]
     pub admin: bool,
     pub quota_bytes: Option<u64>,
-    /// `en`, the default, or `ko`.
+    /// The language of the mail: `en`, the default, or `ko`.
     pub language: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invited {
     pub name: String,
-    /// Without a mail server: the link to pass on. It is a path on the web port unless `mail.web_origin` is set.
+    /// The invitation link to pass on, if there is no mail server. It is a path on the web port unless
+    /// `mail.web_origin` is set.
     pub link: Option<String>,
 }

@@ -10,7 +10,7 @@ pub enum RateLimitKind {
     Bucket,
 }
 
-/// Holds on each machine. A rate that is not set has no limit.
+/// A rate limit, which applies on each machine separately. A rate that is not set is unlimited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateLimit {
     pub kind: RateLimitKind,
@@ -20,7 +20,7 @@ pub struct RateLimit {
     pub bytes_per_second: Option<u64>,
 }
 
-/// Replaces both rates. Without either, it removes the limit.
+/// Replaces both rates of a limit. If neither is set, the limit is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetRateLimit {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateRegionToken {
-    /// Default: one hour.
+    /// How long the token is valid. Default: one hour.
     #[serde(default)]
     pub lifetime_seconds: Option<u64>,
 }
@@ -46,7 +46,7 @@ pub struct UpdateRegion {
     pub bytes_per_second: Option<u64>,
     #[serde(default)]
     pub remove_limit: bool,
-    /// Sending the current value again starts a full comparison.
+    /// The direction in which accounts are mirrored. Sending the current value again starts a full comparison.
     #[serde(default)]
     pub accounts: Option<AccountsWay>,
 }
@@ -83,7 +83,7 @@ pub struct Region {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accounts {
     pub way: AccountsWay,
-    /// The region has received all changes to the users of this cluster.
+    /// Whether the region has received all changes to the users of this cluster.
     pub in_step: bool,
     /// Why the region refuses users.
     pub problem: Option<String>,
@@ -121,7 +121,7 @@ pub struct Outbox {
     pub region: String,
     pub destination: String,
     pub versions_behind: u64,
-    /// Maximum since the destination was last up to date.
+    /// The largest value of `versions_behind` since the destination was last up to date.
     #[serde(default)]
     pub versions_behind_max: u64,
     pub bytes_behind: u64,

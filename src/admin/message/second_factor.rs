@@ -10,7 +10,7 @@ pub struct RequireFactor {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecondFactors {
-    /// Of everybody.
+    /// Whether a second factor is required of everybody.
     pub required: bool,
     pub users: Vec<UserFactors>,
 }
@@ -18,10 +18,10 @@ pub struct SecondFactors {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserFactors {
     pub name: String,
-    /// Of this user, whatever is required of everybody.
+    /// Whether a second factor is required of this user, regardless of the setting for everybody.
     pub required: bool,
     pub authenticator: bool,
     pub passkeys: usize,
-    /// How many are left.
+    /// The number of recovery codes that are left.
     pub recovery_codes: usize,
 }

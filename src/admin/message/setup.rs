@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Not `Debug`, because it has secrets.
+/// A request to apply a setup document. It does not implement `Debug`, because it contains secrets.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApplySetup {
     /// The TOML document.
     pub text: String,
-    /// What the document refers to, by `file:PATH` and `env:NAME`.
+    /// The values that the document refers to, keyed by `file:PATH` and `env:NAME`.
     #[serde(default)]
     pub values: BTreeMap<String, String>,
     #[serde(default)]
@@ -19,6 +19,7 @@ pub struct ApplySetup {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AppliedSetup {
-    /// What was changed, or would be. In a dry run, something new is listed without its settings.
+    /// The changes that were made, or that a dry run would make. In a dry run, a new item is listed without its
+    /// settings.
     pub changes: Vec<String>,
 }

@@ -12,7 +12,7 @@ pub struct CreateSpace {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateSpace {
-    /// `None` removes the quota.
+    /// The new quota. `None` removes the quota.
     pub quota_bytes: Option<u64>,
 }
 
@@ -20,7 +20,7 @@ pub struct UpdateSpace {
 pub struct Space {
     pub id: u64,
     pub name: String,
-    /// False if its deletion was interrupted.
+    /// False if the deletion of the space was interrupted.
     pub enabled: bool,
     pub quota_bytes: Option<u64>,
     pub used_bytes: u64,
@@ -44,7 +44,7 @@ pub enum SpaceRole {
 #[serde(deny_unknown_fields)]
 pub struct SpaceMember {
     pub name: String,
-    /// The name is that of a team, not of a user.
+    /// Whether `name` names a team instead of a user.
     #[serde(default)]
     pub team: bool,
     pub role: SpaceRole,

@@ -18,7 +18,7 @@ pub struct AddTeamMember {
 pub struct Team {
     pub id: u64,
     pub name: String,
-    /// It was made for a group of a directory or identity provider.
+    /// Whether the team was created for a group of a directory or an identity provider.
     pub from_group: bool,
     pub member_count: u64,
     pub created_ms: u64,
@@ -33,7 +33,7 @@ pub struct Teams {
 pub struct TeamMember {
     pub user: String,
     pub enabled: bool,
-    /// The membership ends when the user leaves the group.
+    /// Whether the membership comes from a group, so that it ends when the user leaves that group.
     pub from_group: bool,
 }
 

@@ -1,5 +1,5 @@
-//! The steps of a backup, `/backup…`, and of a restore, `/restores/{backup_ms}…` (docs/internals/backup.md).
-//! Without `user`, packs are those of the accounts.
+//! The steps of a backup, `/backup…`, and of a restore, `/restores/{backup_ms}…` (docs/internals/backup.md). If a
+//! request has no `user`, its packs hold the accounts, which are the records of the system group.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::error::{AdminError, Result};
 use crate::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, RestoreBegun, blob_text, parse_blob};
 use crate::operations::wire;
 
-/// Enough for the names of the packs of a terabyte of records.
+/// The largest request body. It fits the pack names of a terabyte of records.
 const BODY_BYTES_MAX: usize = 96 << 20;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Of {
     user: Option<u64>,
-    /// Leaves out the accounts' records that only the master key of the backup opens.
+    /// Whether to leave out the accounts' records that only the backup's master key can decrypt.
     #[serde(default)]
     without_master_key: bool,
 }
@@ -78,7 +78,8 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     }))
 }
 
-/// The body has the names of the packs that the caller has.
+/// Streams the packs of a user or of the accounts. The request body lists the names of the packs that the caller
+/// already has.
 pub async fn packs(State(api): State<AdminApi>, Query(of): Query<Of>, body: Body) -> Result<Body> {
     let known: Arc<HashSet<PackName>> = Arc::new(read(body).await?.as_chunks().0.iter().copied().collect());
     let packs = api.services.backups.packs(of.user.map(UserId)).await?;
@@ -105,7 +106,8 @@ pub async fn read_blob(
     if start >= referenced.stored_bytes() {
         return Err(AdminError::invalid("the blob has no such piece".into()));
     }
-    // Read before the answer begins, so that lost bytes get a status. Copied, to give back the memory of readers.
+    // The piece is read before the response begins, so that lost data results in an error status. It is copied, so that
+    // the readers' buffers are released.
     let mut pieces =
         api.services.backups.read_blob(referenced, start..referenced.stored_bytes().min(start + PIECE_BYTES));
     let mut stored = Vec::with_capacity((referenced.stored_bytes() - start).min(PIECE_BYTES) as usize);
@@ -136,7 +138,7 @@ pub async fn put_blob(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The body has the size of the records (4 bytes, big endian), the records, and the payloads.
+/// Restores one pack. The body has the size of the records (4 bytes, big endian), the records, and the payloads.
 pub async fn put_pack(
     State(api): State<AdminApi>,
     Path(backup_ms): Path<u64>,
@@ -156,7 +158,7 @@ pub async fn put_pack(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Returns the names of the buckets that another user has got.
+/// Restores the names of a user's buckets. Returns the names that another user has already taken.
 pub async fn name_buckets(
     State(api): State<AdminApi>,
     Path(backup_ms): Path<u64>,
@@ -166,7 +168,7 @@ pub async fn name_buckets(
 }
 
 pub async fn finish(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<StatusCode> {
-    // Reading the state makes this machine learn the earlier master keys, which open the restored secrets.
+    // Reading the state makes this machine load the earlier master keys, which decrypt the restored secrets.
     api.services.cluster.master_key_state().await?;
     api.services.backups.finish(backup_ms).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -20,7 +20,7 @@ use crate::error::{AdminError, Result};
 use crate::message::{Bucket, Buckets, CreateBucket, UpdateBucket};
 use crate::operations::wire;
 
-/// Buckets per read. The response contains all of them.
+/// The number of buckets that are read at a time. The response contains all buckets.
 const PAGE: usize = 1000;
 
 const GROWTH_DAYS: u64 = 30;
@@ -103,7 +103,7 @@ pub async fn delete_bucket(
 }
 
 async fn buckets_of(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
-    // The services only know owners, so an admin lists the buckets in the name of each user.
+    // The services only accept requests from owners, so an admin lists the buckets in the name of each user.
     let owner = Principal::new(user, String::new());
     let history = api.services.buckets.usage(&owner, GROWTH_DAYS + 1).await?.buckets.into_iter();
     let before: HashMap<String, u64> = history.filter_map(|(name, bytes)| Some((name, *bytes.first()?))).collect();

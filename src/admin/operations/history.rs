@@ -1,4 +1,4 @@
-//! The past of the whole cluster: `GET /traffic` for the last day, and `GET /usage` for stored bytes.
+//! The history of the whole cluster: `GET /traffic` for the last day, and `GET /usage` for stored bytes.
 
 use std::time::SystemTime;
 
@@ -41,8 +41,8 @@ fn total_traffic(reports: Vec<HostReport>, now_ms: u64) -> TotalTraffic {
     TotalTraffic { now_ms, interval_ms: INTERVAL_MS, hosts, intervals: sum.to_vec() }
 }
 
-/// Sums each user's first day and bytes. A history begins before the user's first change, so its first bytes also hold
-/// for the days before.
+/// Sums the histories of all users, each given as its first day and its bytes per day. A history begins before the
+/// user's first change, so its first value also applies to the days before.
 fn total_usage(histories: &[(u64, Vec<u64>)]) -> TotalUsage {
     let first_day = histories.iter().map(|(first, _)| *first).min().unwrap_or(0);
     let end_day = histories.iter().map(|(first, bytes)| first + bytes.len() as u64).max().unwrap_or(0);

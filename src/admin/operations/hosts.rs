@@ -1,4 +1,4 @@
-//! All machines at once: `GET /hosts`, and `GET /requests` with `notable=true` or as a live trace.
+//! Queries of all machines at once: `GET /hosts`, and `GET /requests` with `notable=true` or as a live trace.
 
 use axum::Json;
 use axum::extract::{Query, State};
@@ -25,7 +25,7 @@ pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
 pub struct Which {
     #[serde(default)]
     notable: bool,
-    /// `HOST.NUMBER` for each host, with `-` between them.
+    /// Where a live trace continues: `HOST.NUMBER` for each host, joined with `-`.
     #[serde(default)]
     after: String,
 }

@@ -1,4 +1,4 @@
-//! Lists what cannot be read, and gives up what only lost disks had (docs/internals/losses.md).
+//! Lists the data that cannot be read, and declares lost the data that only lost disks had (docs/internals/losses.md).
 
 use axum::Json;
 use axum::extract::{Query, State};

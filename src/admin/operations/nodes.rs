@@ -59,8 +59,8 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
     nodes.into_iter().find(|shown| shown.id == id).map(Json).ok_or_else(|| AdminError::not_found("such node"))
 }
 
-/// Nodes that are drained and down lose their volumes within seconds, because nothing can be copied from them. Waits for
-/// that, so that they can be removed right after the drain.
+/// Waits until no volume lists the nodes that are being removed, so that they can be removed right after the drain.
+/// Nodes that are drained and down lose their volumes within seconds, because nothing can be copied from them.
 async fn wait_for_lost_volumes(api: &AdminApi, leaves: impl Fn(&NodeRecord) -> bool) -> Result<()> {
     let end = Instant::now() + LOST_VOLUMES_WAIT;
     while Instant::now() < end {

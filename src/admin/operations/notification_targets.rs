@@ -12,7 +12,7 @@ use crate::message::{AddNotificationTarget, NotificationTarget, NotificationTarg
 use crate::operations::wire;
 use onggi_services::Secret;
 
-/// Returns all targets.
+/// Adds or replaces a notification target, and returns all targets.
 pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -> Result<Json<NotificationTargets>> {
     let AddNotificationTarget { name, url, token } = wire::parse(&body)?;
     if !is_target_name(&name) {

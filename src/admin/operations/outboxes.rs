@@ -1,4 +1,4 @@
-//! Outboxes, which hold what buckets still have to send to other places: `/outboxes`
+//! Outboxes, which hold what buckets still have to send to their replication destinations: `/outboxes`
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -29,7 +29,8 @@ pub async fn list_outboxes(State(api): State<AdminApi>) -> Result<Json<Outboxes>
     let verdicts = verdicts.map_err(Error::from)?;
     let policies = policies.map_err(Error::from)?;
     let accounts = account_problems(&api).await?;
-    // The outboxes are read last, so that they show a repair which has made the marks agree again.
+    // The outboxes are read last, so that they include the rows of a repair that has just made the marks of source and
+    // destination agree.
     let statuses = api.services.outboxes.status().await?;
     let outboxes = statuses.into_iter().map(|status| outbox(status, &verdicts, &policies)).collect();
     Ok(Json(Outboxes { outboxes, drives: drives(of_drives, &accounts), accounts }))
@@ -72,7 +73,8 @@ fn policy_problem(problem: Option<&PolicyProblem>) -> String {
     }
 }
 
-/// Returns why a destination that lacks no row of the outbox may still lack versions.
+/// Returns why a destination may lack versions although its outbox is empty. The result is empty if the destination is
+/// verified.
 fn doubt(verdict: Option<&Verdict>, policy: Option<&PolicyProblem>) -> String {
     match verdict {
         Some(Verdict::Intact) => match policy {
@@ -98,7 +100,7 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProble
     let unverified =
         if is_waiting || status.destination.region.is_empty() { String::new() } else { doubt(verdict, policy) };
     if !is_waiting && matches!(verdict, Some(Verdict::DestinationDeleted | Verdict::DestinationRolledBack)) {
-        // Programs that do not know `unverified` must not take the destination for up to date either.
+        // Clients that do not know the field `unverified` must not consider the destination up to date either.
         status.counts.refusal.clone_from(&unverified);
     }
     let versions = status.versions;

@@ -11,7 +11,7 @@ use crate::error::{AdminError, Result};
 use crate::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
 use crate::operations::wire;
 
-/// Less is probably a forgotten unit, and would stop every transfer.
+/// The lowest limit. A lower value probably lacks a unit, and would stop every transfer.
 const BYTES_PER_SECOND_MIN: u64 = 1000;
 
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<RateLimits>> {

@@ -59,7 +59,7 @@ pub struct Deletion {
     with_files: bool,
 }
 
-/// A space that has files is only deleted if `with_files` is set.
+/// Deletes a space. If it has files, the request is refused unless `with_files` is set.
 pub async fn delete(
     State(api): State<AdminApi>,
     Path(name): Path<String>,
@@ -84,7 +84,7 @@ pub async fn members(
     Ok(Json(SpaceMembers { members: members.into_iter().map(shown_member).collect() }))
 }
 
-/// Adds a member, or changes the role of one.
+/// Adds a member, or changes a member's role.
 pub async fn add(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,
@@ -132,7 +132,8 @@ async fn find(api: &AdminApi, name: &str) -> Result<UserRecord> {
     api.services.shares.space_by_name(name).await?.ok_or_else(|| AdminError::not_found("such space"))
 }
 
-/// The services only know owners, so an admin sets members in the name of the space.
+/// Returns an actor for the space. The services only accept requests from owners, so an admin sets members in the name
+/// of the space.
 async fn owner(api: &AdminApi, admin: &Principal, name: &str) -> Result<Actor> {
     let space = Principal::new(find(api, name).await?, String::new());
     Ok(Actor { admin: Some(admin.name.clone()), ..Actor::new(space, "admin".to_owned()) })

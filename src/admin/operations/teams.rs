@@ -48,7 +48,7 @@ pub async fn add(State(api): State<AdminApi>, Path(name): Path<String>, body: By
     let team = api.services.teams.by_name(&name).await?;
     let user = api.services.identity.user_by_name(&user).await?;
     api.services.teams.add(team.id, user.id).await?;
-    // The line of the request has only its path.
+    // The request's own audit line has only its path, which does not name the user.
     tracing::info!(target: "onggi::audit", team = team.name.as_str(), other = user.name.as_str(), "a user was added to a team");
     Ok(Json(TeamMember { user: user.name, enabled: user.enabled, from_group: false }))
 }

@@ -1,6 +1,7 @@
-//! Makes a setup document hold: compares each entry with the cluster, and changes what differs.
-//! Invariant: a dry run comes first, so that a conflict with the cluster is found before anything changes. Every step
-//! can be repeated, also by several nodes at once.
+//! Applies a setup document: compares each entry with the cluster, and changes what differs.
+//!
+//! Invariants: a dry run comes first, so that a conflict with the cluster is found before anything changes. Every step
+//! can be repeated, even by several nodes at once.
 
 use std::time::Duration;
 
@@ -20,10 +21,11 @@ use crate::AdminApi;
 use crate::setup::document::{Document, IamUser, Key, User, Webhook};
 use crate::setup::kind_of;
 
-/// The inline policy of an IAM user that the document owns.
+/// The name of the inline policy that the document manages for an IAM user.
 const POLICY_NAME: &str = "setup";
 
-/// How often, and after what pause, a run is repeated that met another node in the middle of a step.
+/// How often a run is repeated after it conflicted with another node that was in the middle of a step. The pause
+/// between repeats follows.
 const REPEATS_MAX: u32 = 5;
 const REPEAT_PAUSE: Duration = Duration::from_millis(300);
 
@@ -36,7 +38,8 @@ pub struct Run<'a> {
 }
 
 impl Document {
-    /// Returns the changes, one phrase each. `admin` is `None` at the start of a node.
+    /// Applies the document, or only checks it if `is_dry`. Returns the changes, one phrase each. `admin` is `None` at
+    /// startup.
     #[inline(never)]
     pub fn apply<'a>(
         &'a self,
@@ -73,7 +76,7 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Another node may have been first.
+/// Treats "already exists" as success, because another node may have created the item first.
 pub fn created(outcome: Result<(), Error>) -> Result<(), Error> {
     match outcome {
         Err(Error::Refused(
@@ -88,7 +91,7 @@ pub fn created(outcome: Result<(), Error>) -> Result<(), Error> {
 }
 
 impl Run<'_> {
-    /// Buckets come last, because their policies may name the others.
+    /// Applies all entries. Buckets come last, because their policies may name the other entries.
     async fn all(&mut self) -> Result<()> {
         let document = self.document;
         for user in &document.users {
@@ -112,7 +115,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Notes a change, and returns whether to make it.
+    /// Records a change, and returns whether to make it, which is false in a dry run.
     pub fn must(&mut self, change: String) -> bool {
         if !self.is_dry {
             let user = self.admin.map_or("", |admin| admin.name.as_str());
@@ -126,7 +129,7 @@ impl Run<'_> {
         self.document.users.iter().any(|user| user_name::is_same(&user.name, name))
     }
 
-    /// Returns `None` in a dry run, if the document would create the user.
+    /// Returns the principal of the user `name`. In a dry run, returns `None` if the document would create that user.
     pub async fn owner(&self, name: &str) -> Result<Option<Principal>> {
         let is_declared = self.declares_user(name);
         match existing(self.api.services.identity.user_by_name(name).await)? {
@@ -163,7 +166,8 @@ impl Run<'_> {
             && !accounts.is_password_of(record.id, password.clone()).await?
             && self.must(format!("set the password of user {name}"))
         {
-            // Of several nodes only one sets a first password, so that none of them ends a sign-in.
+            // If several nodes do this at once, only one of them sets the first password, so that no node ends a user's
+            // session.
             accounts.set_first_password(record.id, password.clone()).await?;
             if !accounts.is_password_of(record.id, password.clone()).await? {
                 accounts.set_password(record.id, &record.name, password.clone()).await?;
@@ -249,7 +253,7 @@ impl Run<'_> {
         if secret.is_none() && terms == (rights, expires_ms) && description == record.description {
             return Ok(());
         }
-        // The node's own files or variables hold that key, and may set it again at each start.
+        // The node's own files or variables hold root's first key, and may set it again at each start.
         ensure!(
             record.user != UserId::ROOT || record.description != ROOT_KEY,
             "root's first key cannot be changed here"
@@ -264,7 +268,7 @@ impl Run<'_> {
         let (api, name, url) = (self.api, &webhook.name, webhook.url.expose());
         let notifications = &api.services.notifications;
         ensure!(!url.is_empty(), "`url` is empty");
-        // A URL may have a secret in it.
+        // The URL is removed from the message, because it may contain a secret.
         api.webhooks.check(url).await.map_err(|error| anyhow!(error.to_string().replace(url, "the URL")))?;
         let token = webhook.token.as_ref().map(|token| token.expose().as_bytes().to_vec());
         let is_same = notifications.targets().await?.iter().any(|(target, _)| {
@@ -278,7 +282,8 @@ impl Run<'_> {
 }
 
 impl Key {
-    /// Returns the rights and the end. Limits that the document leaves out stay, so that no key gains rights by omission.
+    /// Returns the key's rights and its expiry. `standing` is the key as it exists now. Limits that the document leaves
+    /// out are kept, so that no key gains rights by omission.
     fn terms(&self, standing: Option<&KeyEntry>) -> (Option<KeyRights>, Option<u64>) {
         let expires_ms = self.expires_ms.unwrap_or_else(|| standing?.expires_ms);
         let rights = match (self.rights.clone(), standing.and_then(|standing| standing.rights.clone())) {

@@ -1,5 +1,5 @@
-//! A bucket in a setup document: its short forms, and making its settings hold.
-//! Does not own: the rules for settings. A short form becomes a document of S3, and goes through the parser of the S3 API.
+//! A bucket in a setup document: parses its short forms, and applies its settings. A short form is converted to an S3
+//! document and goes through the parser of the S3 API, which has the rules for the settings.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use onggi_base::http::xml_writer::XmlWriter;
@@ -24,7 +24,7 @@ use crate::setup::apply::{Run, created, existing};
 use crate::setup::document::{ROOT, quota};
 use crate::setup::fields::{Entry, Value};
 
-/// Marks the statement of `public_read` among the others of a policy.
+/// The `Sid` that marks the statement of `public_read` among the other statements of a policy.
 const PUBLIC_READ: &str = "SetupPublicRead";
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub struct Bucket {
     quota_bytes: Option<Option<u64>>,
     public_read: Option<bool>,
     policy: Option<String>,
-    /// In the stored form.
+    /// The CORS configuration, in its stored form.
     cors: Option<String>,
     lifecycle: Option<Vec<LifecycleRule>>,
     encryption: Option<BucketEncryption>,
@@ -48,7 +48,7 @@ pub struct Bucket {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Lock {
     Off,
-    /// With whatever default retention the bucket has.
+    /// Object Lock is on, and the bucket keeps whatever default retention it has.
     On,
     With(Option<DefaultRetention>),
 }
@@ -91,7 +91,8 @@ impl Bucket {
         self.lock.is_some_and(|lock| lock != Lock::Off)
     }
 
-    /// Returns the policy that the bucket must have, if it has `standing` now. `public_read` keeps other statements.
+    /// Returns the policy that the bucket must have, given its current policy `standing`. `public_read` leaves the
+    /// other statements unchanged.
     pub fn policy_after(&self, standing: &str) -> Result<String> {
         let base = self.policy.as_deref().unwrap_or(standing);
         let Some(is_public) = self.public_read else { return Ok(base.to_owned()) };
@@ -156,7 +157,8 @@ impl Bucket {
         self.apply_rules(run, &owner).await
     }
 
-    /// Checks that the key and the webhooks exist. `owner` is `None` if it does not exist yet.
+    /// Checks that the encryption key and the webhooks that the bucket names exist. `owner` is `None` if the owner does
+    /// not exist yet.
     async fn check_named(&self, run: &Run<'_>, owner: Option<&Principal>) -> Result<()> {
         let services = &run.api.services;
         if let Some(key) = self.encryption.as_ref().and_then(BucketEncryption::named_key) {
@@ -174,7 +176,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Returns them in the order in which they can be set.
+    /// Returns the settings that differ from `record`, in the order in which they can be set.
     fn changed_settings(&self, record: &BucketRecord) -> Result<Vec<(&'static str, BucketSetting)>> {
         let mut settings = Vec::new();
         let turns_off = self.lock == Some(Lock::Off) || self.versioning == Some(false);
@@ -234,7 +236,7 @@ fn refused(error: S3Error) -> anyhow::Error {
     anyhow!("{}", error.message)
 }
 
-/// `true`, `false`, a default retention like `governance 30d`, or XML.
+/// Parses `true`, `false`, a default retention like `governance 30d`, or XML.
 fn parse_lock(value: &Value) -> Result<Lock> {
     if let Value::Switch(is_on) = value {
         return Ok(if *is_on { Lock::On } else { Lock::Off });
@@ -256,7 +258,7 @@ fn parse_lock(value: &Value) -> Result<Lock> {
     object_lock::parse_configuration(text.as_bytes()).map(Lock::With).map_err(refused)
 }
 
-/// A list of origins that may send any request, or XML.
+/// Parses a list of origins that may send any request, or XML.
 fn parse_cors(value: &Value) -> Result<String> {
     let text = match value {
         Value::Text(text) if text.trim_start().starts_with('<') => value.word()?,
@@ -264,7 +266,7 @@ fn parse_cors(value: &Value) -> Result<String> {
             allowed_origins: value.list()?,
             allowed_methods: ["GET", "HEAD", "PUT", "POST", "DELETE"].map(str::to_owned).to_vec(),
             allowed_headers: vec!["*".to_owned()],
-            // Browsers need it to complete a multipart upload.
+            // Browsers need the ETag to complete a multipart upload.
             expose_headers: vec!["ETag".to_owned()],
             ..CorsRule::default()
         }]),
@@ -299,7 +301,7 @@ fn parse_days(value: &Value) -> Result<u32> {
     value.word().ok().and_then(|days| days.parse::<u32>().ok()).context("expected a number of days")
 }
 
-/// `true` for the cluster's key, `false`, the name of a key, or XML.
+/// Parses `true` (the cluster's key), `false`, the name of a key, or XML.
 fn parse_encryption(value: &Value) -> Result<BucketEncryption> {
     let key = match value {
         Value::Switch(false) => return Ok(BucketEncryption::default()),
@@ -330,7 +332,7 @@ fn parse_tags(value: &Value) -> Result<Pairs> {
     Ok(tags)
 }
 
-/// The name of a webhook that is told of all new and removed objects, or XML.
+/// Parses the name of a webhook that is notified of all created and removed objects, or XML.
 fn parse_notifications(value: &Value) -> Result<Vec<NotificationRule>> {
     let mut text = value.word()?;
     if !text.starts_with('<') {

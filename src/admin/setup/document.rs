@@ -1,5 +1,6 @@
-//! What a setup document declares, and every check that needs no cluster.
-//! Invariant: `None` is what the document leaves out, and stays as it is.
+//! The declarations of a setup document, and every check that needs no cluster.
+//!
+//! Invariant: a field is `None` if the document leaves it out, and the cluster's value then stays unchanged.
 
 use anyhow::{Context, Result, anyhow, ensure};
 use onggi_base::config::setting::{ByteSize, Setting};
@@ -19,7 +20,7 @@ use crate::setup::bucket::Bucket;
 use crate::setup::fields::{self, Entry, Lookup, Value};
 use crate::setup::team::Team;
 
-/// The owner of whatever names none.
+/// The owner of every entry that names no owner.
 pub const ROOT: &str = "root";
 
 const DAY_S: u64 = 86_400;
@@ -59,7 +60,7 @@ pub struct Key {
     pub pair: KeyPair,
     pub owner: String,
     pub description: Option<String>,
-    /// `Some(None)`: all rights of the owner.
+    /// The key's rights. `Some(None)` means all rights of the owner.
     pub rights: Option<Option<KeyRights>>,
     pub expires_ms: Option<Option<u64>>,
 }
@@ -170,7 +171,8 @@ fn webhook(entry: &Entry) -> Result<Webhook> {
     Ok(Webhook { place, name, url: Secret::new(url), token: token.map(Secret::new) })
 }
 
-/// Returns the policy for the limits of `onggi admin key create`. `Some(None)`: they are declared, and limit nothing.
+/// Returns the policy for an entry's limits, which are the same as in `onggi admin key create`. `Some(None)` means that
+/// limits are declared but restrict nothing.
 fn limits(entry: &Entry) -> Result<Option<Option<String>>> {
     let (buckets, prefix) = (entry.read("buckets", Value::list)?, entry.read("prefix", Value::text)?);
     let (read_only, policy) = (entry.read("read_only", Value::switch)?, entry.read("policy", policy_of_identity)?);
@@ -196,8 +198,8 @@ pub fn quota(value: &Value) -> Result<Option<u64>> {
     }
 }
 
-/// A date stands for its end in UTC. It may have passed, or the day would come on which no node starts. A time from now
-/// is refused, because each start would extend it.
+/// Parses the expiry of a key. A date means the end of that day in UTC. A past date is accepted, because otherwise no
+/// node would start after that day. A relative time is refused, because each start would extend it.
 fn end(value: &Value) -> Result<Option<u64>> {
     let text = value.word()?;
     if text == "never" {

@@ -5,10 +5,10 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use onggi_base::text::straightened;
 use toml::de::{DeTable, DeValue};
 
-/// Returns the text of `file:PATH` or `env:NAME`.
+/// A function that returns the text of `file:PATH` or `env:NAME`.
 pub type Lookup<'a> = dyn FnMut(&str) -> Result<String> + 'a;
 
-/// A document has kinds, names, fields and tags, in this order of depth.
+/// The nesting depth of fields. From the outside in, a document has kinds, names, fields and tags.
 const DEPTH_OF_FIELDS: usize = 2;
 
 pub struct Entry {
@@ -31,7 +31,7 @@ pub fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Entry> {
     let mended = straightened(text);
     let text = if DeTable::parse(text).is_err() && DeTable::parse(&mended).is_ok() { mended.as_str() } else { text };
     let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
-    // The parser's own report quotes the line.
+    // The parser's own report is not used, because it quotes the line, which may contain a secret.
     let root = DeTable::parse(text).map_err(|error| {
         anyhow!("line {}: {}", line_of(&line_ends, error.span().map_or(0, |span| span.start)), error.message())
     })?;
@@ -64,7 +64,7 @@ fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut 
         let mut entry = Entry { name, line, value };
         if let Some(source) = entry.source().filter(|_| depth == DEPTH_OF_FIELDS) {
             let text = lookup(&source).with_context(|| entry.place())?;
-            // Compose makes a variable empty that is not set, and an empty `prefix` would limit nothing.
+            // Docker Compose passes an unset variable as an empty one, and an empty `prefix` would restrict nothing.
             ensure!(!text.trim().is_empty(), "{}: the file or variable is empty", entry.place());
             entry.value = Value::Text(text.trim_end_matches('\n').to_owned());
         }
@@ -79,7 +79,8 @@ impl Entry {
         format!("line {}, `{}`", self.line, self.name.escape_debug())
     }
 
-    /// Recognises `{ file = "PATH" }` and `{ env = "NAME" }`. A tag may have either name.
+    /// Returns the source if the value is `{ file = "PATH" }` or `{ env = "NAME" }`. `tags` is exempt, because a tag
+    /// may be named `file` or `env`.
     fn source(&self) -> Option<String> {
         let [Entry { name, value: Value::Text(text), .. }] = self.children() else { return None };
         (self.name != "tags" && matches!(name.as_str(), "file" | "env")).then(|| format!("{name}:{text}"))
@@ -92,7 +93,7 @@ impl Entry {
         }
     }
 
-    /// Fails unless this is a table with no other keys than `known`, which are separated by spaces.
+    /// Fails unless this entry is a table whose keys are all in `known`, a list separated by spaces.
     pub fn allow(&self, known: &str) -> Result<()> {
         self.value.table().with_context(|| self.place())?;
         let is_unknown = |entry: &&Entry| !known.split(' ').any(|name| name == entry.name);
@@ -111,7 +112,7 @@ impl Entry {
         parse(&entry.value).map(Some).map_err(|error| entry.fault(error))
     }
 
-    /// Adds the place to an error.
+    /// Adds the entry's line and key to an error.
     pub fn fault(&self, error: anyhow::Error) -> anyhow::Error {
         error.context(self.place())
     }
@@ -125,7 +126,7 @@ impl Value {
         }
     }
 
-    /// Like `text`, where the quotes may be left out.
+    /// Like `text`, but trimmed, and the quotes may be left out.
     pub fn word(&self) -> Result<String> {
         match self {
             Self::Unquoted(text) => Ok(text.clone()),
@@ -138,7 +139,7 @@ impl Value {
         Ok(*is_on)
     }
 
-    /// An empty list is refused, because no buckets would stand for all of them.
+    /// Returns a list of strings. An empty list is refused, because an empty list of buckets would mean all buckets.
     pub fn list(&self) -> Result<Vec<String>> {
         let Self::List(items) = self else { bail!(r#"expected a list of texts, like ["a", "b"]"#) };
         ensure!(!items.is_empty(), "the list is empty");

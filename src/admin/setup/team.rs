@@ -1,4 +1,4 @@
-//! The teams of a setup document. Members whom it leaves out stay.
+//! The teams of a setup document. Existing members that the document does not list stay in the team.
 
 use anyhow::{Result, anyhow, ensure};
 use onggi_cluster::metadata::names::check_team_name;
@@ -41,7 +41,7 @@ impl Team {
         let standing = teams.members(team).await?;
         for (member, user) in users {
             let is_in = standing.iter().any(|one| Some(one.user.id) == user && !one.is_from_group);
-            // Only a dry run meets a user who does not exist yet.
+            // Only in a dry run can the user not exist yet.
             if !is_in
                 && run.must(format!("add user {member} to team {name}"))
                 && let Some(user) = user

@@ -1,4 +1,5 @@
-//! Ledger: how much of one resource each party holds, and who waits for it (docs/internals/admission.md).
+//! A ledger counts how much of one resource each party holds, and queues the parties that wait for it
+//! (docs/internals/admission.md).
 //! Invariant: no more than the capacity is ever held, and a party that holds something leaves a part free for others.
 
 use std::cmp::Reverse;
@@ -12,9 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-/// A party holds at most so many times what it leaves free: alone, seven eighths of the capacity.
+/// A party holds at most this many times what it leaves free. Alone, that is seven eighths of the capacity.
 const RATIO_MAX: u64 = 7;
-/// With more requests or connections than this, a party takes turns, and its stalls end for anybody.
+/// A party with more requests or connections than this counts as heavy: it takes turns on the processor, and its
+/// stalled requests may be ended for anybody.
 pub const LIGHT_MAX: u64 = 8;
 
 /// Who a request is charged to.
@@ -25,7 +27,8 @@ pub enum Party {
     /// A client that sends a body before it has authenticated.
     Stranger(IpAddr),
     User(UserId),
-    /// All who use the share links or public buckets of this user. They are one party, so that a crowd starves nobody.
+    /// Everybody who uses the share links or public buckets of this user. They are one party, so that a crowd starves
+    /// nobody.
     Visitors(UserId),
     /// Work that no request waits for, such as indexing.
     Background,
@@ -43,7 +46,7 @@ struct State {
     used: u64,
     /// Contains only known parties that hold something. They are few, so comparing is cheaper than hashing.
     held: BTreeMap<Party, u64>,
-    /// In the order of arrival. Each is a request in progress, which bounds their number.
+    /// The waiters, in the order of arrival. Each is a request in progress, which bounds their number.
     waiters: Vec<Waiter>,
 }
 
@@ -54,7 +57,7 @@ struct Waiter {
     granted: oneshot::Sender<Charge>,
 }
 
-/// Returns its amount to the ledger when it is dropped.
+/// An amount that a party holds. It is returned to the ledger when the charge is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Charge {
@@ -64,7 +67,7 @@ pub struct Charge {
 }
 
 impl Ledger {
-    /// One party alone leaves space for a charge of `largest`, if the capacity is twice that or more.
+    /// Creates a ledger. One party alone leaves space for a charge of `largest`, if the capacity is twice that or more.
     pub fn new(capacity: u64, largest: u64) -> Arc<Self> {
         let ratio = (capacity / largest).saturating_sub(1).clamp(1, RATIO_MAX);
         Arc::new(Self { capacity, ratio, state: Mutex::default() })
@@ -86,13 +89,14 @@ impl Ledger {
         self.state.lock().held_by(party)
     }
 
-    /// Returns whether another party holds so much that it would have to give way.
+    /// Returns whether another party holds so much that it would have to yield to `party`.
     pub fn is_outweighed(&self, party: Party, amount: u64) -> bool {
         let state = self.state.lock();
         state.held.keys().any(|holder| state.gives_way(*holder, party, amount))
     }
 
-    /// Returns the heaviest of the holders that give way to `party`, and of equal ones that with the earliest time.
+    /// Returns the heaviest of the holders that must yield to `party`. Among equal ones it returns the one with the
+    /// earliest time.
     pub fn heaviest_of(
         &self,
         holders: impl Iterator<Item = (Party, Instant)>,
@@ -104,12 +108,13 @@ impl Ledger {
         heavier.max_by_key(|(holder, since)| (state.held_by(*holder), Reverse(*since))).map(|(holder, _)| holder)
     }
 
-    /// Lets the party's waiters come after all others. Otherwise they could get what is taken back from it.
+    /// Moves the party's waiters behind all others. Otherwise they could get what is reclaimed from it.
     pub fn send_to_back(&self, party: Party) {
         self.state.lock().waiters.sort_by_key(|waiter| waiter.party == party);
     }
 
-    /// Call it when a wait was given up, because heavier parties may have waited behind it.
+    /// Serves the waiters that can be served now. Call it when a wait was given up, because heavier parties may have
+    /// waited behind it.
     pub fn serve(self: &Arc<Self>) {
         self.change(|_| {});
     }
@@ -124,7 +129,8 @@ impl Ledger {
         Some(Charge { ledger: self.clone(), party, amount: 1 })
     }
 
-    /// Waits at most for `patience`. An amount counts as half of the capacity at most, so that it can be granted.
+    /// Takes `amount`, waiting at most for `patience`. An amount counts as half of the capacity at most, so that it can
+    /// be granted.
     pub async fn take(self: &Arc<Self>, party: Party, amount: u64, patience: Duration) -> Option<Charge> {
         let (granted, charge) = oneshot::channel();
         let amount = amount.min(self.capacity / 2);
@@ -163,8 +169,8 @@ impl Ledger {
         }
     }
 
-    /// Only the lightest of the waiting parties is served. Otherwise the small requests of a heavy party could keep its
-    /// large one out for ever.
+    /// Returns the position of the next waiter to serve. Only the lightest of the waiting parties is served. Otherwise
+    /// the small requests of a heavy party could keep its large one out for ever.
     fn next_waiter(&self, state: &State) -> Option<usize> {
         let least = state.waiters.iter().map(|waiter| state.held_by(waiter.party)).min()?;
         let is_next =
@@ -178,9 +184,10 @@ impl State {
         self.held.get(&party).copied().unwrap_or(0)
     }
 
-    /// A party that holds something wins only if it stays the lighter one, so that two do not take turns in ending each
-    /// other's requests. An unknown sender may be the heaviest party, so nothing is taken for it from the only
-    /// holder, or from a light one with less than the average.
+    /// Returns whether `holder` must yield to `party`, which wants `amount`. A party that holds something wins only if
+    /// it stays the lighter one, so that two parties do not take turns in ending each other's requests. An unknown
+    /// sender may be the heaviest party, so nothing is taken for it from the only holder, or from a light one with less
+    /// than the average.
     fn gives_way(&self, holder: Party, party: Party, amount: u64) -> bool {
         let (of_holder, parties) = (self.held_by(holder), self.held.len() as u64);
         match self.held_by(party) {
@@ -237,7 +244,8 @@ impl Charge {
         self.ledger.change(|state| state.remove(party, returned));
     }
 
-    /// Moves the charge to another party. Returns `false`, and changes nothing, if that party has its share.
+    /// Moves the charge to another party. Returns `false`, and changes nothing, if that party already has its full
+    /// share.
     pub fn move_to(&mut self, party: Party) -> bool {
         let mut state = self.ledger.state.lock();
         state.remove(self.party, self.amount);
@@ -249,7 +257,8 @@ impl Charge {
         is_allowed
     }
 
-    /// Adds what is in use already and so cannot be refused. The last sixteenth of the capacity is left to others.
+    /// Adds an amount that is in use already and so cannot be refused. The last sixteenth of the capacity is left to
+    /// others.
     pub fn grow(&mut self, amount: u64) {
         let (capacity, mut state) = (self.ledger.capacity, self.ledger.state.lock());
         let added = amount.min((capacity - state.used).saturating_sub(capacity / 16));

@@ -10,11 +10,12 @@ use onggi_cluster::metadata::rate_limit::{RateLimitRecord, RateSubject};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// After a pause, so much of the rate may be used at once.
+/// The burst size: after a pause, the rate of this much time may be used at once.
 const BURST: Duration = Duration::from_secs(1);
 /// New requests are refused while transfers wait longer than this for their next piece. Their clients would time out.
 const BACKLOG_MAX: Duration = Duration::from_secs(10);
-/// A paced transfer goes on in pieces of an eighth of a second, so that parallel ones take turns and none seems stalled.
+/// A paced transfer proceeds in pieces of an eighth of a second, so that parallel transfers take turns and none seems
+/// stalled.
 const PIECES_PER_SECOND: u64 = 8;
 
 #[derive(Default)]
@@ -34,12 +35,12 @@ struct Limit {
 #[derive(Clone, Copy)]
 struct Meter {
     per_second: u64,
-    /// When everything so far has been paid for.
+    /// When everything that was counted so far will have been paid for (the theoretical arrival time).
     paid_at: Instant,
 }
 
 impl Meter {
-    /// A meter whose rate changes starts anew, so that raising a limit helps at once.
+    /// Returns the meter for a new rate. A meter whose rate changes starts anew, so that raising a limit helps at once.
     fn after(before: Option<Self>, per_second: Option<u64>, now: Instant) -> Option<Self> {
         let per_second = per_second?.max(1);
         Some(before.filter(|meter| meter.per_second == per_second).unwrap_or(Self { per_second, paid_at: now }))
@@ -108,7 +109,7 @@ impl Rates {
         }
     }
 
-    /// Counts the first of so many bytes. Returns how many that are, and how long they must wait.
+    /// Counts the next piece of a body of `bytes`. Returns the size of the piece, and how long it must wait.
     pub(super) fn pace(&self, subjects: &[RateSubject], bytes: usize) -> (usize, Duration) {
         let (now, mut limits) = (Instant::now(), self.limits.lock());
         let meters = subjects.iter().filter_map(|subject| limits.get(subject)?.bytes);

@@ -1,6 +1,6 @@
-//! Stalls: takes back what heavy parties hold for clients that do nothing (docs/internals/admission.md).
-//! Owns: when a client counts as stalled, and which request or connection ends.
-//! Invariant: nothing is looked at before a ledger is short, so requests pay nothing for this.
+//! Reclaims what heavy parties hold for stalled clients (docs/internals/admission.md). It decides when a client counts
+//! as stalled, and which request or connection ends.
+//! Invariant: nothing is searched before a ledger runs short, so requests pay nothing for this.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,23 +14,24 @@ use crate::admission::Connection;
 use crate::admission::ledger::{Ledger, Party};
 use crate::admission::ticket::Ticket;
 
-/// Longer than TCP needs to repeat a lost packet a few times.
+/// The time without progress after which a client counts as stalled. It is longer than TCP needs to repeat a lost
+/// packet a few times.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
-/// A search visits every connection, so its result serves this long.
+/// How long the result of a search is reused, because a search visits every connection.
 pub const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Stalls {
-    /// Those that have had a party, also some that are closed.
+    /// The connections that have had a party, including some that are closed.
     connections: Mutex<Vec<Weak<dyn Connection>>>,
-    /// By the address of the ledger.
+    /// The result of the last search for each ledger, by the ledger's address.
     found: Mutex<BTreeMap<usize, Found>>,
 }
 
 #[derive(Default)]
 struct Found {
     at: Option<Instant>,
-    /// The last of each party has waited longest.
+    /// The stalled holders of each party. The last one in each list has waited longest.
     of_parties: BTreeMap<Party, Vec<(Instant, Holder)>>,
 }
 
@@ -90,7 +91,8 @@ impl Stalls {
 }
 
 impl Holder {
-    /// Returns its party and since when it waits, if it holds a part of the ledger and its client is stalled.
+    /// Returns the holder's party and since when it has waited, if it holds a part of the ledger and its client is
+    /// stalled.
     fn stall(&self, ledger: &Arc<Ledger>, now: Instant) -> Option<(Party, Instant)> {
         let (party, since) = match self {
             Self::Request(ticket) => ticket.upgrade()?.awaits_client(ledger)?,
@@ -118,7 +120,7 @@ impl Holder {
     }
 }
 
-/// Its share is free at once, a moment before its socket.
+/// Closes a connection. Its charge is released at once, a moment before its socket.
 pub(super) fn close(connection: &dyn Connection) {
     connection.share().release();
     connection.close();

@@ -1,6 +1,6 @@
-//! Ticket: what one request holds, and the calls by which its API says who sends it and what it will buffer
-//! (docs/internals/admission.md). The calls do nothing outside of a request, as in background work.
-//! Invariant: a request has one charge for buffers at most, and waits for no other, apart from a `Reservation`.
+//! A ticket records what one request holds. The request's API calls the functions here to say who sends it and what it
+//! will buffer (docs/internals/admission.md). They do nothing outside of a request, as in background work.
+//! Invariant: a request has at most one charge for buffers, and waits for no other, apart from a `Reservation`.
 
 mod waits;
 
@@ -28,7 +28,7 @@ const INCLUDED_BYTES: u64 = 128 << 10;
 const DOCUMENT_FACTOR: u64 = 4;
 /// An upload is in memory with its parity, or with its encrypted form.
 const UPLOAD_FACTOR: u64 = 2;
-/// Well below any useful `gateway.stall_timeout`.
+/// How often long work is noted on its connection. It is well below any useful `gateway.stall_timeout`.
 const WORK_NOTED_EVERY: Duration = Duration::from_millis(250);
 
 task_local! {
@@ -41,7 +41,8 @@ pub struct Arrival {
     pub address: IpAddr,
     /// Whether its body can stay unread without holding up other requests.
     pub may_wait: bool,
-    /// It watches or manages the store. No limit of a user applies, so that an admin can always lift one.
+    /// Whether the request monitors or manages the store. No limit of a user applies to it, so that an admin can always
+    /// lift a limit.
     pub is_for_operators: bool,
 }
 
@@ -77,11 +78,11 @@ struct State {
     slot: Option<Charge>,
     open: Option<Charge>,
     claimed: Option<Sender>,
-    /// The request counts for their rate limits.
+    /// The subjects whose rate limits count the request.
     subjects: Vec<RateSubject>,
-    /// So many of the first subjects are the sender's own.
+    /// How many of the first `subjects` are the sender's own.
     own_subjects: usize,
-    /// The request counts for them once the ACL of the object has allowed it.
+    /// Subjects that count the request only once the ACL of the object has allowed it.
     deferred: Vec<RateSubject>,
     is_over_rate: bool,
     upload_bytes: Option<u64>,
@@ -108,12 +109,13 @@ enum Content {
     Listing,
 }
 
-/// Runs the API's part of a request.
+/// Runs the API's part of a request, with `slot` as the current ticket.
 pub fn holding<F: Future>(slot: Option<RequestSlot>, answering: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(slot, answering)
 }
 
-/// For a part of the request that runs in a task of its own, or while the response is sent.
+/// Runs `part` with the current ticket. Use it for a part of the request that runs in a task of its own, or while the
+/// response is sent.
 pub fn still_holding<F: Future>(part: F) -> impl Future<Output = F::Output> {
     holding(current(), part)
 }
@@ -147,7 +149,7 @@ pub async fn admit(sender: Sender) -> Result<(), Overload> {
     Ok(())
 }
 
-/// Notes whose signature the request claims to have. That counts for nothing before `admit_claimed`.
+/// Notes whose signature the request claims to have. Nothing is charged before `admit_claimed`.
 pub fn claim(sender: Sender) {
     if let Some(RequestSlot(ticket)) = current() {
         ticket.state.lock().claimed = Some(sender);
@@ -165,8 +167,8 @@ pub fn enter_bucket(name: &str) -> Result<(), Overload> {
     current().map_or(Ok(()), |slot| slot.0.count([RateSubject::Bucket(name.to_owned())], false))
 }
 
-/// Like `enter_bucket`, for a request that the ACL of its object may still deny: it counts from `object_allows` on.
-/// `visited`: the owner of the bucket, if the sender has no credentials.
+/// Like `enter_bucket`, for a request that the ACL of its object may still deny. It counts only from `object_allows`
+/// on. `visited` is the owner of the bucket, if the sender has no credentials.
 pub async fn enter_bucket_later(name: &str, visited: Option<UserId>) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     if let Some(party) = visited.map(Party::Visitors) {
@@ -178,7 +180,8 @@ pub async fn enter_bucket_later(name: &str, visited: Option<UserId>) -> Result<(
     Ok(())
 }
 
-/// Call it when the ACL of an object has allowed the request.
+/// Counts the request for the subjects that `enter_bucket_later` deferred. Call it when the ACL of an object has
+/// allowed the request.
 pub fn object_allows() -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     let deferred = std::mem::take(&mut ticket.state.lock().deferred);
@@ -190,13 +193,13 @@ pub fn is_over_rate() -> bool {
     current().is_some_and(|slot| slot.is_over_rate())
 }
 
-/// Call it before a small body is read that may come from anybody. The client decides how long that takes, so the request
-/// is charged to its address.
+/// Charges the request to its address if it has no party yet. Call it before reading a small body that may come from
+/// anybody, because the client decides how long that takes.
 pub fn await_body() -> Result<(), Overload> {
     current().map_or(Ok(()), |slot| slot.0.known_party().map(|_party| ()))
 }
 
-/// Call it before a document of at most so many bytes is read.
+/// Takes the memory for a document of at most `bytes`. Call it before the document is read.
 pub async fn buffer_document(bytes: u64) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     ticket.buffer(Content::Document, bytes.saturating_mul(DOCUMENT_FACTOR)).await
@@ -209,14 +212,16 @@ pub fn expect_upload(bytes: Option<u64>) {
     }
 }
 
-/// Call it before a body is stored. `window`: the most memory that it takes at once, however long it is.
+/// Takes the memory for an upload. Call it before a body is stored. `window` is the most memory that the body takes at
+/// once, however long it is.
 pub async fn buffer_upload(window: u64) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     let whole = ticket.state.lock().upload_bytes.map_or(window, |bytes| bytes.saturating_mul(UPLOAD_FACTOR));
     ticket.buffer(Content::Upload, whole.min(window)).await
 }
 
-/// Call it before a listing is made that stays in memory until the response ends, with its usual size at most.
+/// Takes the memory for a listing that stays in memory until the response ends. Call it before the listing is made,
+/// with its usual maximum size.
 pub async fn buffer_listing(bytes: u64) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     ticket.buffer(Content::Listing, bytes).await
@@ -237,7 +242,7 @@ pub async fn listing_takes(bytes: u64) -> Result<(), Overload> {
     Ok(())
 }
 
-/// Call it before work that takes so much memory and never waits for a client.
+/// Reserves `bytes` of memory. Call it before work that never waits for a client.
 pub async fn reserve(bytes: u64) -> Result<Reservation, Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(Reservation { _charge: None }) };
     let party = ticket.known_party()?;
@@ -377,7 +382,7 @@ impl RequestSlot {
         self.0.state.lock().claimed.take()
     }
 
-    /// Moves the request to the waiting ones, so that another one can be processed.
+    /// Moves the request to those that wait for a change, so that another one can be processed.
     pub fn wait(&self, user: UserId) -> Result<WaitingSlot, WaitLimitExceeded> {
         let waiting = self.0.admission.waiting.enter(user, self.0.connection.clone())?;
         self.leave();
@@ -393,7 +398,8 @@ impl RequestSlot {
         self.0.state.lock().slot = None;
     }
 
-    /// Call it once the response is ready. `document_bytes`: how much of it is in memory until the client has read it.
+    /// Releases the slot and settles the rate limits. Call it once the response is ready. `document_bytes` is how much
+    /// of the response is in memory until the client has read it.
     pub fn answered(&self, status: StatusCode, document_bytes: u64) {
         let (rates, mut state) = (&self.0.admission.shares.rates, self.0.state.lock());
         state.slot = None;
@@ -412,13 +418,13 @@ impl RequestSlot {
         if status.is_client_error() && !was_allowed && rates.is_in_use() {
             rates.refund(&state.take_others());
         } else if !state.deferred.is_empty() && (status.is_success() || was_allowed) {
-            // No ACL was asked, as for a missing key. It is too late to refuse.
+            // No ACL was checked, as for a missing key. It is too late to refuse.
             rates.admit(&state.deferred);
         }
     }
 
-    /// Returns the turn that a long body must wait for before it goes on, if its party is busy and not alone. It is a task
-    /// of its own, because a body that is not polled again would keep the turn from the party's other requests.
+    /// Returns the turn that a long body must wait for before it continues, if its party is busy and not alone. It is a
+    /// task of its own, because a body that is not polled again would keep the turn from the party's other requests.
     pub fn next_turn(&self) -> Option<JoinHandle<()>> {
         let shares = &self.0.admission.shares;
         if !shares.turns.was_contended() {
@@ -432,7 +438,7 @@ impl RequestSlot {
         Some(tokio::spawn(async move { shares.turns.take(party).await }))
     }
 
-    /// Counts the first of so many bytes of a body. Returns how many that are, and how long they must wait.
+    /// Counts the next piece of a body of `bytes`. Returns the size of the piece, and how long it must wait.
     pub fn pace(&self, bytes: usize) -> (usize, Duration) {
         let rates = &self.0.admission.shares.rates;
         match rates.is_in_use() {

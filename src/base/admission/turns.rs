@@ -1,7 +1,7 @@
-//! Turns: shares the processor between parties. The scheduler is fair to tasks, so a party with a thousand requests would
-//! get a thousand times the time of a party with one.
-//! Owns: that a busy party starts only a few requests, or pieces of bodies, in each round of the scheduler while others
-//! are active. The rest wait here and not in the scheduler's queue. With time to spare, a round takes microseconds.
+//! Shares the processor fairly between parties. The scheduler is fair to tasks, so a party with a thousand requests
+//! would get a thousand times the time of a party with one. While others are active, a busy party therefore starts only
+//! a few requests, or pieces of bodies, in each round of the scheduler. The rest wait here and not in the scheduler's
+//! queue. With time to spare, a round takes microseconds.
 //! Invariant: a turn is held for one round only, and never while a request waits for anything else.
 
 use std::hash::{BuildHasher, RandomState};
@@ -15,14 +15,14 @@ use tokio::time::Instant;
 
 use crate::admission::ledger::Party;
 
-/// A party counts as active for so long after a request.
+/// How long a party counts as active after a request.
 const ACTIVE_FOR: Duration = Duration::from_secs(5);
-/// Parties are spread over a fixed number of queues. Two busy ones seldom meet in one.
+/// Parties are hashed to this many queues. Two busy parties seldom share one.
 const QUEUES: usize = 64;
 const TURNS_PER_CORE: usize = 2;
 
 pub(super) struct Turns {
-    /// The party of the last request, and when the last request of another party was followed by it.
+    /// The party of the last request, and when it last followed a request of another party.
     last: Mutex<(Party, Option<Instant>)>,
     /// The last result of `is_contended`.
     was_contended: AtomicBool,
@@ -38,7 +38,8 @@ impl Turns {
         Self { last, was_contended, queues, hasher: RandomState::new() }
     }
 
-    /// Takes no lock, so that the bodies of a party that is alone pay nothing.
+    /// Returns the last result of `is_contended`. It takes no lock, so that the bodies of a party that is alone pay
+    /// nothing.
     pub fn was_contended(&self) -> bool {
         self.was_contended.load(Ordering::Relaxed)
     }
@@ -49,7 +50,7 @@ impl Turns {
         if last.0 != party {
             *last = (party, (last.0 != Party::Unknown).then(Instant::now));
         } else {
-            // Forgotten, so that a party that is alone reads no clock.
+            // Forget the time of the last change, so that a party that is alone reads no clock.
             last.1.take_if(|changed| changed.elapsed() >= ACTIVE_FOR);
         }
         let is_contended = last.1.is_some();
@@ -59,7 +60,7 @@ impl Turns {
         is_contended
     }
 
-    /// Returns after the party's earlier requests, and after the tasks that are ready now.
+    /// Waits for a turn. It returns after the party's earlier requests, and after the tasks that are ready now.
     pub async fn take(&self, party: Party) {
         let _turn = self.queues[self.hasher.hash_one(party) as usize % QUEUES].acquire().await;
         tokio::task::yield_now().await;

@@ -11,41 +11,42 @@ use crate::config::section::section;
 use crate::config::setting::{HostPort, Setting};
 
 section! {
-    /// The cluster. Its name, its number of groups, and the zone and weight of this node are used at the first start
+    /// The cluster. Its name, its number of groups, and the zone and weight of this machine are used at the first start
     /// only. After that, `onggi admin node` changes the zone and the weight.
     ClusterConfig in "cluster" {
         /// Name of a new cluster, as shown by `onggi admin status`.
         name: String = String::from("onggi"), flag "--cluster-name";
-        /// Members of the cluster that this node joins at its first start, tried in order. Joining requires a token
-        /// in `ONGGI_JOIN_TOKEN` or `--join-token`. A node that is already a member ignores this setting.
+        /// Members of the cluster that this machine joins at its first start, tried in order. Joining requires a token
+        /// in `ONGGI_JOIN_TOKEN` or `--join-token`. A machine that is already a member ignores this setting.
         join: Vec<HostPort> = Vec::new(), flag "--join";
-        /// Address for connections from other nodes. They use mutual TLS with certificates of the cluster's own
+        /// Address for connections from other machines. They use mutual TLS with certificates of the cluster's own
         /// authority.
         peer_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9002)), flag "--peer-listen";
-        /// Address (HOST:PORT) at which other nodes reach this one, if not `peer_listen`. Its host is also recorded
+        /// Address (HOST:PORT) at which other machines reach this one, if not `peer_listen`. Its host is also recorded
         /// for the S3 and web listeners.
         peer_advertise: Option<HostPort> = None;
-        /// For a start after all machines have got new addresses at once: `OLD=NEW` for the peer address of each, like
-        /// `10.0.0.1:9002=10.7.0.1:9002`. It is ignored once the cluster has this node's new address on record.
+        /// Use this for a start after all machines have got new addresses at once: `OLD=NEW` for the peer address of
+        /// each, like `10.0.0.1:9002=10.7.0.1:9002`. It is ignored once the cluster has this machine's new address on
+        /// record.
         new_addresses: Vec<AddressChange> = Vec::new();
-        /// Failure domain of this node, such as a rack or a room. Copies of data are distributed across zones. A zone
-        /// in the join token takes precedence.
+        /// Failure domain of this machine, such as a rack or a room. Copies of data are distributed across zones. A
+        /// zone in the join token takes precedence.
         zone: String = String::new(), flag "--zone";
-        /// Share of the data that this node stores, relative to other nodes; 100 is normal.
+        /// Share of the data that each disk of this machine stores, relative to other disks; 100 is normal.
         weight: NonZeroU32 = NonZeroU32::MIN.saturating_add(99);
-        /// How long a node may be down before its data is copied to other nodes. This must be longer than a machine
+        /// How long a disk may be down before its data is copied to other disks. This must be longer than a machine
         /// takes to boot.
         repair_after: Duration = Duration::from_secs(10 * 60);
-        /// Number of Raft groups that share the key space. A single node has as many, so that it can grow into a
-        /// larger cluster.
+        /// Number of Raft groups that share the key space. A single disk has as many, so that it can grow into a larger
+        /// cluster.
         groups: NonZeroU32 = NonZeroU32::MIN.saturating_add(15);
         /// Maximum number of object versions, delete markers and uploads in a group. A larger group is split in two,
         /// between users or spread buckets.
         group_entries_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(9_999_999);
         /// Maximum number of operations per minute in a group. A group that exceeds it for `split_after` is split in
-        /// two. Operations are changes, and reads for nodes that have no copy of the group.
+        /// two. Operations are changes, and reads on behalf of disks that have no copy of the group.
         group_operations_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(299_999);
-        /// How long a group is too busy before it is split.
+        /// How long a group must exceed `group_operations_max` before it is split.
         split_after: Duration = Duration::from_secs(10 * 60);
         /// Whether a new bucket can later move to another group than its user: `always`, `never`, or `auto` for clusters
         /// with several disks. Copies between such buckets rewrite the data.

@@ -7,8 +7,8 @@ use crate::config::section::section;
 use crate::config::setting::ByteSize;
 
 section! {
-    /// Users' drives. Use the same values on all nodes of a cluster, because each node cleans up the drives of the
-    /// groups that it leads.
+    /// Users' drives. Use the same values on all machines of a cluster, because each machine cleans up the drives of
+    /// the groups that it leads.
     DriveConfig in "drive" {
         /// How long deleted files stay in the trash, where they can be restored and count towards the quota.
         trash_retention: Duration = Duration::from_secs(30 * 86_400);

@@ -14,7 +14,7 @@ section! {
         /// Maximum number of open connections. Further ones wait to be accepted. One user gets seven eighths of them.
         connections_max: NonZeroUsize = at_least_one(4096);
         /// Maximum number of concurrent requests. Further ones are answered with 503 `SlowDown`. One user gets seven
-        /// eighths of them. With less than 1.5GiB of memory, fewer fit: 320 at 512MiB.
+        /// eighths of them. With less than 1.5GiB of memory, fewer requests fit, for example 320 at 512MiB.
         requests_max: NonZeroUsize = at_least_one(1024);
         /// Maximum number of requests that wait for changes in a drive (long polls and event streams), in addition to
         /// `requests_max`. Further ones are answered with 503. Each may occupy a connection.
@@ -37,11 +37,11 @@ section! {
         /// `x-forwarded-proto`) or `forwarded` (RFC 7239). The load balancers must set this header, because they pass
         /// on other headers as the client sent them.
         forwarded_header: ForwardedHeader = ForwardedHeader::XForwardedFor;
-        /// How long a node continues to serve requests after SIGTERM while `/readyz` reports that it is not ready, so
-        /// that load balancers switch to other nodes. A second signal ends the wait. The only node of a cluster does
-        /// not wait.
+        /// How long a machine continues to serve requests after SIGTERM while `/readyz` reports that it is not ready,
+        /// so that load balancers switch to other machines. A second signal ends the wait. The only machine of a
+        /// cluster does not wait.
         stop_grace: Duration = Duration::from_secs(5);
-        /// How long requests in progress may take to finish after that.
+        /// How long requests in progress may take to finish after `stop_grace`.
         shutdown_timeout: Duration = Duration::from_secs(30);
     }
     problems: |gateway| {

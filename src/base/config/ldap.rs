@@ -17,48 +17,49 @@ section! {
         servers: Vec<LdapUrl> = Vec::new();
         /// Use StartTLS with `ldap://`.
         start_tls: bool = true;
-        /// Allow connections without TLS beyond loopback.
+        /// Allow connections without TLS to servers that are not on loopback.
         plain: bool = false;
         /// PEM file with a certificate authority to trust besides the system's.
         ca: Option<PathBuf> = None;
-        /// The account that searches. If empty, searches are anonymous.
+        /// DN of the account with which Onggi searches the directory. If empty, searches are anonymous.
         bind_dn: String = String::new();
-        /// File with its password.
+        /// File with the password of `bind_dn`.
         bind_password_file: Option<PathBuf> = None;
-        /// Where people are searched; `;` separates several.
+        /// Base DN under which people are searched. Separate several with `;`.
         base: String = String::new();
-        /// Finds a person; `%s` is the typed name. By default, by `uid`, `sAMAccountName` or `userPrincipalName`.
+        /// Filter that finds a person, where `%s` is the typed name. The default matches `uid`, `sAMAccountName` or
+        /// `userPrincipalName`.
         user_filter: String = String::new();
-        /// The first of these that a person has names a new user.
+        /// Attributes for the name of a new user. The first one that the person has is used.
         name_attributes: Vec<String> = ["sAMAccountName", "uid", "cn"].map(String::from).into();
-        /// The first of these that a person has identifies them for good.
+        /// Attributes that identify a person permanently. The first one that the person has is used.
         id_attributes: Vec<String> = ["objectGUID", "entryUUID", "nsUniqueId"].map(String::from).into();
-        /// Has the e-mail address.
+        /// Attribute that has the e-mail address.
         mail_attribute: String = "mail".into();
-        /// Where groups are searched, if not in `base`.
+        /// Base DN under which groups are searched, if not `base`.
         group_base: String = String::new();
-        /// Finds a member's groups; `%d` is the DN, `%s` the name. By default, by `member`, `uniqueMember` or
-        /// `memberUid`; `none` searches no groups.
+        /// Filter that finds a member's groups, where `%d` is the DN and `%s` the name. The default matches `member`,
+        /// `uniqueMember` or `memberUid`. With `none`, no groups are searched.
         group_filter: String = String::new();
-        /// Groups of groups count too.
+        /// Also count groups that a person is in through other groups.
         nested_groups: bool = true;
-        /// Only members of these groups get in; `*` is everybody. Required.
+        /// Only members of these groups can sign in; `*` allows everybody. This setting is required.
         allowed_groups: Vec<String> = Vec::new();
-        /// Members of these groups are admins. If empty, the directory does not decide that.
+        /// Members of these groups are admins. If empty, the directory does not decide who is an admin.
         admin_groups: Vec<String> = Vec::new();
         /// These groups become teams.
         team_groups: Vec<String> = Vec::new();
         /// Quota of new users.
         quota: Option<ByteSize> = None;
-        /// Give a person the existing user of the same name, except `root`. Its password ends.
+        /// Give a person the existing user of the same name, except `root`. That user's own password stops working.
         adopt_users: bool = false;
-        /// If false, people get only S3 credentials.
+        /// Whether people can sign in on the web page. If false, they get only S3 credentials.
         web_sign_in: bool = true;
         /// S3 credentials act in this user's account, with its IAM groups that are named like the person's groups.
         account: String = String::new();
-        /// How often each machine asks about every person.
+        /// How often each machine checks every person in the directory.
         check_interval: Duration = Duration::from_secs(5 * 60);
-        /// For a connection, and for each answer.
+        /// Timeout for a connection, and for each answer.
         timeout: Duration = Duration::from_secs(5);
     }
     problems: |ldap| {
@@ -109,7 +110,7 @@ impl LdapConfig {
     }
 }
 
-/// A DN has commas, so it cannot be an item of a list.
+/// Splits a list of base DNs at `;`. A DN has commas, so it cannot be an item of an ordinary list.
 fn bases(text: &str) -> Vec<String> {
     text.split(';').map(str::trim).filter(|base| !base.is_empty()).map(String::from).collect()
 }

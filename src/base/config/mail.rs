@@ -10,19 +10,20 @@ use crate::config::setting::{HostPort, Origin, Setting};
 section! {
     /// [Mail](../cookbook/mail.md) by SMTP. Set the same on all machines.
     MailConfig in "mail" {
-        /// The server, like `smtp.example.com:587`.
+        /// The mail server, like `smtp.example.com:587`.
         server: Option<HostPort> = None;
-        /// `starttls`, `tls` or `none`. `auto` is `tls` on port 465, otherwise `none` on loopback, and else `starttls`.
+        /// `starttls`, `tls` or `none`. `auto` means `tls` on port 465, `none` on another port of loopback, and
+        /// `starttls` otherwise.
         security: Security = Security::Auto;
         /// PEM file with a certificate authority to trust besides the system's.
         ca: Option<PathBuf> = None;
-        /// The user name there.
+        /// User name for the mail server.
         user: String = String::new();
-        /// File with its password. It is read for each mail.
+        /// File with the password for the mail server. It is read for each mail.
         password_file: Option<PathBuf> = None;
         /// The sender, like `Onggi <onggi@example.com>`.
         from: String = String::new();
-        /// Where links in mail lead, like `https://drive.example.com`.
+        /// Address of the web page to which links in mail lead, like `https://drive.example.com`.
         web_origin: Option<Origin> = None;
         /// How long an alarm must fire, or be over, before admins are mailed.
         alarm_delay: Duration = Duration::from_secs(60);

@@ -40,7 +40,7 @@ section! {
     TracesConfig in "traces" {
         /// Address of a receiver of OTLP over HTTP, like `http://collector.example:4318`.
         url: Option<String> = None;
-        /// Trace one in so many requests, of those that have no `traceparent`.
+        /// Trace one in this many of the requests that have no `traceparent`.
         one_in: NonZeroU32 = NonZeroU32::MIN;
         /// File with the receiver's bearer token, or a whole `Authorization` value.
         token_file: Option<PathBuf> = None;

@@ -9,27 +9,27 @@ use crate::config::setting::{ByteSize, Origin, SafeUrl};
 section! {
     /// [Single sign-on](../cookbook/single-sign-on.md) by OpenID Connect.
     OidcConfig in "oidc" {
-        /// The identity provider, exactly as the `iss` of its tokens.
+        /// URL of the identity provider, exactly as in the `iss` claim of its tokens.
         issuer: Option<SafeUrl> = None;
-        /// The id of this cluster there.
+        /// Client id of this cluster at the provider.
         client_id: String = String::new();
-        /// File with its secret, unless it is a public client.
+        /// File with the client secret, unless this is a public client.
         client_secret_file: Option<PathBuf> = None;
         /// The provider's name on the sign-in button.
         name: String = "single sign-on".into();
-        /// Where browsers reach the web page. By default, the host that they ask for.
+        /// Address at which browsers reach the web page. By default, it is the host that they ask for.
         web_origin: Option<Origin> = None;
-        /// Requested if the provider lists them, besides `openid`.
+        /// Scopes that are requested besides `openid`, if the provider lists them.
         scopes: Vec<String> = ["profile", "email", "groups", "offline_access"].map(String::from).into();
         /// More parameters of the sign-in, like `prompt=consent`.
         parameters: Vec<String> = Vec::new();
         /// The claim that names a new user.
         user_claim: String = "preferred_username".into();
-        /// The claim with a person's groups; a dot goes into an object.
+        /// The claim with a person's groups. A dot selects a field of a nested object.
         groups_claim: String = "groups".into();
-        /// Only members of these groups get in; `*` is everybody. Required.
+        /// Only members of these groups can sign in; `*` allows everybody. This setting is required.
         allowed_groups: Vec<String> = Vec::new();
-        /// Members of these groups are admins. If empty, the provider does not decide that.
+        /// Members of these groups are admins. If empty, the provider does not decide who is an admin.
         admin_groups: Vec<String> = Vec::new();
         /// These groups become [teams](../files/teams.md); `*` stands for any text.
         team_groups: Vec<String> = Vec::new();
@@ -40,21 +40,21 @@ section! {
         adopt_users: bool = false;
         /// How often the provider is asked about each person.
         check_interval: Duration = Duration::from_secs(15 * 60);
-        /// How long a person stays in while the provider cannot be asked about them, for whatever reason.
+        /// How long a person keeps access while the provider cannot be asked about them, for whatever reason.
         unchecked_max: Duration = Duration::from_secs(7 * 24 * 60 * 60);
         /// The user whose IAM groups and policies the role `claims` gives.
         account: String = String::new();
-        /// The claim that names its policies.
+        /// The claim that names the policies which the role `claims` gives.
         policy_claim: String = "policy".into();
         /// Policies that the role `claims` gives to everybody.
         policies: Vec<String> = Vec::new();
-        /// Another name of that role, in any ARN.
+        /// Another name for the role `claims`, in any ARN.
         claims_role: String = String::new();
         /// If false, nobody signs in or assumes the role `self`.
         own_users: bool = true;
         /// More issuers, whose tokens can only assume roles that trust them, like that of a Kubernetes cluster.
         role_issuers: Vec<SafeUrl> = Vec::new();
-        /// `ISSUER=FILE` for those of them that give their keys only for a token.
+        /// `ISSUER=FILE` for each of `role_issuers` that gives out its keys only for a token.
         role_issuer_tokens: Vec<String> = Vec::new();
         /// Audiences and applications whose tokens STS accepts besides `client_id`, like `sts.amazonaws.com`.
         audiences: Vec<String> = Vec::new();

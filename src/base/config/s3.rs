@@ -12,7 +12,7 @@ section! {
         listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9000)), flag "--s3-listen";
         /// Serve HTTPS instead of plain HTTP, with the certificate of `[tls]`.
         tls: bool = false, flag "--tls";
-        /// Allow plain HTTP on an address other than loopback, for a node behind a proxy that terminates TLS.
+        /// Allow plain HTTP on an address other than loopback, for a machine behind a proxy that terminates TLS.
         plain_http: bool = false;
         /// Expect connections from `gateway.trusted_proxies` to start with a PROXY protocol header (version 1 or 2),
         /// as TCP load balancers send it.

@@ -1,6 +1,5 @@
-//! A section of the configuration: a struct of settings with their defaults, parser and documentation.
-//! Owns: the `section!` macro, which declares each setting with its default and its description in one place.
-//! Does not own: where values come from (`source`) and how they are written (`setting`).
+//! The `section!` macro, which declares a section of the configuration: a struct of settings, each with its default,
+//! parser and description in one place. `source` reads the values, and `setting` defines their text form.
 
 /// One table of `onggi.toml`.
 pub trait Section: Default {

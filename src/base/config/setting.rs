@@ -1,5 +1,5 @@
-//! Types of settings. A value has the same text form in the file, the environment and the flags.
-//! Owns: parsing and printing each type. Error messages describe a valid value.
+//! Parses and prints each type of setting. A value has the same text form in the file, the environment and the flags.
+//! Error messages describe a valid value.
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroUsize};
@@ -187,7 +187,7 @@ impl Setting for Origin {
     }
 }
 
-/// The URL of a service that gets secrets or is believed: with HTTPS, or on this machine.
+/// The URL of a service that receives secrets or whose answers are trusted. It must use HTTPS, or be on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SafeUrl(pub String);
 
@@ -236,7 +236,7 @@ const DURATION_WORDS: [(&str, u64); 4] =
 
 impl Setting for Duration {
     fn parse(text: &str) -> Result<Self, String> {
-        // `M` may mean months.
+        // `M` may mean months, so it is not folded to `m` for minutes.
         let text = if text.ends_with('M') { text.to_owned() } else { text.to_ascii_lowercase() };
         parse_with_unit(&text, &DURATION_UNITS)
             .or_else(|| parse_with_unit(text.strip_suffix('s').unwrap_or(&text), &DURATION_WORDS))

@@ -1,6 +1,6 @@
-//! Sources of settings. All of them are converted to pairs of key path and text, so that one parser handles them all.
-//! Owns: reading `onggi.toml` and `ONGGI_*` variables, and detecting unknown variables.
-//! Does not own: precedence and the parsing of values (`config`).
+//! Reads settings from `onggi.toml` and `ONGGI_*` variables, and detects unknown variables. All sources are converted
+//! to pairs of key path and text, so that one parser handles them all. `config` decides precedence and parses the
+//! values.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,8 @@ pub struct Assignment {
     pub source: Source,
 }
 
-/// Like `of_file`, however an editor has saved the file.
+/// Like `of_file`, but takes the file's bytes, and tolerates the encodings and typographic characters with which
+/// editors save it.
 pub fn of_saved_file(path: &Path, bytes: &[u8]) -> Result<Vec<Assignment>, String> {
     let parse = |saved: &str| of_file(path, saved).or_else(|_| of_file(path, &text::straightened(saved)));
     match text::read(bytes) {
@@ -140,7 +141,8 @@ fn nearest(keys: &[Key], variable: &str) -> String {
     }
 }
 
-/// Kubernetes sets such variables in every container if a service is named `onggi` or `onggi-…`.
+/// Returns whether Kubernetes may have set this variable, as it does in every container if a service is named `onggi`
+/// or `onggi-…`.
 fn is_service_link(variable: &str) -> bool {
     variable.ends_with("_SERVICE_HOST")
         || variable.contains("_SERVICE_PORT")

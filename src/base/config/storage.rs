@@ -20,23 +20,25 @@ section! {
         metadata_dirs: Vec<PathBuf> = Vec::new(), flag "--metadata-dir";
         /// Data directories at or below these paths are on hard disks, whatever Linux reports.
         hdd_dirs: Vec<PathBuf> = Vec::new();
-        /// The same for SSDs. If both lists cover a directory, the longer path decides.
+        /// Data directories at or below these paths are on SSDs, whatever Linux reports. If `hdd_dirs` also covers a
+        /// directory, the longer path decides.
         ssd_dirs: Vec<PathBuf> = Vec::new();
         /// Objects and parts up to this size are stored with their metadata instead of in chunks, which saves a sync.
         inline_bytes_max: ByteSize = ByteSize::kib(32);
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
-        /// How many machines, or disks of the only one, may be lost at once: 1, 2, or `auto`, which is 2 from six on,
-        /// not counting two or more SSDs beside hard disks, and with a `code` of shards. 2 needs four disks or five
-        /// machines. Set the same on all nodes.
+        /// How many machines, or disks of the only machine, may be lost at once: 1, 2, or `auto`. `auto` means 2 if
+        /// there are at least six, not counting two or more SSDs beside hard disks, or if `code` is set to shards that
+        /// fit. 2 needs four disks or five machines. Use the same value on all machines.
         failures_to_tolerate: Tolerance = Tolerance::Auto;
         /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
-        /// shards from `2+2` to `8+2`, which need as many disks or machines. Set the same on all nodes.
+        /// shards from `2+2` to `8+2`, which need as many disks or machines. Use the same value on all machines.
         code: Code = Code::Auto;
-        /// The status counts data directories on one device as one disk, and their free space once, and SSDs are
-        /// told from hard disks. Without it, each directory counts as a disk, whose kind is unknown unless it is set.
+        /// Detect the device of each data directory. The status then counts directories on one device as one disk and
+        /// their free space once, and distinguishes SSDs from hard disks. If off, each directory counts as a disk,
+        /// whose kind is unknown unless it is set.
         detect_devices: bool = true;
-        /// Encrypts every new object and file. Without it, only those are encrypted whose request or bucket says so.
+        /// Encrypt every new object and file. If off, an object is encrypted only if its request or bucket says so.
         encrypt: bool = false;
         /// Disk space that is kept free. If less is free, the disk takes no more objects; if less than half of it is
         /// free, it takes little besides deletes.
@@ -59,18 +61,19 @@ section! {
         /// disks and networks, it can be higher. The metadata of a large group may be copied faster, so that it is
         /// complete within minutes.
         repair_bytes_per_second: ByteSize = ByteSize::mib(32);
-        /// The same while no machine has served a client for half a second, if it is higher. If only
-        /// `repair_bytes_per_second` is set, that applies here, too.
+        /// The repair rate that applies, if it is higher, while no machine has served a client for half a second. If
+        /// only `repair_bytes_per_second` is set, that applies here, too.
         repair_idle_bytes_per_second: ByteSize = ByteSize::mib(256);
-        /// Lowers `repair_bytes_per_second`, down to a quarter, while repairs make writes slower than usual. Without it,
+        /// Lower `repair_bytes_per_second`, down to a quarter, while repairs make writes slower than usual. If off,
         /// data is safe again sooner.
         repair_adaptive: bool = true;
-        /// How often a node compares the metadata of its groups with the chunks that it has, and fetches missing ones.
+        /// How often each disk compares the metadata of its groups with the chunks that it has, and fetches missing
+        /// ones.
         repair_interval: Duration = Duration::from_secs(60 * 60);
         /// How long chunks are kept that never got a reference, as after a crash during an upload. This must be longer than
         /// any upload takes from its last byte to its response. Deleted objects do not wait for it.
         sweep_grace: Duration = Duration::from_secs(60 * 60);
-        /// How often a node searches for unreferenced chunks.
+        /// How often each disk is searched for unreferenced chunks.
         sweep_interval: Duration = Duration::from_secs(6 * 60 * 60);
     }
     problems: |storage| {
@@ -124,7 +127,7 @@ impl StorageConfig {
         }
     }
 
-    /// Returns a sentence for each path of a kind that would have no effect.
+    /// Returns a sentence for each path in `hdd_dirs` or `ssd_dirs` that covers no data directory, or is in both.
     pub(super) fn problems_of_kinds(&self, data_dirs: &[PathBuf]) -> Vec<String> {
         let mut problems = Vec::new();
         for (key, paths) in [("hdd_dirs", &self.hdd_dirs), ("ssd_dirs", &self.ssd_dirs)] {

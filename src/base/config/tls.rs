@@ -14,7 +14,7 @@ section! {
         /// PEM file with the certificate's private key.
         private_key: Option<PathBuf> = None;
         /// Additional names and IP addresses for the certificate that the local authority issues. It always contains
-        /// this host's name, `localhost`, the listen addresses, the host of `cluster.peer_advertise` and
+        /// this machine's name, `localhost`, the listen addresses, the host of `cluster.peer_advertise` and
         /// `s3.domains`.
         names: Vec<String> = Vec::new();
     }
@@ -25,7 +25,7 @@ section! {
     }
 }
 
-/// The certificate of the local authority, which clients must trust.
+/// Returns the path of the local authority's certificate, which clients must trust.
 pub fn authority_path(data_dir: &Path) -> PathBuf {
     data_dir.join("tls").join("ca.pem")
 }

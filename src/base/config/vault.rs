@@ -8,7 +8,7 @@ use crate::config::setting::SafeUrl;
 section! {
     /// The transit engine of Vault, which can protect [named keys](../s3/encryption.md#vault).
     VaultConfig in "vault" {
-        /// Its address, like `https://vault.example:8200`.
+        /// Address of Vault, like `https://vault.example:8200`.
         url: Option<SafeUrl> = None;
         /// Path of the engine, after its namespace if there is one.
         mount: String = "transit".into();

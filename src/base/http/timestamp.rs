@@ -36,7 +36,7 @@ pub fn parse_date(text: &str) -> Option<u64> {
     spellings::parse(text).map(seconds_since_epoch)
 }
 
-/// Like `parse_date`, for a time that must not come early: a begun second counts.
+/// Like `parse_date`, but rounds up to a whole second, for a time that must not come early.
 pub fn parse_date_rounding_up(text: &str) -> Option<u64> {
     let time = spellings::parse(text)?;
     Some(seconds_since_epoch(time) + u64::from(time.nanosecond() > 0))

@@ -1,5 +1,4 @@
-//! XML writer: writes response documents to a string.
-//! Owns: escaping.
+//! Writes XML response documents to a string, and escapes their text.
 //! Invariant: text is preserved when the document is parsed. Characters that XML 1.0 does not support (§2.2) become
 //! numeric references, as in AWS. Clients with such keys use `encoding-type=url`.
 
@@ -35,7 +34,8 @@ impl XmlWriter {
         self.nest_with_attributes(name, "", content);
     }
 
-    /// `attributes` is not escaped, so it must not contain text of clients.
+    /// Writes an element with attributes and children. `attributes` is not escaped, so it must not contain text of
+    /// clients.
     pub fn nest_with_attributes(&mut self, name: &str, attributes: &str, content: impl FnOnce(&mut XmlWriter)) {
         self.out.extend(["<", name, attributes, ">"]);
         content(self);
@@ -46,7 +46,7 @@ impl XmlWriter {
         self.text_with_attributes(name, "", text);
     }
 
-    /// `attributes` is not escaped, as in `nest_with_attributes`.
+    /// Writes an element with attributes and text. `attributes` is not escaped, as in `nest_with_attributes`.
     pub fn text_with_attributes(&mut self, name: &str, attributes: &str, text: &str) {
         self.out.extend(["<", name, attributes, ">"]);
         escape_into(&mut self.out, text);

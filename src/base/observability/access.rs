@@ -16,7 +16,7 @@ use crate::observability::export;
 /// Maximum length of an access key. Clients may send anything.
 const ACCESS_KEY_BYTES_MAX: usize = 128;
 
-/// As many as one DeleteObjects can have, and its bucket.
+/// The most objects that are noted: as many as one DeleteObjects can have, and its bucket.
 const OBJECTS_MAX: usize = 1001;
 const STEPS_MAX: usize = 64;
 
@@ -32,9 +32,9 @@ pub struct Note {
     pub error_code: Option<Cow<'static, str>>,
     /// The name of the operation, if it is in the body.
     pub operation: Option<&'static str>,
-    /// It waits for a change, so it is not slow.
+    /// Whether the request waits for a change, in which case it does not count as slow.
     pub waits: bool,
-    /// The next ones are only noted for an audit log or traces.
+    /// This field and the following ones are only set for an audit log or traces.
     pub request_id: Option<String>,
     /// What the request names: buckets, objects, files.
     pub objects: Vec<String>,
@@ -44,7 +44,7 @@ pub struct Note {
     pub steps: Vec<(&'static str, Instant, Instant)>,
 }
 
-/// A part of a request's time, until it is dropped.
+/// Measures one step of a request for its trace, until it is dropped.
 pub struct Step(Option<(&'static str, Instant)>);
 
 impl Drop for Step {
@@ -59,7 +59,7 @@ pub fn step(name: &'static str) -> Step {
     Step(export::traces().map(|_| (name, Instant::now())))
 }
 
-/// Like `step`, for a change.
+/// Like `step`, for the commit of a change. It also notes for the audit log that the request has proposed one.
 pub fn proposes() -> Step {
     if export::audit().is_some() {
         write(|note| note.has_proposed = true);
@@ -115,7 +115,7 @@ pub fn noting<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Ou
     NOTE.scope(note, answering)
 }
 
-/// For a part of the request that runs in a task of its own.
+/// Runs `part` with the current request's note. Use it for a part of the request that runs in a task of its own.
 pub fn still_noting<F: Future>(part: F) -> impl Future<Output = F::Output> {
     noting(NOTE.try_with(Arc::clone).unwrap_or_default(), part)
 }
@@ -134,7 +134,7 @@ pub fn fails_with(code: impl Into<Cow<'static, str>>) {
     write(|note| note.error_code = Some(code.into()));
 }
 
-/// Does nothing outside of a request, for example in tests of a single API.
+/// Changes the current request's note. Does nothing outside of a request, for example in tests of a single API.
 fn write(write: impl FnOnce(&mut Note)) {
     let _ = NOTE.try_with(|note| write(&mut note.lock()));
 }

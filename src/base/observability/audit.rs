@@ -30,7 +30,8 @@ impl Audit {
         Self { queues, has_reads }
     }
 
-    /// `may_write`: by its method, a request of S3.
+    /// Records a finished request if it wrote or was refused, or if reads are audited. `may_write` says that it is an
+    /// S3 request whose method may write.
     pub fn request(&self, status: u16, may_write: bool, note: &Note, finished: impl FnOnce() -> Finished) {
         let is_refused = status == 403 || status == 401 && note.access_key.is_some();
         let has_details = !note.details.is_empty();

@@ -1,5 +1,5 @@
-//! Export: sends the audit log and traces to their files and receivers (docs/operate/monitor.md).
-//! Owns: one queue for each destination, its limit, batches and retries.
+//! Sends the audit log and traces to their files and receivers (docs/operate/monitor.md). Each destination has a
+//! bounded queue, which is delivered in batches, with retries.
 //! Invariant: no request waits for a destination. What does not fit into a queue is counted and logged.
 
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ use crate::outside::{JsonClient, read_secret};
 
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 const BATCH_BYTES: usize = 256 << 10;
-/// Lets entries gather, so that a busy node sends few batches.
+/// How long entries are gathered before a batch is sent, so that a busy node sends few batches.
 const GATHER: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(3);
@@ -73,7 +73,7 @@ pub async fn flush() {
 }
 
 impl Exports {
-    /// Fails if a file cannot be used. Nothing is sent before `start`.
+    /// Creates the queues. Fails if a file cannot be used. Nothing is sent before `start`.
     pub fn new(audit: &AuditConfig, traces: &TracesConfig) -> anyhow::Result<Self> {
         let mut of_audit = Vec::new();
         if let Some(path) = &audit.file {
@@ -100,9 +100,9 @@ impl Exports {
         Ok(Self { audit, traces: of_traces, queues })
     }
 
-    /// Once in a process, before logging is initialized.
+    /// Starts the delivery. Call it once in a process, before logging is initialized.
     pub fn start(self) -> anyhow::Result<()> {
-        // They run as long as the process.
+        // The delivery jobs run as long as the process.
         let jobs = Jobs::detached();
         for queue in &self.queues {
             if let Destination::File(path) = &queue.0.destination {
@@ -114,14 +114,14 @@ impl Exports {
     }
 }
 
-/// Documents of JSON on their way to one destination. Cheap to clone.
+/// A queue of JSON documents for one destination. Cheap to clone.
 #[derive(Clone)]
 pub struct Queue(Arc<QueueState>);
 
 struct QueueState {
     name: &'static str,
     destination: Destination,
-    /// With the sum of their sizes. A batch stays here until it has arrived.
+    /// The queued entries, with the sum of their sizes. A batch stays here until it has been delivered.
     entries: Mutex<(VecDeque<String>, usize)>,
     added: Notify,
     dropped: AtomicU64,
@@ -207,7 +207,7 @@ impl Queue {
             }
             Destination::Webhook(receiver) => receiver.post(format!("[{}]", batch.join(","))).await?,
             Destination::Collector(receiver) => match receiver.post(traces::document(batch)).await? {
-                // OTLP forbids to send these again.
+                // OTLP forbids sending a batch again after status 400.
                 StatusCode::BAD_REQUEST => {
                     self.0.dropped.fetch_add(batch.len() as u64, Ordering::Relaxed);
                     StatusCode::OK
@@ -234,7 +234,8 @@ fn open(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
-/// Opens the file each time, so that it can be rotated by a rename. A failed write leaves no half line.
+/// Appends lines to the file. It opens the file each time, so that it can be rotated by a rename. A failed write leaves
+/// no half line.
 fn append(path: &Path, lines: &str) -> std::io::Result<()> {
     let mut file = open(path)?;
     let before = file.metadata()?;

@@ -13,7 +13,8 @@ use crate::observability::audit::{self, AuditLayer};
 use crate::observability::export;
 use crate::observability::text_lines::TextLines;
 
-/// What operators' directives call these parts since 0.2.0, in which they were modules of one crate.
+/// Maps the log targets of release 0.2.0, in which these parts were modules of one crate, to their present names.
+/// Operators' directives still use the former ones.
 const FORMER_TARGETS: [(&str, &str); 13] = [
     ("onggi::admin", "onggi_admin"),
     ("onggi::config", "onggi_base::config"),
@@ -65,7 +66,7 @@ pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
     Ok(LogFilter(handle))
 }
 
-/// Returns why `observability.log` does not parse.
+/// Checks that `observability.log` parses, and returns the reason if it does not.
 pub fn check(config: &ObservabilityConfig) -> Result<(), String> {
     filter(config).map(drop)
 }

@@ -1,5 +1,4 @@
-//! Metrics of this process in the text format of Prometheus.
-//! Owns: names, labels and units.
+//! Metrics of this process in the text format of Prometheus, with their names, labels and units.
 //! Invariant: label values come from fixed sets (operations, statuses) and never from the text of a request, so clients
 //! cannot create new time series.
 
@@ -14,7 +13,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-/// In seconds: from a small object served from memory to a large one over a slow connection.
+/// The buckets of the latency histogram, in seconds. They range from a small object served from memory to a large one
+/// over a slow connection.
 const SECONDS_BUCKETS: [f64; 14] =
     [0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0, 120.0];
 

@@ -1,5 +1,6 @@
-//! Recent requests of this process, for operators: the last slow or failed ones, and all while somebody watches.
-//! Invariant: a fixed number is kept, and nothing is built for a request that is not.
+//! Keeps recent requests of this process for operators: the last slow or failed ones, and all of them while somebody
+//! watches.
+//! Invariant: a fixed number of requests is kept, and nothing is built for a request that is not kept.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,22 +12,22 @@ use serde::{Deserialize, Serialize};
 use crate::observability::traffic::Traffic;
 
 const TROUBLED_MAX: usize = 100;
-/// Apart from the others, so that strangers who try keys do not push those out.
+/// Denied requests are kept separately, so that strangers who try keys do not push out the slow and failed ones.
 const DENIED_MAX: usize = 25;
 const LIVE_MAX: usize = 1000;
-/// After the last look at the live trace.
+/// How long all requests are recorded after the last read of the live trace.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(1);
-/// A body gets this much time before its request counts as slow.
+/// For each so many bytes of its body, a request gets one more millisecond before it counts as slow.
 const BODY_BYTES_PER_MS: u64 = 1000;
 const PATH_BYTES_MAX: usize = 2048;
 
 /// A request whose response has ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finished {
-    /// When it began.
+    /// When the request began.
     pub time_ms: u64,
-    /// The machine that answered; set by the one that collects.
+    /// The machine that answered the request. The machine that collects the list sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<u64>,
     pub request_id: String,
@@ -55,11 +56,11 @@ pub struct LivePage {
 pub struct Recent {
     pub traffic: Traffic,
     started: Instant,
-    /// Since `started`.
+    /// Until when all requests are recorded, in ms since `started`.
     watched_until_ms: AtomicU64,
     troubled: Mutex<VecDeque<Finished>>,
     denied: Mutex<VecDeque<Finished>>,
-    /// The number of the next request, and the last ones.
+    /// The number of the next request, and the most recent requests.
     live: Mutex<(u64, VecDeque<Finished>)>,
 }
 
@@ -98,19 +99,19 @@ impl Recent {
         }
     }
 
-    /// Returns the slow and the failed ones.
+    /// Returns the recent slow, failed and denied requests.
     pub fn notable(&self) -> Vec<Finished> {
         let mut all: Vec<Finished> = self.troubled.lock().iter().cloned().collect();
         all.extend(self.denied.lock().iter().cloned());
         all
     }
 
-    /// Begins to watch, or goes on. Without `after`, there are no requests yet.
+    /// Begins or continues to watch, and returns the requests after `after`. Without `after`, it returns none yet.
     pub fn live(&self, after: Option<u64>) -> LivePage {
         let until_ms = (self.started.elapsed() + WATCHED_FOR).as_millis() as u64;
         self.watched_until_ms.store(until_ms, Ordering::Relaxed);
         let (next, ring) = &*self.live.lock();
-        // A greater number is from before a restart.
+        // An `after` that is greater than `next` is from before a restart.
         let new = after.map_or(0, |after| next.checked_sub(after).unwrap_or(*next));
         let kept = new.min(ring.len() as u64);
         let requests = ring.iter().skip(ring.len() - kept as usize).cloned().collect();

@@ -1,5 +1,5 @@
-//! Traces: a span for each request, with one for each of its steps, in the JSON of OpenTelemetry's protocol (OTLP).
-//! Owns: which requests are traced, and the names of attributes, which are OpenTelemetry's where it has one.
+//! Traces have a span for each request and one for each of its steps, in the JSON of OpenTelemetry's protocol (OTLP).
+//! This module samples requests and names the attributes, with OpenTelemetry's names where it has one.
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant, SystemTime};
@@ -34,7 +34,7 @@ impl Traces {
         Self { queue, one_in }
     }
 
-    /// A client that sends `traceparent` decides.
+    /// Decides whether to trace a request. If the client sends `traceparent`, its flag decides.
     pub fn sample(&self, headers: &HeaderMap) -> Option<Traced> {
         match headers.get("traceparent").and_then(|value| parse_parent(value.to_str().ok()?)) {
             Some((traced, is_sampled)) => is_sampled.then_some(traced),

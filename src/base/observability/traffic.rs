@@ -43,7 +43,7 @@ impl Intervals {
         sum.bytes_sent += more.bytes_sent;
     }
 
-    /// Returns those with requests, oldest first.
+    /// Returns the intervals that have requests, oldest first.
     pub fn to_vec(&self) -> Vec<Interval> {
         self.0.values().filter(|interval| interval.requests > 0).copied().collect()
     }
@@ -114,7 +114,7 @@ impl Traffic {
             bytes_sent: take(&open.bytes_sent),
             start_ms: open.start_ms.swap(now_start_ms, Ordering::Relaxed),
         });
-        // In both directions, because the clock may be set back.
+        // Drop intervals that are too far away in either direction, because the clock may be set back.
         closed.0.retain(|start_ms, _| start_ms.abs_diff(now_start_ms) < KEPT_MS);
     }
 }

@@ -1,5 +1,5 @@
-//! The transit engine of Vault or OpenBao as a key service (docs/s3/encryption.md).
-//! Owns: its two calls, and which of its answers are worth another try.
+//! The transit engine of Vault or OpenBao as a key service (docs/s3/encryption.md). It makes the calls `encrypt` and
+//! `decrypt`, and decides which errors are worth a retry.
 
 use std::path::PathBuf;
 
@@ -17,20 +17,20 @@ use crate::outside::{JsonClient, quoted, read_secret};
 
 pub struct Vault {
     http: JsonClient,
-    /// Of the engine.
+    /// The URL of the transit engine.
     url: String,
     token_file: PathBuf,
 }
 
 impl Vault {
-    /// Returns `None` if the operator has named none.
+    /// Creates the client. Returns `None` if no Vault is configured.
     pub fn new(config: &VaultConfig) -> anyhow::Result<Option<Self>> {
         let (Some(url), Some(token_file)) = (&config.url, config.token_file.clone()) else { return Ok(None) };
         let url = format!("{}/v1/{}", url.0.trim_end_matches('/'), config.mount.trim_matches('/'));
         Ok(Some(Self { http: JsonClient::new(config.ca.as_deref())?, url, token_file }))
     }
 
-    /// Returns one field of the answer.
+    /// Calls `action` for a key, and returns one field of the answer.
     async fn call(&self, action: &str, key: &str, body: Value, field: &str) -> Result<String> {
         let failed = |kind, why: String| {
             tracing::warn!(action, key, why, "a call to Vault failed");

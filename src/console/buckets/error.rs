@@ -1,4 +1,4 @@
-//! Errors of the bucket API: those of the drive API, and S3's in the same form.
+//! Errors of the bucket API: the errors of the drive API, and S3 errors converted to the same form.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -23,7 +23,7 @@ impl From<Error> for BucketError {
     }
 }
 
-/// For operations that the S3 API runs. The message is the one that S3 clients get.
+/// Converts the error of an operation that the S3 API has run. The message is the same that S3 clients get.
 impl From<S3Error> for BucketError {
     fn from(error: S3Error) -> Self {
         let status = error.code.status();

@@ -1,5 +1,5 @@
-//! The objects of a bucket for the web page: folders, versions, downloads, deletion, and what was deleted.
-//! A folder is what keys have in common up to a slash.
+//! The objects of a bucket for the web page: folders, versions, downloads, deletion and restoring. A folder is a common
+//! prefix of keys that ends in a slash.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ use crate::buckets::BucketApi;
 use crate::buckets::error::{BucketError, Result};
 use crate::buckets::{PageUser, Sent};
 
-/// Objects in a response or a request, as in S3.
+/// The most objects in a response or a request, as in S3.
 const OBJECTS_MAX: usize = 1000;
 const ETAG_NAME: &str = "ETag";
 
@@ -53,10 +53,10 @@ const ETAG_NAME: &str = "ETag";
 #[schema(as = ListObjects)]
 #[serde(deny_unknown_fields)]
 pub struct List {
-    /// The beginning of the keys. It ends in a slash for what is in a folder.
+    /// The prefix of the keys. To list a folder, it must end in a slash.
     #[serde(default)]
     prefix: String,
-    /// Lists the objects in folders instead of the folders.
+    /// Lists the objects inside subfolders, instead of the subfolders themselves.
     #[serde(default)]
     recursive: bool,
     /// Lists deleted objects, too, if the bucket keeps versions.
@@ -72,17 +72,16 @@ pub struct Page {
     objects: Vec<ObjectJson>,
     /// The keys of folders, which end in a slash.
     folders: Vec<String>,
-    /// Set if there is more. A page may be empty and still have a `next`.
+    /// Set if there are more pages. A page may be empty and still have a `next`.
     next: Option<String>,
 }
 
-/// A version of an object, or the mark that it was deleted. Only the owner of the bucket gets its tags, stored headers
-/// and locks.
+/// A version of an object, or a delete marker. Only the owner of the bucket gets its tags, stored headers and locks.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Object)]
 struct ObjectJson {
     key: String,
-    /// `null` as text if it was written while the bucket kept no versions.
+    /// The version ID. It is the text `null` if the version was written while the bucket kept no versions.
     version: String,
     latest: bool,
     deleted: bool,
@@ -93,12 +92,13 @@ struct ObjectJson {
     tags: Vec<TagJson>,
     /// The ETag, the stored headers besides the media type, and the user's metadata, by their names in S3.
     headers: Vec<TagJson>,
-    /// The time until which nobody can delete the version. In the mode `governance`, its owner still can, with S3.
+    /// The time until which nobody can delete the version. In the mode `governance`, the owner can still delete it
+    /// through S3.
     #[schema(format = DateTime)]
     retained_until: Option<String>,
     /// `governance` or `compliance`.
     retention: Option<&'static str>,
-    /// Whether a legal hold keeps the version.
+    /// Whether a legal hold protects the version.
     held: bool,
 }
 
@@ -141,7 +141,7 @@ impl ObjectJson {
         }
     }
 
-    /// Leaves only what S3's listings have, unless the user owns the bucket and may read the rest.
+    /// Removes all details that S3's listings do not have, unless the user owns the bucket and may read them.
     fn shown(mut self, admission: &Admission) -> Self {
         let may_read = |restricted: &RestrictedCaller| {
             let Ok(key) = ObjectKey::parse(self.key.as_str()) else { return false };
@@ -241,7 +241,7 @@ pub struct ListOfKey {
 #[derive(Serialize, ToSchema)]
 #[schema(as = ObjectVersions)]
 pub struct VersionsOfKey {
-    /// The newest first.
+    /// The versions, newest first.
     versions: Vec<ObjectJson>,
     has_more: bool,
 }
@@ -272,7 +272,7 @@ pub async fn versions(
     let VersionPage { versions, next, .. } =
         api.services().listing.versions(&admission.principal, &bucket, list, after).await?;
     let has_more = next.is_some_and(|next| next.key == key);
-    // The key itself comes before all longer ones.
+    // The key itself sorts before all longer keys with this prefix.
     let versions = versions.into_iter().take_while(|version| version.key == key);
     let versions = versions.map(|version| ObjectJson::from(version).shown(&admission)).collect();
     Ok(Json(VersionsOfKey { versions, has_more }))
@@ -305,7 +305,7 @@ pub async fn download(
     let conditions = conditions.filter_map(|name| Some((name.clone(), headers.get(&name)?.clone())));
     let sent = Sent { headers: conditions.collect(), ..Sent::default() };
     let version = version.map(|version| format!("?versionId={}", segment(&version))).unwrap_or_default();
-    // An empty key would make it a request for the bucket.
+    // The key is parsed first, because an empty key would turn this into a request for the bucket.
     let object = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key.as_str())? };
     let path = format!("/{}/{}{version}", object.bucket, segment(&key));
     let (head, body) = match user.run_anywhere(&api, Method::GET, &path, sent).await {
@@ -347,23 +347,23 @@ impl Version {
 #[schema(as = DeleteObjects)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteMany {
-    /// At most 1,000. With a `version`, this version is deleted for ever.
+    /// The objects to delete, at most 1,000. If an entry has a `version`, that version is deleted permanently.
     objects: Vec<Version>,
 }
 
 #[derive(Serialize, ToSchema)]
 #[schema(as = DeletedObjects)]
 pub struct DeletedMany {
-    /// In the order of the request.
+    /// One result for each object, in the order of the request.
     results: Vec<DeletedObject>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct DeletedObject {
     key: String,
-    /// The version that marks the object as deleted, if the bucket keeps versions. Deleting it restores the object.
+    /// The version ID of the delete marker, if the bucket keeps versions. Deleting the marker restores the object.
     mark: Option<String>,
-    /// Why it was not deleted.
+    /// Why the object was not deleted.
     error: Option<String>,
 }
 
@@ -416,8 +416,8 @@ pub async fn delete(
 
 /// Restore a deleted object, or an older version of an object
 ///
-/// Without a `version`, the marks are removed that hide a deleted object. With one, it is copied and becomes the latest.
-/// Only the owner of the bucket can do this.
+/// Without a `version`, the delete markers that hide the object are removed. With a `version`, that version is copied
+/// and becomes the latest. Only the owner of the bucket can do this.
 #[utoipa::path(
     post, path = "/account/buckets/{bucket}/restore", tag = "buckets", operation_id = "restore_object",
     params(("bucket" = String, Path)), request_body = Version, security(("console" = [], "csrf" = [])),
@@ -496,7 +496,7 @@ async fn remove_marks(api: &BucketApi, user: &PageUser, object: ObjectTarget) ->
     results.into_iter().try_for_each(|result| result.map(drop)).map_err(|refusal| Error::Refused(refusal).into())
 }
 
-/// Signature Version 4 allows no more.
+/// The longest validity of a link, which is the limit of Signature Version 4.
 const LINK_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
 
 #[derive(Deserialize, ToSchema)]
@@ -542,7 +542,7 @@ pub async fn link(
     if let Err(error) = api.services().objects.find(&principal, &object, versioning::parse_id(version)?).await {
         return Err(user.hide_missing(&api, &object, error.into()).await);
     }
-    // The key is that of the user, not of the owner in whose name the object was found.
+    // The URL is signed with the user's key, not with the key of the owner in whose name the object was found.
     let (base, key, life) =
         (api.drive.s3_address(&origin), api.drive.drive_key(user.principal.user), Duration::from_secs(asked.seconds));
     let now = api.services().accounts.latest_time();

@@ -1,5 +1,6 @@
-//! What the user may do in a folder of a bucket, so that the web page offers nothing that only fails.
-//! Invariant: this decides nothing. Each operation is checked when it is called.
+//! Reports what the user may do in a folder of a bucket, so that the web page does not offer actions that would fail.
+//!
+//! Invariant: the report grants nothing. Each operation is authorized when it is called.
 
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -13,14 +14,14 @@ use crate::buckets::BucketApi;
 use crate::buckets::PageUser;
 use crate::buckets::error::Result;
 
-/// Stands for any name in the folder.
+/// A placeholder for the name of any object in the folder.
 const SOME_NAME: &str = "a";
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct Folder {
-    /// The beginning of the keys: empty, or with a slash at the end.
+    /// The prefix of the keys: empty, or ending in a slash.
     #[serde(default)]
     folder: String,
 }

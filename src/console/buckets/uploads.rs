@@ -1,6 +1,7 @@
-//! Uploads from the web page to a bucket: a small file in one request, a large one in pieces that become parts of a
-//! multipart upload. The protocol is that of uploads to the drive.
-//! Invariant: there is no record besides the multipart upload. What else is needed is in the address of the session.
+//! Uploads from the web page to a bucket: a small file in one request, a large file in pieces that become the parts of
+//! a multipart upload. The protocol is the same as for uploads to the drive.
+//!
+//! Invariant: there is no record besides the multipart upload. All other state is in the URL of the upload session.
 
 use std::ops::RangeInclusive;
 
@@ -74,7 +75,7 @@ pub struct UploadQuery {
 #[derive(Serialize, ToSchema)]
 #[schema(as = UploadedObject)]
 pub struct Uploaded {
-    /// The key, which may have got a number.
+    /// The key of the object, to which a number may have been added.
     key: String,
 }
 
@@ -157,7 +158,8 @@ fn sent_body(headers: &HeaderMap, body: axum::body::Body, bytes: Option<u64>) ->
     Ok(Body { pieces: request::pieces(body).map(|piece| piece.map(BodyPiece::Data)).boxed(), bytes, claims })
 }
 
-/// Returns where to store the object, and the condition for it. Refuses an existing one before its data is sent.
+/// Returns the key under which to store the object, and the condition for the write. An existing object is refused
+/// before the data is sent.
 async fn free_target(
     api: &BucketApi,
     user: &PageUser,
@@ -168,7 +170,7 @@ async fn free_target(
     for number in 0..names {
         let key = ObjectKey::parse(numbered(target.key.as_str(), number))?;
         let candidate = ObjectTarget { bucket: target.bucket.clone(), key };
-        // A policy may allow a key, but not the same one with a number.
+        // Each candidate is authorized, because a policy may allow a key but not the same key with a number.
         let admission = user.admit(api, Operation::PutObject, s3_target(&candidate), &[]).await?;
         if if_exists == IfExists::Replace {
             return Ok((admission, candidate, WriteCondition::None));
@@ -302,7 +304,8 @@ pub async fn resume(
             }
         }
     }
-    // Parts are looked up for the user, who so could complete what somebody else began.
+    // Completion looks up the parts on the user's behalf, so it needs ListParts. Otherwise the user could complete an
+    // upload that somebody else began.
     if api.services().multipart.find(&principal, &target).await?.is_some() {
         logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&target.target), &said)).await?;
     }
@@ -322,7 +325,7 @@ async fn finish(
             received if received < session.size => return Ok(resume_upload::incomplete(received)),
             _ => page.parts,
         },
-        // Completed uploads are gone, too. To complete one again returns the same response.
+        // A completed upload no longer exists either. Completing it again returns the same response.
         Err(Error::Refused(Refusal::NoSuchUpload)) => Vec::new(),
         Err(error) => return Err(error.into()),
     };

@@ -1,6 +1,5 @@
-//! The page `/docs`: the API description for people. It works without scripts.
-//! Owns: the order of the page. Does not own: the presentation of schemas (`schema`), what the page is allowed to do
-//! (`html`).
+//! The page `/docs`, which renders the API description as HTML. It works without scripts. `html` sets the headers that
+//! restrict the page.
 
 use std::fmt::Write as _;
 
@@ -9,7 +8,7 @@ use serde_json::Value;
 
 pub const STYLE: &str = include_str!("page.css");
 
-/// In the order in which the page shows them.
+/// The HTTP methods, in the order in which the page shows them.
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
 /// An operation of the document.
@@ -19,7 +18,7 @@ struct Operation<'a> {
     said: &'a Value,
 }
 
-/// The body of the page.
+/// Renders the body of the page.
 pub fn body(document: &Value) -> String {
     let operations: Vec<Operation<'_>> = object(&document["paths"])
         .flat_map(|(path, item)| METHODS.into_iter().map(move |method| Operation { method, path, said: &item[method] }))
@@ -140,7 +139,7 @@ impl Operation<'_> {
     }
 }
 
-/// The alternatives, each of one or more credentials.
+/// Renders the alternative ways to authenticate, each of which needs one or more credentials.
 fn ways_in(ways: &Value) -> String {
     let way = |way: &Value| {
         let names: Vec<String> = object(way).map(|(name, _)| proof_link(name)).collect();
@@ -190,7 +189,7 @@ fn schemas(schemas: &Value) -> String {
     out + "</section>"
 }
 
-/// A list of the media types that a body may have.
+/// Renders a list of the media types that a body may have.
 fn media(content: &Value) -> String {
     let items: String = object(content)
         .map(|(media_type, said)| {
@@ -222,9 +221,9 @@ pub fn code_spans(markdown: &str) -> String {
     out
 }
 
-// Schemas of the document for people: a type in a few words, or a table of its fields.
+// Rendering of schemas: a type in a few words, or a table of its fields.
 
-/// The type in a few words, with links.
+/// Renders a type in a few words, with links to named schemas.
 pub fn kind(schema: &Value) -> String {
     if let Some(name) = name(schema) {
         return link(name);
@@ -251,7 +250,7 @@ pub fn kind(schema: &Value) -> String {
     kinds.collect::<Vec<_>>().join(" or ")
 }
 
-/// The complete type.
+/// Renders a type in full.
 pub fn shape(schema: &Value) -> String {
     if schema.get("properties").is_some() {
         return fields(schema);
@@ -306,12 +305,12 @@ pub fn link(name: &str) -> String {
     format!("<a href=\"#schema-{name}\">{name}</a>")
 }
 
-/// Strings are shown without quotes.
+/// Renders a JSON value. Strings are shown without quotes.
 fn shown(value: &Value) -> String {
     escaped(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
-/// A missing value reads as the empty string.
+/// Returns a JSON string, or the empty string for any other or missing value.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or("")
 }

@@ -1,6 +1,5 @@
-//! Changes to the local folder. Each of them is atomic.
-//! Invariants: files are only replaced or removed if they are unchanged since the last scan, and nothing outside the
-//! folder is changed.
+//! Atomic changes to the local folder. Files are only replaced or removed if they are unchanged since the last scan,
+//! and nothing outside the folder is changed.
 
 use std::fs::{DirBuilder, File, Metadata};
 use std::io::ErrorKind;
@@ -17,7 +16,7 @@ use crate::attributes::{is_closed, make_private, set_executable, set_writable};
 
 /// Directory in the synced folder for the state database and unfinished transfers. It is not synced.
 pub const HIDDEN: &str = ".onggi-sync";
-/// Exists in the hidden directory while the synced files are read-only.
+/// A marker file that exists in the hidden directory while the synced files are read-only.
 const READ_ONLY: &str = "read-only";
 /// Prefixes of files in the hidden directory: files being deleted, uploads and downloads.
 const GONE: &str = "gone-";
@@ -107,7 +106,7 @@ impl Disk {
         ancestors(path).any(|folder| self.dir.join(folder).metadata().is_ok_and(|found| is_closed(&found)))
     }
 
-    /// Takes or gives the permission to write. A file that is gone or cannot be changed is left as it is.
+    /// Sets or clears the write permission. A file that no longer exists or cannot be changed is left as it is.
     pub fn set_writable(&self, path: &str, is_writable: bool) {
         let file = self.at(path).ok().filter(|file| file.symlink_metadata().is_ok_and(|found| found.is_file()));
         if let Some(opened) = file.and_then(|file| File::open(file).ok()) {
@@ -222,9 +221,9 @@ impl Disk {
         if made.is_dir() { Ok(identity(&made)) } else { Err(Changed.into()) }
     }
 
-    /// Creates a folder that only its owner may enter. One that exists stays as it is.
+    /// Creates a folder that only its owner may enter. An existing folder is left as it is.
     pub fn make_private_folder(&self, path: &str) -> Result<Option<Identity>> {
-        // `make_folder` meets any error again, and reports it.
+        // An error is ignored here, because `make_folder` runs into it again and reports it.
         DirBuilder::new().mode(0o700).create(self.at(path)?).ok();
         self.make_folder(path)
     }
@@ -277,7 +276,7 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<()> {
     }
 }
 
-/// Compares stamps without the change time, because a rename updates it, and without what older states lack.
+/// Compares stamps, ignoring the change time, which a rename updates, and `private`, which older state databases lack.
 fn is_same_but_renamed(found: &Metadata, seen: &Stamp) -> bool {
     Stamp { changed_ns: seen.changed_ns, private: seen.private, ..stamp(found) } == *seen
 }

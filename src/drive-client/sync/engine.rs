@@ -1,6 +1,7 @@
 //! The sync engine: scans both sides, makes a plan and carries it out, until nothing is left to do.
-//! Invariant: files are synced to disk before the state database records them, so that a power failure never looks
-//! like a deletion.
+//!
+//! Files are synced to disk before the state database records them, so that a power failure never looks like a
+//! deletion.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,7 +33,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// pass continues.
 const ROUNDS_MAX: usize = 100;
 const IDLE_ROUNDS_MAX: usize = 3;
-/// A scan stops at each ignore file that is new, so nested ones take a scan for each level.
+/// Maximum number of scans in a round. A scan does not enter a folder with a new ignore file, so nested ignore files
+/// take one scan for each level.
 const LEVELS_MAX: usize = 100;
 
 pub struct Engine {
@@ -148,15 +150,16 @@ impl Engine {
         Ok(outcome)
     }
 
-    /// Looks at both sides, and plans what has not failed in this pass. What a read-only share would refuse becomes a
-    /// problem without a request.
+    /// Scans both sides and plans the operations that have not yet failed in this pass. An operation that a read-only
+    /// share would refuse is recorded as a problem without sending a request.
     async fn round(&mut self, outcome: &mut Outcome) -> Result<Round> {
         let is_busy = self.look().await?;
         let mut operations = plan(&self.trees);
         let brings_patterns = |operation: &Operation| {
             matches!(operation.action, Action::Download | Action::Resolve) && is_ignore_file(&operation.key)
         };
-        // They may name secrets of this machine.
+        // Uploads wait for ignore files that are about to be downloaded, because their patterns may exclude secrets on
+        // this machine.
         let arriving: Vec<String> =
             operations.iter().filter(|one| brings_patterns(one)).map(|one| one.key.clone()).collect();
         let must_wait =

@@ -1,5 +1,7 @@
 //! Names and paths that are excluded from the sync. They are neither reported nor changed on either side.
-//! Owns: the patterns of the command line, of ignore files and of temporary files, and the choice of subfolders.
+//!
+//! Exclusions come from patterns on the command line, ignore files, the built-in patterns for temporary files, and the
+//! selection of subfolders.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,7 +32,7 @@ const TEMPORARY: &[&str] = &[
     "ppt[0-9a-f]*.tmp",
     "[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]*.tmp",
     "*.*.tmp",
-    // Only after an extension: titles of albums and films often end with a tilde.
+    // A trailing tilde only counts after an extension, because titles of albums and films often end with one.
     "*.?~",
     "*.??~",
     "*.???~",
@@ -60,7 +62,7 @@ const TEMPORARY: &[&str] = &[
     ".nfs*",
 ];
 
-/// For patterns and paths that are `folded`.
+/// The match options for patterns and paths that have been normalized with `folded`.
 const OPTIONS: MatchOptions =
     MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
 
@@ -69,7 +71,7 @@ pub struct Excluded {
     temporary: Patterns,
     given: Patterns,
     of_file: Patterns,
-    /// By key, the path of each subfolder in which a scan has found an ignore file, and its patterns.
+    /// The subfolders in which a scan has found an ignore file, by key, each with its path and its patterns.
     nested: BTreeMap<String, (String, Patterns)>,
     /// Keys of the subfolders that are synced. If there are none, all are.
     only: Vec<String>,
@@ -84,8 +86,8 @@ struct Patterns {
 }
 
 impl Patterns {
-    /// A pattern with a slash matches a path, any other matches a name in any folder. Names have no backslashes, so one
-    /// is a slash, unless it escapes a character as in `.gitignore`.
+    /// Adds a pattern. One with a slash matches a path, and any other matches a name in any folder. Names cannot
+    /// contain backslashes, so a backslash is read as a slash, unless it escapes a character as in `.gitignore`.
     fn add(&mut self, pattern: &str) -> Result<(), PatternError> {
         let pattern = pattern.strip_prefix('\\').filter(|rest| rest.starts_with(['#', '!'])).unwrap_or(pattern);
         let pattern = folded(pattern).replace("\\ ", " ").replace('\\', "/");
@@ -95,11 +97,12 @@ impl Patterns {
         Ok(())
     }
 
-    /// A line that is no valid pattern stands for itself, so that a mistake does not end a running sync.
+    /// Parses an ignore file. A line that is not a valid pattern is matched literally, so that a mistake does not end a
+    /// running sync.
     fn of_lines(lines: &str) -> Result<Self, PatternError> {
         let mut patterns = Self::default();
         for line in text::plain(lines).lines().map(str::trim).filter(|line| !line.starts_with('#')) {
-            // Quotes, brackets and what looks like a comment may be meant either way, so both count.
+            // Quotes, brackets and trailing comments may be meant as syntax or literally, so both readings are added.
             let bare = line.split_once(" # ").map_or(line, |(pattern, _)| pattern.trim_end()).trim_matches(QUOTES);
             let literal = with_literal_brackets(bare);
             let mut forms = vec![line, bare, literal.as_str()];
@@ -128,7 +131,8 @@ fn with_literal_brackets(pattern: &str) -> String {
     pattern.replace("\\[", "[").replace("\\]", "]").replace('[', "[[]")
 }
 
-/// Notepad adds `.txt` and TextEdit `.rtf`, unseen. After a conflict, this machine's patterns are in the conflicted copy.
+/// Returns whether a path is an ignore file. Notepad silently appends `.txt`, and TextEdit `.rtf`. Conflicted copies
+/// count too, because after a conflict they hold this machine's patterns.
 pub fn is_ignore_file(path: &str) -> bool {
     let name = name_of(path).to_ascii_lowercase();
     let ending = name.strip_prefix(IGNORE_FILE);
@@ -142,7 +146,7 @@ fn ignore_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files.iter().map(std::fs::DirEntry::path).collect())
 }
 
-/// Returns `None` if none of the files exists any more.
+/// Reads the patterns of ignore files. Returns `None` if none of the files exists any more.
 fn read_patterns(files: &[PathBuf]) -> Result<Option<Patterns>> {
     let mut texts = Vec::new();
     for file in files {
@@ -180,7 +184,8 @@ fn read_lines(file: &Path) -> Result<String> {
     Ok(read?)
 }
 
-/// Removes the differences that people do not see, or that the drive ignores: case, the form of accents, kinds of spaces.
+/// Normalizes a path by removing the differences that people do not see or that the drive ignores: case, the Unicode
+/// form of accents, and kinds of spaces.
 fn folded(path: &str) -> String {
     if path.is_ascii() { path.to_ascii_lowercase() } else { key(&text::plain(path)) }
 }
@@ -204,7 +209,7 @@ impl Excluded {
     }
 
     /// Reads the ignore files of the synced folder and of the followed subfolders. Returns whether their patterns have
-    /// changed. If a file cannot be read, nothing may be synced: it may name secrets.
+    /// changed. Fails if a file cannot be read, because it may exclude secrets, so nothing may be synced without it.
     pub fn read_file(&mut self, dir: &Path) -> Result<bool> {
         let files = ignore_files(dir).with_context(|| format!("cannot read {}", dir.display()))?;
         let of_file = read_patterns(&files)?.unwrap_or_default();
@@ -238,7 +243,7 @@ impl Excluded {
         self.is_temporary(path) || self.has_by_choice(path)
     }
 
-    /// Like `has`, without temporary files, which nobody misses if they are deleted with their folder.
+    /// Like `has`, but does not count temporary files, which nobody misses if they are deleted with their folder.
     pub fn has_by_choice(&self, path: &str) -> bool {
         let is_chosen = || {
             let path = key(path);

@@ -1,6 +1,5 @@
-//! Executes one operation of a plan, on the local disk and in the drive.
-//! Owns: the order of the steps in an operation. It can be interrupted between any two of them (docs/files/clients.md,
-//! "Folder sync").
+//! Executes one operation of a plan, on the local disk and in the drive. The steps of an operation are ordered so that
+//! it can be interrupted between any two of them (docs/files/clients.md, "Folder sync").
 
 use std::fs::FileTimes;
 use std::os::unix::fs::FileExt;
@@ -93,7 +92,8 @@ impl OperationContext<'_> {
             make_private(&opened)?;
         }
         set_executable(&opened, there.executable)?;
-        // Somebody may have written to it just now, so the new stamp proves nothing until the file is read again.
+        // Another program may have just written to the file, so the new stamp proves nothing until the file is read
+        // again.
         let item =
             LocalItem::File(LocalFile { stamp: stamp(&opened.metadata()?), hash: here.hash.clone(), hashed_ns: 0 });
         Ok(self.remember(key, &Local { item, ..local.clone() }, remote))
@@ -155,7 +155,7 @@ impl OperationContext<'_> {
     fn make_local(&self, key: &str) -> Result<Vec<Change>> {
         let remote = self.remote(key)?;
         let path = self.local_path(remote);
-        // The drive has no permissions of folders, but all files of a 0700 folder are private.
+        // The drive stores no permissions for folders, but all files of a 0700 folder are marked private.
         let files = || below(&self.trees.remote, key).filter_map(|(at, entry)| Some((at, entry.file()?)));
         let is_private = files().all(|(_, file)| file.private) && files().any(|(at, _)| parent_of(at) == Some(key));
         let identity = if is_private { self.disk.make_private_folder(&path)? } else { self.disk.make_folder(&path)? };
@@ -171,7 +171,7 @@ impl OperationContext<'_> {
         Ok(self.remember(key, local, &Remote { path, id: folder.id, item: RemoteItem::Folder }))
     }
 
-    /// Downloads a file. `has_rival` tells whether the local file has changed since the last sync and must be kept.
+    /// Downloads a file. `has_rival` means that the local file has changed since the last sync and must be kept.
     async fn download(&self, key: &str, has_rival: bool) -> Result<Vec<Change>> {
         let remote = self.remote(key)?;
         let file = remote.file().context("only files can be downloaded")?;
@@ -232,14 +232,15 @@ impl OperationContext<'_> {
     async fn upload(&self, key: &str, over: Option<&str>) -> Result<Vec<Change>> {
         let local = self.local(key)?;
         let file = local.file().context("only files can be uploaded")?;
-        // The file that was here may have a new place. If this is interrupted, the upload must not look like a change of it.
+        // The file that was at this path may have been moved. The new identity is recorded first, so that after an
+        // interruption the upload does not look like a change to the moved file.
         if let Some(synced) = self.trees.synced.get(key).filter(|synced| synced.identity != local.identity) {
             let synced = Synced { identity: local.identity, ..synced.clone() };
             self.state.commit(&[Change::Put(key.to_owned(), Box::new(synced))])?;
         }
         let opened = self.disk.open_file(&local.path, &file.stamp)?;
         let chunks = self.chunks_of(self.disk.dir().join(&local.path), file.stamp.bytes, &file.hash).await?;
-        // A file system without permissions must not change the bit with each edit.
+        // A file system without permissions must not change the executable bit with each edit.
         let then = self.trees.synced.get(key).and_then(Synced::file).map(|(_, then)| then.stamp.executable);
         let there = self.trees.remote.get(key).and_then(Remote::file).and_then(|there| there.executable);
         let executable = there.filter(|_| then == Some(file.stamp.executable)).unwrap_or(file.stamp.executable);
@@ -339,7 +340,8 @@ impl OperationContext<'_> {
                 None => return Ok(vec![Change::Remove(key.to_owned())]),
             },
         };
-        // If this is interrupted, and the file comes back meanwhile, it must not look as if the drive had deleted it.
+        // If the deletion is interrupted and the local file reappears, it must not look as if the drive had deleted the
+        // file.
         let leaving =
             self.trees.with_below(key).map(|(key, synced)| Change::Put(key.clone(), Box::new(synced.leaving())));
         self.state.commit(&leaving.collect::<Vec<_>>())?;
@@ -400,7 +402,8 @@ fn is_outdated(error: &anyhow::Error) -> bool {
     let Some(refused) = error.downcast_ref::<Refused>() else { return false };
     match refused.status {
         StatusCode::NOT_FOUND | StatusCode::RANGE_NOT_SATISFIABLE => true,
-        // Deletions of a device that are blocked have to be allowed by the user.
+        // If the server has blocked a mass deletion from this device, the user has to allow it, so a new plan does not
+        // help.
         StatusCode::CONFLICT => refused.code != "mass_delete_held",
         _ => refused.fields["reason"] == "digest_mismatch",
     }

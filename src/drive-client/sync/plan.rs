@@ -1,7 +1,8 @@
 //! Compares the local, remote and synced trees and plans the operations that bring both sides in sync
 //! (docs/files/clients.md).
-//! Owns: all decisions. These are pure functions without access to disk, network or clock.
-//! Invariant: contents that exist on one side only are never deleted from it.
+//!
+//! All decisions are made here, by pure functions without access to disk, network or clock. Contents that exist on only
+//! one side are never deleted from it.
 
 mod moves;
 
@@ -12,10 +13,10 @@ use time::OffsetDateTime;
 use crate::sync::excluded::is_ignore_file;
 use crate::sync::tree::{Local, LocalItem, Remote, RemoteItem, Synced, SyncedItem, Trees, ancestors, below, parent_of};
 
-/// Dates that are closer count as equal, because FAT stores every other second.
+/// Dates that differ by less than this count as equal, because FAT has a resolution of two seconds.
 const DATE_STEP_NS: u128 = 2_000_000_000;
-/// The drive stores a new date or executable bit as a new revision, with the contents again. For larger files, that
-/// waits until the contents change.
+/// Maximum size of a file that is uploaded only because its date or executable bit has changed. The drive stores such a
+/// change as a new revision, including the contents. For larger files, the change waits until the contents change.
 const ATTRIBUTES_ALONE_BYTES_MAX: u64 = 256 << 20;
 
 /// An action for the entry with this key.
@@ -37,7 +38,7 @@ pub enum Action {
     },
     /// Both sides are equal. Only the synced state is updated.
     Remember,
-    /// The contents are equal. Gives the local file the date and the permissions that it has got in the drive.
+    /// The contents are equal. Gives the local file the date and the permissions that it has in the drive.
     Adjust,
     /// The entry no longer exists on either side. Only the synced state is removed.
     Forget,
@@ -193,8 +194,9 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
     }
 }
 
-/// Decides for a file with equal contents on both sides. Only a change since the last sync is repeated, so that a file
-/// system that cannot store a date or the bit does not undo it for the others.
+/// Decides whether to sync the date and permissions of a file with equal contents on both sides. Only a change since
+/// the last sync is propagated, so that a file system that cannot store a date or the executable bit does not undo it
+/// for other devices.
 fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<Action> {
     let (here, there, (rev, then)) = (&local.file()?.stamp, remote.file()?, synced.file()?);
     let date_ns = there.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
@@ -212,7 +214,8 @@ fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<
 
 fn only_here(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
     let was_synced = !is_changed_here(trees, key);
-    // Without its ignore file, what is left of a deleted folder would be uploaded.
+    // The ignore file of a deleted folder is kept, because without it the excluded entries that remain would be
+    // uploaded.
     let is_left =
         |folder: &&str| is_ignore_file(key) && !trees.remote.contains_key(*folder) && trees.has_strangers(folder);
     let guarded = parent_of(key).filter(is_left);

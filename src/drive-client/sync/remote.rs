@@ -1,7 +1,8 @@
-//! The tree of entries in the drive, which is updated from the feed of changes.
-//! Owns: the cursor of the feed, and the check that the synced folder still exists at its path.
-//! Invariant: after a successful `refresh` the tree is one consistent state of the drive. If it fails, no plan may be
-//! based on the tree.
+//! The tree of entries in the drive, which is updated from the change feed. This module keeps the cursor of the feed,
+//! and checks that the synced folder still exists at its path.
+//!
+//! After a successful `refresh` the tree is one consistent state of the drive. If it fails, no plan may be based on the
+//! tree.
 
 use std::path::Path;
 
@@ -30,7 +31,8 @@ impl RemoteTree {
         let path = path.trim_end_matches('/');
         let argument = json!({ "path": path });
         let find = || client.call::<Entry>("/files/metadata", &argument);
-        // It is looked up first, because a member who may only read would be refused even a folder that exists.
+        // The folder is looked up first, because the server would refuse a read-only member's request to create it even
+        // if it exists.
         let found = match find().await {
             Err(error) if !path.is_empty() && is_refused(&error, "not_found") => {
                 match client.call::<Entry>("/files/create_folder", &argument).await {
@@ -136,7 +138,7 @@ impl RemoteTree {
         Ok(())
     }
 
-    /// If the patterns have changed, the next `refresh` lists everything again.
+    /// Reads the ignore files. If the patterns have changed, the next `refresh` lists everything again.
     pub async fn read_ignore_file(&mut self, dir: &Path) -> Result<()> {
         if self.excluded.read_file(dir)? && self.cursor.take().is_some() {
             // While an editor saves the file, it is missing or empty for a moment.
@@ -146,7 +148,7 @@ impl RemoteTree {
         Ok(())
     }
 
-    /// `read_ignore_file` must come before the next scan.
+    /// Registers subfolders that have an ignore file. `read_ignore_file` must be called before the next scan.
     pub fn follow_ignore_files(&mut self, folders: Vec<String>) {
         for folder in folders {
             self.excluded.follow(folder);

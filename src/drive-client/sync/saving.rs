@@ -1,5 +1,6 @@
-//! Files that a program is in the middle of saving: it has deleted or renamed the old file, and the new one has not got
-//! the name yet. Taking that for a deletion or a move would end the file's history, links and shares.
+//! Detects files that a program is in the middle of saving: it has deleted or renamed the old file, and has not yet
+//! renamed the new one into place. Mistaking that for a deletion or a move would end the file's history, links and
+//! shares.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -11,9 +12,9 @@ use crate::sync::plan::{Action, Operation};
 use crate::sync::scan::{identity, stamp};
 use crate::sync::tree::{Identity, SECOND_NS, Trees, key};
 
-/// A file that has left its name is looked for again after this time.
+/// A file that has disappeared from its path is looked for again after this time.
 pub const RETURN_TIME: Duration = Duration::from_secs(1);
-/// A temporary file that has not changed for this time was left behind.
+/// A temporary file that has not changed for this long counts as abandoned.
 const TEMPORARY_LIFE_NS: i64 = 600 * SECOND_NS;
 
 /// A temporary file that is in use.
@@ -29,7 +30,8 @@ impl Temporary {
     }
 }
 
-/// Leaves a missing file alone while it has a temporary name, or its new contents are written to `NAME.tmp`.
+/// Excludes a missing file from the sync while it has a temporary name, or while its new contents are being written to
+/// `NAME.tmp`.
 pub fn hold(trees: &mut Trees, temporary: &[Temporary]) {
     let missing = trees.synced.iter().filter(|(at, synced)| !synced.is_folder() && !trees.local.contains_key(*at));
     for (at, synced) in missing {
@@ -49,12 +51,12 @@ pub fn hold(trees: &mut Trees, temporary: &[Temporary]) {
     }
 }
 
-/// What one look at both sides has found to do.
+/// The operations that were planned from one scan of both sides.
 pub struct Round {
     pub operations: Vec<Operation>,
     /// Something changed during the scan.
     pub is_busy: bool,
-    /// Keys of the files that would lose their name in the drive.
+    /// Keys of the files that the operations would delete or move in the drive.
     missing: BTreeSet<String>,
 }
 
@@ -65,7 +67,8 @@ impl Round {
         Self { operations, is_busy, missing }
     }
 
-    /// A scan can fall between two steps of a save, so a file only loses its name if it is missing in two of them.
+    /// Scans again with `again` if files are missing. A scan can fall between two steps of a save, so a file is only
+    /// deleted or moved in the drive if it is missing in two scans.
     pub async fn confirmed(self, again: impl Future<Output = Result<Self>>) -> Result<Self> {
         if self.missing.is_empty() {
             return Ok(self);
@@ -77,7 +80,7 @@ impl Round {
     }
 }
 
-/// Returns whether the operation takes a file from its name in the drive.
+/// Returns whether the operation deletes or moves a file in the drive because it is missing locally.
 fn takes_name(trees: &Trees, operation: &Operation) -> bool {
     matches!(operation.action, Action::RemoveRemote | Action::MoveRemote { .. })
         && !trees.local.contains_key(&operation.key)

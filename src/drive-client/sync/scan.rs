@@ -1,6 +1,7 @@
 //! Scans the local folder. Only files whose stamp has changed are read.
-//! Owns: which entries cannot be synced, and the reason for each.
-//! Invariant: entries that cannot be read are never taken for deleted.
+//!
+//! The scan also decides which entries cannot be synced, and why. An entry that cannot be read is never treated as
+//! deleted.
 
 use std::collections::BTreeMap;
 use std::fs::{DirEntry, Metadata};
@@ -166,7 +167,8 @@ impl Scan<'_> {
         if let Some(known) = synced.into_iter().chain(scanned).find(|file| file.is_known(&stamp, hashed_ns)) {
             return Ok(Some(known.clone()));
         }
-        // Otherwise a file that is written to continuously would be read again in each scan.
+        // A recently changed file is not read yet. Otherwise a file that is written to continuously would be read again
+        // in each scan.
         let reading_ns = i64::try_from(stamp.bytes.saturating_mul(READ_NS_PER_BYTE)).unwrap_or(i64::MAX);
         if (0..reading_ns.min(REST_NS_MAX)).contains(&hashed_ns.saturating_sub(stamp.changed_ns)) {
             return Ok(None);
@@ -203,7 +205,8 @@ pub fn stamp(metadata: &Metadata) -> Stamp {
     }
 }
 
-/// Returns `None` if the file system does not report creation times, or if the file has several hard links.
+/// Returns the inode and the creation time. Returns `None` if the file system does not report creation times, or if the
+/// file has several hard links.
 pub fn identity(metadata: &Metadata) -> Option<Identity> {
     let has_one_name = metadata.is_dir() || metadata.nlink() == 1;
     let born_ns = ns(metadata.created().ok()?);

@@ -1,5 +1,5 @@
-//! The state database of a synced folder, which contains the synced tree and the chunks of large files.
-//! Owns: the check that the database belongs to this folder of the drive, and durable commits.
+//! The state database of a synced folder, which contains the synced tree and the chunks of large files. Opening it
+//! checks that it belongs to this folder of the drive. Commits are durable.
 
 use std::path::Path;
 
@@ -22,7 +22,8 @@ pub struct Pair {
     pub user: String,
     /// ID of the folder in the drive.
     pub folder: String,
-    /// The shared folder of another user that it is in. IDs are unique only within one drive.
+    /// The root ID of another user's shared folder, if `folder` is in one. It is needed because IDs are unique only
+    /// within one drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
 }

@@ -1,7 +1,8 @@
-//! The trees that are compared by the sync: the local one, the one in the drive, and the state of both when they were
-//! last in sync.
-//! Owns: the identity of entries and the comparison of names. Paths are relative and have no slash at either end. The
-//! root has no entry.
+//! The trees that the sync compares: the local one, the one in the drive, and the state of both when they were last in
+//! sync.
+//!
+//! This module defines how entries are identified and how names are compared. Paths are relative and have no slash at
+//! either end. The root has no entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -134,7 +135,7 @@ pub struct Stamp {
     pub inode: u64,
     #[serde(default)]
     pub executable: bool,
-    /// `None` in the state of an earlier version.
+    /// `None` in a state database that an earlier release wrote.
     #[serde(default)]
     pub private: Option<bool>,
 }
@@ -166,7 +167,7 @@ pub struct RemoteFile {
     /// Content hash. Unknown for files that were uploaded in parts through S3.
     pub hash: Option<String>,
     pub date: Option<SystemTime>,
-    /// `None` if the program that stored the file did not say.
+    /// `None` if the client that stored the file did not report the bit.
     pub executable: Option<bool>,
     pub private: bool,
 }
@@ -182,8 +183,8 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// Returns the state while the entry is deleted from the drive: it is unchanged there, and whatever is in the local folder
-    /// is new.
+    /// Returns the state to record while the entry is being deleted from the drive. With it, the entry counts as
+    /// unchanged in the drive, and anything at its local path counts as new.
     pub fn leaving(&self) -> Self {
         let mut leaving = Self { identity: None, ..self.clone() };
         if let SyncedItem::File { local, .. } = &mut leaving.item {
@@ -204,7 +205,8 @@ pub struct Trees {
     pub local: Tree<Local>,
     pub remote: Tree<Remote>,
     pub synced: Tree<Synced>,
-    /// Local entries that are not synced and never changed, with the reason. It is empty if there is nothing to report.
+    /// Local entries that are not synced and never changed, each with the reason. The reason is empty if there is
+    /// nothing to report.
     pub unsyncable: Tree<String>,
     /// Keys with several local entries, whose names are equal in the drive. Only one of them is synced, the others
     /// are never changed.
@@ -263,8 +265,8 @@ impl Synced {
         })
     }
 
-    /// Returns whether this state should replace `then` in the database. A new hash time alone is only stored if it
-    /// proves more.
+    /// Returns whether this state should replace `then` in the database. If only the time of the hash differs, the
+    /// state is replaced only if that gives a stronger `Proof`.
     pub fn tells_more_than(&self, then: &Self) -> bool {
         match (self.file(), then.file()) {
             (Some((_, local)), Some((rev, known))) if local.proof() <= known.proof() => {

@@ -1,7 +1,8 @@
-//! Waits until one of the two sides may have changed.
-//! Owns: the inotify watches. Each synced folder has its own watch, so that links are not followed and a folder that
-//! cannot be watched does not affect the others.
-//! Invariant: when the user's watches run out, half of those held here are given back, because other programs need some.
+//! Waits until one of the two sides may have changed, using inotify for the local folder.
+//!
+//! Each synced folder has its own watch, so that links are not followed and a folder that cannot be watched does not
+//! affect the others. When the user's inotify watches run out, half of those held here are released, because other
+//! programs need some too.
 
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
@@ -23,11 +24,12 @@ const SETTLE: Duration = Duration::from_millis(300);
 const SETTLE_MAX: Duration = Duration::from_secs(10);
 /// Interval of scans without any reported change, in case the operating system has missed one.
 const SCAN_INTERVAL: Duration = Duration::from_secs(300);
-/// If not all folders can be watched, the pause between two scans is this many times as long as one, within limits.
+/// If not all folders can be watched, the pause between two scans is this multiple of the last pass's duration, within
+/// the limits below.
 const UNWATCHED_PAUSE_FACTOR: u32 = 20;
 const UNWATCHED_PAUSE_MIN: Duration = Duration::from_secs(3);
 const UNWATCHED_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The same as `fs.inotify.max_user_watches`, except in a container that has a limit of its own.
+/// This file has the same value as `fs.inotify.max_user_watches`, except in a container that has a limit of its own.
 const WATCH_LIMIT: &str = "/proc/sys/user/max_inotify_watches";
 /// Timeout of one long poll for changes in the drive.
 const WAIT_SECONDS: u64 = 60;
@@ -45,7 +47,8 @@ pub struct Watch {
     shortage: Option<Shortage>,
 }
 
-/// The watches have run out. More are tried when the limit has changed, or other programs may have ended.
+/// Records that the inotify watches have run out. Adding more is tried again when the limit has changed, or after a
+/// while, since other programs may have ended.
 struct Shortage {
     watches_max: usize,
     limit: Option<String>,
@@ -131,9 +134,9 @@ impl Watch {
         })
     }
 
-    /// Waits for the next change. `spent` is the duration of the last pass and the minimum delay, so that constant
-    /// changes use at most half of a core. `at_most` limits the wait if there is work left. Returns whether a local
-    /// change has ended the wait.
+    /// Waits for the next change. `spent` is the duration of the last pass, which is also the minimum delay, so that
+    /// constant changes use at most half of a core. `at_most` limits the wait if there is work left. Returns whether a
+    /// local change ended the wait.
     pub async fn next(
         &self,
         client: &DriveClient,

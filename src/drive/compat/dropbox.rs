@@ -1,6 +1,6 @@
-//! The Dropbox API: v2 routes for Dropbox's SDKs and programs based on them (Dropbox, "HTTP documentation"; the sources
-//! of the SDKs).
-//! Owns: the formats of arguments, results and errors. The services do the work.
+//! The Dropbox API: v2 routes for Dropbox's SDKs and the programs based on them (Dropbox, "HTTP documentation"; the
+//! sources of the SDKs). These modules define the formats of arguments, results and errors, and the services do the
+//! work.
 
 mod argument;
 mod batch;

@@ -1,5 +1,4 @@
-//! The Google Drive API: what its clients expect in addition to the native API (Drive v3: files, revisions and
-//! changes).
+//! The Google Drive API (Drive v3: files, revisions and changes), for clients that were written for it.
 
 pub mod argument;
 pub mod changes;

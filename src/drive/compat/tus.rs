@@ -1,7 +1,7 @@
 //! The tus API: resumable uploads for browsers (tus 1.0, with creation, creation-with-upload, creation-defer-length,
-//! expiration, checksum, termination and concatenation), on the same sessions as every other upload.
-//! Owns: the protocol's headers and statuses. Clients take 409 for a wrong offset and retry, so no other error may have
-//! this status.
+//! expiration, checksum, termination and concatenation), on the same sessions as every other upload. These modules
+//! define the protocol's headers and statuses. Clients interpret 409 as a wrong offset and retry, so no other error may
+//! have this status.
 
 mod patch;
 mod reply;

@@ -1,7 +1,8 @@
-//! WebDAV (RFC 4918) on the drive, with the additions that Nextcloud's clients need (docs/files/clients.md).
-//! Owns: the addresses, who gets in, and the form of errors.
-//! Invariant: 404 means that the entry does not exist, and a listing is whole or breaks off: sync clients delete what
-//! they do not find. The one exception is their own DELETE of a team space (`entries`).
+//! WebDAV (RFC 4918) on the drive, with the extensions that Nextcloud's clients need (docs/files/clients.md). This
+//! module defines the addresses, the authentication, and the format of errors.
+//!
+//! Invariant: 404 means that the entry does not exist, and a listing is either complete or breaks off, because sync
+//! clients delete what they do not find. The one exception is their own DELETE of a team space (`entries`).
 
 mod below;
 mod chunks;
@@ -53,7 +54,7 @@ use crate::router::DriveApi;
 
 const METHODS: &str =
     "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK, REPORT, SEARCH";
-/// To store a record that others change at the same time.
+/// The most attempts to store a record that others change at the same time.
 const ATTEMPTS_MAX: usize = 20;
 const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-8");
 
@@ -65,16 +66,16 @@ pub fn router() -> Router<DriveApi> {
         .merge(nextcloud::router())
 }
 
-/// Returns whether a path belongs here, for the access log and metrics.
+/// Returns whether a path belongs to WebDAV, for the access log and metrics.
 pub fn owns(path: &str) -> bool {
     let prefixes = ["/remote.php/", "/ocs/", "/status.php", "/index.php/204", "/index.php/core/", "/index.php/apps/"];
     prefixes.iter().any(|prefix| path.starts_with(prefix))
 }
 
-/// What an address names.
+/// The resource that a WebDAV address names.
 #[derive(Debug, PartialEq)]
 enum Place {
-    /// `base`: the address of the drive's root, without its last slash.
+    /// A file or folder. `base` is the address of the drive's root, without its last slash.
     Entry { base: String, path: TreePath },
     /// An upload in chunks, or one of its files.
     Transfer { transfer: String, file: Option<String> },
@@ -82,11 +83,11 @@ enum Place {
     Trash { names: Vec<String> },
     /// The revisions of a file, or one of them.
     Versions { file: String, version: Option<String> },
-    /// What is moved here is restored.
+    /// The destination of a MOVE that restores its source.
     Restore,
 }
 
-/// A request of an authenticated user, in their own drive or in one share. Paths begin there.
+/// A request of an authenticated user, in their own drive or in one share. Paths are relative to that drive or share.
 #[derive(Clone)]
 struct Asked<'a> {
     drive: &'a DriveService,
@@ -116,7 +117,8 @@ fn abilities() -> Response {
     ([("dav", "1, 2"), ("ms-author-via", "DAV"), ("dasl", "<DAV:basicsearch>"), ("allow", METHODS)]).into_response()
 }
 
-/// The cookie of the web page does not count: no page needs it here.
+/// Authenticates the request by its `Authorization` header. The web page's cookie is not accepted, because no page
+/// needs WebDAV.
 async fn actor(api: &DriveApi, head: &Parts) -> Result<Actor> {
     if !head.headers.contains_key(AUTHORIZATION) {
         return Err(AuthError(AccountError::NoProof).into());
@@ -125,7 +127,7 @@ async fn actor(api: &DriveApi, head: &Parts) -> Result<Actor> {
     Ok(Actor::new(caller.principal, caller.device))
 }
 
-/// Nextcloud's clients show the message to people.
+/// Returns the XML response for an error. Nextcloud's clients show its message to people.
 fn failure(error: DriveError) -> Response {
     access::fails_with(error.code);
     let is_unknown = error.status == StatusCode::UNAUTHORIZED;
@@ -175,7 +177,7 @@ fn precondition_failed(message: &str) -> DriveError {
 }
 
 impl Place {
-    /// `user` is the caller, whose name is in all their addresses.
+    /// Parses an address. `user` is the caller, whose name is in all their addresses.
     fn parse(address: &str, user: &str) -> Result<Self> {
         let decode = |part: &str| percent_decode_str(part).decode_utf8().map(String::from);
         let parts =
@@ -221,7 +223,8 @@ impl<'a> Asked<'a> {
             rule.is_some_and(|rule| ![NameRule::PathTooLong.code(), NameRule::TooDeep.code()].contains(&rule))
         };
         let place = Place::parse(self.head.uri.path(), &self.actor.principal.name).map_err(|error| match method {
-            // Nothing can have such a name. But a path can grow too long by a move of its folder.
+            // No entry can have such a name, so it is not found. But an existing path can grow too long when its folder
+            // is moved.
             "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_of_one_name(&error) => DriveError::not_found(error.message),
             _ => error,
         })?;
@@ -276,7 +279,8 @@ impl<'a> Asked<'a> {
         Self { actor, mount, ..*self }
     }
 
-    /// Follows a path of WebDAV. Returns `None` if it leads neither into the user's own drive nor into a share.
+    /// Resolves a WebDAV path to the drive or share that it is in, and the path there. Returns `None` if it leads
+    /// neither into the user's own drive nor into a share.
     async fn at(&self, path: TreePath) -> Result<Option<(Self, TreePath)>> {
         Ok(match self.mounts.resolve(&path).await? {
             Spot::Own => Some((self.within(None), path)),
@@ -312,10 +316,10 @@ impl<'a> Asked<'a> {
         self.entry(path).await?.ok_or_else(|| DriveError::not_found("there is no such file or folder"))
     }
 
-    /// Unlike the other protocols, WebDAV makes no missing folders.
+    /// Fails unless the parent folder exists. Unlike the other protocols, WebDAV does not create missing folders.
     async fn check_parent(&self, path: &TreePath) -> Result<()> {
         let parent = path[..path.len().saturating_sub(1)].to_vec();
-        // The folder of temporary files is made with the first one.
+        // The folder for temporary files is created together with the first such file.
         let is_top = parent.len() <= usize::from(self.is_in(MountKind::Drafts));
         match is_top || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
             true => Ok(()),
@@ -354,12 +358,13 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// Returns the seconds of If-Unmodified-Since. It does not count beside If-Match, or if it is no date (RFC 9110 §13.1.4).
+    /// Returns the time of If-Unmodified-Since in seconds. The header is ignored if If-Match is present, or if it is
+    /// not a valid date (RFC 9110 §13.1.4).
     fn unmodified_since(&self) -> Option<u64> {
         self.header("if-unmodified-since").filter(|_| self.header("if-match").is_none()).and_then(parse_http_date)
     }
 
-    /// `modified_ms` is the time that clients are told.
+    /// Checks If-Unmodified-Since. `modified_ms` is the modification time that clients see.
     fn check_unmodified(&self, modified_ms: u64) -> Result<()> {
         match self.unmodified_since().is_none_or(|since| modified_ms / 1000 <= since) {
             true => Ok(()),
@@ -367,7 +372,7 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// Checks If-Match, If-None-Match and If-Unmodified-Since against what is there.
+    /// Checks If-Match, If-None-Match and If-Unmodified-Since against the existing entry, if any.
     fn check_tags(&self, standing: Option<&Entry>) -> Result<()> {
         standing.map_or(Ok(()), |entry| self.check_unmodified(properties::modified_ms(entry)))?;
         let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::is_among(entry, tags));

@@ -1,5 +1,6 @@
-//! WOPI: the calls with which Collabora Online and OnlyOffice read and save a file (docs/files/office.md).
-//! Owns: their formats, and how a revision is named to editors. Does not own: where a save goes (`drive::edits`).
+//! WOPI: the calls with which Collabora Online and OnlyOffice read and save a file (docs/files/office.md). This module
+//! defines their formats, and how a revision is identified to editors. `drive::edits` decides where a save goes.
+//!
 //! Invariant: every call checks the token, the sign-in behind it, and the user's access to the file.
 
 pub mod editor;
@@ -37,10 +38,11 @@ use crate::router::DriveApi;
 use crate::{request, text_form};
 
 const FILES: &str = "/files/wopi/files";
-/// For the history of a file, and the names of conflicted copies.
+/// The device name in a file's history and in the names of conflicted copies.
 const DEVICE: &str = "office";
 const ITEM_VERSION: HeaderName = HeaderName::from_static("x-wopi-itemversion");
-/// OnlyOffice and older releases of Collabora send the second one.
+/// The headers with the time of the revision that the editor has seen. OnlyOffice and older releases of Collabora send
+/// the second one.
 const TIMESTAMPS: [&str; 2] = ["x-cool-wopi-timestamp", "x-lool-wopi-timestamp"];
 /// With this code, Collabora tells its users that the file was changed elsewhere.
 const DOCUMENT_CHANGED: u32 = 1010;
@@ -53,7 +55,7 @@ pub fn router() -> Router<DriveApi> {
         .route(&format!("{FILES}/{{id}}/contents"), get(get_file).merge(post(put_file)))
 }
 
-/// The file of a token, as it is now.
+/// The current state of the file that a token is for.
 struct Opened {
     user: Principal,
     actor: Actor,
@@ -92,7 +94,8 @@ impl FromRequestParts<DriveApi> for Opened {
     }
 }
 
-/// Editors know revisions by their times only. The microseconds tell those of one millisecond apart.
+/// Returns the timestamp by which editors identify a revision. Its microseconds come from the revision number, to
+/// distinguish revisions of the same millisecond.
 fn timestamp(revision: &RevisionRecord) -> String {
     format!("{}{:03}Z", text_form::time(revision.modified_ms).trim_end_matches('Z'), revision.rev % 1000)
 }

@@ -34,7 +34,7 @@ pub struct ListActivity {
 #[derive(Serialize, ToSchema)]
 pub struct ActivityJson {
     events: Vec<EventJson>,
-    /// `null` on the last page. Others may be empty.
+    /// `null` on the last page. Earlier pages may be empty.
     cursor: Option<String>,
 }
 
@@ -120,7 +120,7 @@ pub struct ListStarred {
 #[derive(Serialize, ToSchema)]
 pub struct StarredJson {
     entries: Vec<EntryJson>,
-    /// `null` on the last page. Others may be empty.
+    /// `null` on the last page. Earlier pages may be empty.
     cursor: Option<String>,
 }
 
@@ -140,7 +140,7 @@ pub async fn list_starred(
     Ok(Json(StarredJson { entries, cursor: next.map(|entry| entry.0.to_string()) }))
 }
 
-/// These cursors need no seal: any number leads only to what the caller may see.
+/// Parses a cursor. These cursors need no seal, because any number leads only to what the caller may see.
 fn number(cursor: Option<String>) -> Result<Option<u64>> {
     Ok(cursor.map(|text| text.parse().map_err(|_| Error::CursorReset)).transpose()?)
 }

@@ -21,7 +21,7 @@ const PAGE_COMMENTS_MAX: usize = 200;
 
 #[derive(Serialize, ToSchema)]
 struct CommentJson {
-    /// Identifies it among the comments of its file.
+    /// Identifies the comment among the comments of its file.
     comment: String,
     /// `null` if the user was deleted.
     author: Option<String>,

@@ -1,8 +1,9 @@
-//! `POST` and `GET /files/download`: the contents of a file, or of one of its revisions.
-//! `/files/download_zip`: a folder with everything below it, or chosen entries of it, as one ZIP archive.
-//! Invariants: a file cannot act as one of our pages in a browser: its type is not guessed, and its scripts are
-//! sandboxed. Browsers must revalidate a cached copy before showing it: meanwhile the path may have another file, and
-//! the browser another user.
+//! `POST` and `GET /files/download` send the contents of a file, or of one of its revisions. `/files/download_zip`
+//! sends a folder with everything below it, or chosen entries of it, as one ZIP archive.
+//!
+//! Invariants: a file cannot act as one of our pages in a browser, because its type is not sniffed and its scripts are
+//! sandboxed. Browsers must revalidate a cached copy before showing it, because by then the path may have another file,
+//! and the browser another user.
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -38,7 +39,7 @@ use crate::router::DriveApi;
 use crate::{file_metadata, zip_stream};
 
 pub const ENTRY: HeaderName = HeaderName::from_static("onggi-entry");
-/// Only the browser may cache it, and must revalidate it before each use.
+/// The `Cache-Control` of downloads: only the browser may cache them, and it must revalidate them before each use.
 pub const ASK_AGAIN: HeaderValue = HeaderValue::from_static("private, no-cache");
 
 #[derive(Debug, Default, Deserialize, IntoParams, ToSchema)]
@@ -110,7 +111,8 @@ async fn send(api: &DriveApi, actor: &Actor, asked: &DownloadRequest, headers: &
     Err(Error::Vanished.into())
 }
 
-/// The response with status, range and contents, and with headers for caches and browsers. All APIs use it.
+/// Returns the response for a download, with status, range and contents, and with headers for caches and browsers. All
+/// APIs use it.
 pub async fn answer(
     drive: &DriveService,
     file: &StoredFile,
@@ -214,7 +216,8 @@ fn name(file: &StoredFile) -> &str {
     file.entry.path.rsplit('/').next().unwrap_or_default()
 }
 
-/// `kind`: `inline` or `attachment`. RFC 8187 allows more characters in `filename*` than are left unescaped here.
+/// Returns a `Content-Disposition` value. `kind` is `inline` or `attachment`. The name is escaped more than RFC 8187
+/// requires for `filename*`.
 pub fn disposition(kind: &str, name: &str) -> String {
     format!("{kind}; filename*=UTF-8''{}", percent::segment(name))
 }
@@ -225,15 +228,16 @@ pub fn insert(headers: &mut HeaderMap, name: HeaderName, value: String) {
     }
 }
 
-/// Identifies the entry, its revision and its contents. Every tree numbers entries and revisions from the start, and
-/// the next user of a browser has another tree.
+/// Returns an ETag that identifies the entry, its revision and its contents. The contents are needed because every tree
+/// numbers its entries and revisions from the start, and the next user of a browser has another tree.
 fn etag(file: &StoredFile) -> String {
     let StoredFile { entry, revision, .. } = file;
     format!("\"{}-{}\"", VersionId::of_revision(revision.rev, entry.record.id), bare(&revision.etag))
 }
 
-/// RFC 9110 §13.2.2: if there is a condition on the tag, the date is ignored. The date must match exactly: a file that
-/// was moved here may be older than the one that was here before.
+/// Returns whether the client's cached copy is current. If there is a condition on the ETag, the date is ignored (RFC
+/// 9110 §13.2.2). The date must match exactly, because a file that was moved here may be older than the one that was
+/// here before.
 fn is_known(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
     if let Some(tags) = request::text(headers, IF_NONE_MATCH.as_str()) {
         return tags.split(',').any(|tag| {
@@ -245,13 +249,13 @@ fn is_known(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
     since.is_some_and(|since| file.revision.modified_ms / 1000 == since)
 }
 
-/// The range applies without `If-Range`, or if that has the tag of this revision. A date never matches: all files of a
-/// copied folder have the same one (RFC 9110 §13.1.5 requires a strong validator).
+/// Returns whether the range applies: if there is no `If-Range`, or it has this revision's ETag. A date never matches,
+/// because all files of a copied folder have the same date (RFC 9110 §13.1.5 requires a strong validator).
 fn if_range_holds(headers: &HeaderMap, ours: &str) -> bool {
     request::text(headers, IF_RANGE.as_str()).is_none_or(|tag| tag == ours)
 }
 
-/// The root folder has no name of its own.
+/// The archive's name for the root folder, which has no name of its own.
 const ROOT_NAME: &str = "Drive";
 const CHOSEN_MAX: usize = 10_000;
 
@@ -273,7 +277,7 @@ pub struct Chosen {
 }
 
 impl Chosen {
-    /// In a query, the parameter is repeated for each entry.
+    /// Parses the query, in which the parameter `only` is repeated for each entry.
     pub fn of_query(uri: &Uri) -> Result<Self> {
         let pairs: Vec<(String, String)> = request::query(uri)?;
         Ok(Self { only: pairs.into_iter().filter(|(name, _)| name == "only").map(|(_, path)| path).collect() })
@@ -336,7 +340,7 @@ async fn send_zip(api: &DriveApi, actor: &Actor, asked: &ZipRequest) -> Result<R
     Ok(response)
 }
 
-/// The response, for all APIs. `actor`: the user in whose name the files are read.
+/// Returns the ZIP response for a folder. All APIs use it. `actor` is the user in whose name the files are read.
 pub async fn zip_response(api: &DriveApi, actor: &Actor, folder: WholeFolder) -> Result<Response> {
     let name = folder.entry.path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or(ROOT_NAME).to_owned();
     // This takes a while for a hundred thousand names.

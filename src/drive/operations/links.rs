@@ -216,7 +216,7 @@ impl From<LinkRole> for Role {
     }
 }
 
-/// `None` if the master key under which the link was created is lost.
+/// Returns a link's URL, or `None` if the master key under which the link was created is lost.
 pub fn url(shared: &Shared, origin: &str) -> Option<String> {
     shared.token.as_ref().map(|token| format!("{origin}/s/{}", token.expose()))
 }

@@ -167,16 +167,16 @@ fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> PageJson {
     }
 }
 
-// `GET /files/events`: server-sent events, with a `change` whenever there are changes after the cursor.
-// Owns: that a slow client gets one event for many changes, and that the stream ends when the client's credentials do.
+// `GET /files/events`: server-sent events, with a `change` whenever there are changes after the cursor. A slow client
+// gets one event for many changes, and the stream ends when the client's credentials do.
 
-/// Proxies and phones close connections that are silent for longer.
+/// The interval between keep-alive comments. Proxies and phones close connections that are silent for longer.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(25);
 
 /// How often credentials are checked, so that events stop soon after they become invalid.
 const PROOF_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The client then reconnects, so that connections stay balanced over the nodes.
+/// The longest duration of a stream. The client then reconnects, so that connections stay balanced over the nodes.
 const STREAM_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Deserialize, IntoParams)]
@@ -212,7 +212,7 @@ pub async fn events(
 
 struct Watching {
     api: DriveApi,
-    /// Has the credentials of the caller.
+    /// The request's head, which has the caller's credentials.
     head: Parts,
     actor: Actor,
     position: Position,
@@ -230,7 +230,8 @@ fn stream(watching: Watching) -> impl Stream<Item = std::result::Result<Bytes, I
 }
 
 impl Watching {
-    /// `None` after the time limit or an error. The client then connects again, and receives the error.
+    /// Returns the next event or comment, or `None` after the time limit or an error. The client then connects again,
+    /// and receives the error.
     async fn next(&mut self) -> Option<String> {
         while Instant::now() < self.end {
             let has_changed = self.api.drive().wait_within(&self.actor, &self.position, PROOF_INTERVAL).await.ok()?;

@@ -1,5 +1,7 @@
-//! `uploadType=presigned`: the parts of a file go to S3 by presigned URLs, in any order and in parallel.
-//! Owns: the division into parts, and the text that represents the upload: the client keeps it, and there is no record.
+//! `uploadType=presigned`: the parts of a file go to S3 by presigned URLs, in any order and in parallel. This module
+//! divides the file into parts, and encodes the upload as a text that the client keeps; there is no record of that
+//! text.
+//!
 //! Invariant: a URL can only be used to upload its own part.
 
 use std::time::Duration;
@@ -23,14 +25,14 @@ use crate::request::{self, OwnDrive};
 use crate::router::DriveApi;
 
 const MIB: u64 = 1 << 20;
-/// Default, unless the file would have too many parts.
+/// The default size of a part, unless the file would have too many parts.
 const PART_BYTES: u64 = 16 * MIB;
-/// Amazon S3's limits.
+/// The smallest part, as in Amazon S3. `PART_BYTES_MAX` is also Amazon's limit.
 const PART_BYTES_MIN: u64 = 5 * MIB;
 const PART_BYTES_MAX: u64 = 5 << 30;
-/// After this time, the client requests new URLs for the missing parts.
+/// The lifetime of a presigned URL. After that, the client requests new URLs for the missing parts.
 const ADDRESS_LIFE: Duration = Duration::from_secs(6 * 60 * 60);
-/// URLs in one response.
+/// The most URLs in one response.
 const PAGE_PARTS: usize = 1000;
 
 #[derive(Deserialize, ToSchema)]
@@ -187,7 +189,7 @@ impl Upload {
         UploadId::parse(&self.upload).ok_or_else(|| DriveError::not_found("there is no such upload"))
     }
 
-    /// At least one, because an empty file has one empty part.
+    /// Returns the number of parts. It is at least one, because an empty file has one empty part.
     fn parts(&self) -> u16 {
         u16::try_from(self.size.div_ceil(self.part_size)).unwrap_or(PARTS_MAX).max(1)
     }

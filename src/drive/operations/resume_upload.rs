@@ -1,7 +1,6 @@
 //! `PUT /files/upload/{session}`: receives the next piece of an upload, or reports its progress (Google, "Perform a
-//! resumable upload").
-//! Owns: whether a request is a piece, a query or the end. Until the upload is complete, the response is 308 with the
-//! stored range.
+//! resumable upload"). This module decides whether a request is a piece, a query or the end. Until the upload is
+//! complete, the response is 308 with the stored range.
 
 use std::ops::RangeInclusive;
 
@@ -119,8 +118,8 @@ pub async fn resume(api: &DriveApi, actor: &Actor, session: Session, request: Re
     finish_if_whole(api, actor, session, total).await
 }
 
-/// Stores bytes at `range` of the file. Returns the updated session and the end of the bytes, which may be unknown
-/// before.
+/// Stores bytes at `range` of the file. Returns the updated session and the offset at which the bytes ended, which may
+/// not be known in advance.
 pub async fn append(
     api: &DriveApi,
     actor: &Actor,
@@ -135,7 +134,7 @@ pub async fn append(
     // Without a Content-Length, the end of the range is unknown.
     let bytes = Some(after - range.start()).filter(|_| after < u64::MAX);
     let end = match api.drive().append(actor, &session, Piece::new(*range.start(), bytes, pieces)).await {
-        // Another request brought the last missing piece, so this one is stored, too.
+        // Another request brought the last missing piece, so this piece is already stored.
         Err(Error::Refused(Refusal::SessionClosed)) if session.record.kind == SessionKind::Concurrent => after,
         Err(error) => return Err(error.into()),
         Ok(Appended { broke_off: Some(error), .. }) => return Err(error.into()),
@@ -145,7 +144,7 @@ pub async fn append(
     Ok((Session { record, ..session }, end))
 }
 
-/// Parallel pieces must begin and end where the blocks of the content hash do.
+/// Checks that a parallel piece begins and ends at block boundaries of the content hash, or at the end of the file.
 fn check_cut(session: &Session, range: &RangeInclusive<u64>) -> Result<()> {
     let is_cut = |at: u64| at.is_multiple_of(BLOCK_BYTES) || Some(at) == session.record.bytes;
     let is_within = session.record.bytes.is_some_and(|bytes| *range.end() < bytes);
@@ -157,7 +156,7 @@ fn check_cut(session: &Session, range: &RangeInclusive<u64>) -> Result<()> {
     }
 }
 
-/// Without a Content-Range the body is the whole file.
+/// Parses the `Content-Range`. Without one, the body is the whole file.
 fn upload_range(headers: &HeaderMap) -> Result<UploadRange> {
     match request::text(headers, CONTENT_RANGE.as_str()) {
         Some(text) => UploadRange::parse(text)
@@ -211,9 +210,8 @@ pub fn parse(session: &str) -> Result<UploadId> {
     UploadId::parse(session).ok_or_else(gone)
 }
 
-// `POST /files/upload/{session}/copy`: appends bytes of a stored revision to an upload, so that the client does not
-// send them again.
-// Owns: what may be copied. The bytes are stored again (docs/files/api.md).
+// `POST /files/upload/{session}/copy`: appends bytes of a stored revision to an upload, so that the client need not
+// send them again. The bytes are stored again (docs/files/api.md).
 
 /// Limit per request, so that the response comes before the client gives up.
 const RANGE_BYTES_MAX: u64 = 256 << 20;

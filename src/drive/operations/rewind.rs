@@ -84,7 +84,8 @@ pub async fn rewind(
     }))
 }
 
-/// The cursor is not sealed: it applies only to the caller's own tree, and any position leads to the same result.
+/// Encodes a position as a cursor. It is not sealed, because it applies only to the caller's own tree, and any position
+/// leads to the same result.
 fn text(position: RewindPosition) -> String {
     let (stage, at, until) = match position.cursor {
         None => (0, 0, 0),
@@ -118,7 +119,7 @@ fn number(stage: RewindStage) -> u64 {
     }
 }
 
-// Mass deletion: a device that deleted most of a drive is held, until the owner allows its deletions or undoes them.
+// Mass deletion: a device that deleted most of a drive is held until the owner allows its deletions or undoes them.
 
 /// A device whose deletions are refused (409 `mass_delete_held`).
 #[derive(Serialize, ToSchema)]

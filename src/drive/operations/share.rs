@@ -39,7 +39,7 @@ const PAGE_ENTRIES: usize = 1000;
 /// A visitor who has access to the link.
 pub struct AuthorizedLink(LinkAccess);
 
-/// The beginning of the path.
+/// The parameter at the beginning of a link's path.
 #[derive(Deserialize)]
 struct Address {
     token: String,
@@ -299,7 +299,7 @@ pub struct Contents {
 }
 
 impl SharedEntryJson {
-    /// `path`: as the visitor sees it.
+    /// Converts an entry. `path` is its path as the visitor sees it.
     pub fn new(entry: &Entry, path: String) -> Self {
         match &entry.record.kind {
             EntryKind::Folder(folder) => {
@@ -327,7 +327,7 @@ impl SharedEntryJson {
         }
     }
 
-    /// A folder without its contents. Changes inside it are not revealed, either.
+    /// Returns a folder without its contents. Changes inside it are not revealed either.
     pub fn closed(entry: &Entry) -> Self {
         Self::folder(entry, String::new(), None)
     }

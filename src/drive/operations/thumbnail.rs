@@ -100,7 +100,7 @@ async fn answer(api: &DriveApi, actor: &Actor, file: &StoredFile, uri: &Uri, hea
     of_edge(api, actor, file, edge, headers).await
 }
 
-/// `edge` is the length of the longer side, at most.
+/// Returns the response with a file's thumbnail. `edge` is the maximum length of its longer side.
 pub async fn of_edge(
     api: &DriveApi,
     actor: &Actor,

@@ -130,7 +130,7 @@ pub fn media(head: &Parts, body: Body) -> Sent {
     }
 }
 
-/// The JSON document, and the file after it.
+/// Reads a multipart body, and returns the JSON document and the file after it.
 pub async fn related(head: &Parts, body: Body) -> Result<(Bytes, Sent)> {
     let boundary = request::content_type(&head.headers)
         .and_then(multipart::boundary)
@@ -141,7 +141,8 @@ pub async fn related(head: &Parts, body: Body) -> Result<(Bytes, Sent)> {
     Ok((parts.document, Sent { media_type: parts.file_type, bytes: None, pieces: parts.file }))
 }
 
-/// `revises`: the file that gets new contents, even if it is moved before they are stored.
+/// Stores a file that arrives in one request. `revises` is the file that gets new contents, even if it is moved before
+/// they are stored.
 pub async fn store(
     api: &DriveApi,
     actor: &Actor,
@@ -162,7 +163,8 @@ pub struct Sessions<'a> {
     pub revises: Option<Revised>,
 }
 
-/// Google's protocol: the status is always 200, with the address of the session in `Location`.
+/// Begins an upload session. As in Google's protocol, the status is always 200, with the address of the session in
+/// `Location`.
 pub async fn begin(
     api: &DriveApi,
     actor: &Actor,

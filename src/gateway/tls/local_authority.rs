@@ -1,6 +1,6 @@
-//! Local authority: the certificate authority of a node without a configured certificate.
-//! Owns: `<data-dir>/tls`: the authority's certificate, which clients trust, and its private key, which never leaves
-//! the machine. Each of its disks has a copy.
+//! The certificate authority of a node without a configured certificate. `<data-dir>/tls` holds the authority's
+//! certificate, which clients trust, and its private key, which never leaves the machine. Each disk of the machine has
+//! a copy.
 //! Invariant: an authority is created only if no disk has one. The certificates that it issues exist in memory only.
 
 use std::fs;
@@ -21,7 +21,8 @@ use time::{Duration, OffsetDateTime};
 use crate::tls::validity_of;
 
 const AUTHORITY_DAYS: i64 = 10 * 365;
-/// Short, because these certificates cannot be revoked. A new one is issued every day.
+/// The lifetime of an issued certificate. It is short, because these certificates cannot be revoked. A new one is
+/// issued every day.
 const CERTIFICATE_DAYS: i64 = 30;
 
 pub struct LocalAuthority {
@@ -45,7 +46,8 @@ pub fn is_authority_key(pem: &str) -> bool {
     KeyPair::from_pem(pem).is_ok()
 }
 
-/// A certificate with a flipped bit can often be parsed, but no client would trust it.
+/// Returns whether `key` has signed the certificate. A certificate with a flipped bit can often be parsed, but no
+/// client would trust it.
 fn is_signed_by(certificate: &[u8], key: &KeyPair) -> bool {
     let parts = yasna::parse_der(certificate, |reader| {
         reader.read_sequence(|parts| {
@@ -82,7 +84,8 @@ impl LocalAuthority {
         key.map(|key| Self::with_key(data_dir, key)).transpose()
     }
 
-    /// Fails, and says why, if the disk has an authority that cannot be read.
+    /// Creates an authority on a disk, or opens the one that is there. Fails, and says why, if the disk has an
+    /// authority that cannot be read.
     fn create(data_dir: &Path) -> Result<Self> {
         if let Some(authority) = Self::open(data_dir)? {
             return Ok(authority);
@@ -133,8 +136,8 @@ impl LocalAuthority {
 }
 
 impl AuthorityFiles {
-    /// Stores the authority on a disk that has none, or another one from a start without the other disks. One that is
-    /// damaged is left to `mend`.
+    /// Stores the authority on a disk that has none, or that has a different one from a start without the other disks.
+    /// A damaged authority is left to `mend`.
     pub fn keep(&self, data_dir: &Path) -> Result<()> {
         match LocalAuthority::open(data_dir) {
             Ok(there) if there.as_ref().is_none_or(|there| there.files != *self) => self.write(data_dir),
@@ -142,7 +145,7 @@ impl AuthorityFiles {
         }
     }
 
-    /// Replaces an authority that is damaged, and returns whether it did. The intact key of another one is left alone,
+    /// Replaces a damaged authority, and returns whether it did. The intact key of a different authority is left alone,
     /// because that may be the one that clients trust.
     pub fn mend(&self, data_dir: &Path) -> Result<bool> {
         let Err(error) = LocalAuthority::open(data_dir) else { return Ok(false) };
@@ -170,7 +173,8 @@ fn intact_key(data_dir: &Path) -> Option<String> {
     private_file::read(&key_path(data_dir)).ok()?.filter(|key| is_authority_key(key))
 }
 
-/// Deterministic for a key, so that the issuer can be rebuilt from the key alone.
+/// Returns the parameters of the authority's certificate. Its name depends only on the key, so that the issuer can be
+/// rebuilt from the key alone.
 fn authority_params(key: &KeyPair) -> CertificateParams {
     let fingerprint = hex::encode(&Sha256::digest(key.public_key_raw())[..4]);
     let mut params = CertificateParams::default();
@@ -184,13 +188,14 @@ fn authority_params(key: &KeyPair) -> CertificateParams {
     params
 }
 
-/// Before the first release, so that an authority is valid whatever the clock showed when it was created.
+/// Returns the start of the authority's validity. It is before the first release, so that an authority is valid
+/// whatever the clock showed when it was created.
 fn authority_begin() -> OffsetDateTime {
     rcgen::date_time_ymd(2025, 1, 1)
 }
 
-/// Whether the certificate has ended, or an earlier release dated it in the future. It is then signed again with the
-/// same name and key, so clients that trust it go on doing so.
+/// Returns whether the certificate has expired, or an earlier release dated it in the future. It is then signed again
+/// with the same name and key, so clients that trust it go on doing so.
 fn is_out_of_date(path: &Path) -> bool {
     let certificate: Option<CertificateDer<'_>> = PemObject::from_pem_file(path).ok();
     let now = OffsetDateTime::now_utc().max(authority_begin());

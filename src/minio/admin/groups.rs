@@ -1,5 +1,6 @@
-//! `mc admin group`. A group is an IAM group.
-//! Invariant: a disabled group has no policy attached. Its tags remember those that it gets back.
+//! `mc admin group`. A MinIO group is an IAM group.
+//!
+//! Invariant: a disabled group has no policy attached. Its tags list the policies that it gets back when it is enabled.
 
 use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamUserRecord, MANAGED_POLICY};
@@ -42,7 +43,8 @@ impl Call<'_> {
         found.ok_or_else(|| Fault::missing("XMinioAdminNoSuchGroup", "group"))
     }
 
-    /// Adding creates the group. Removing nobody deletes it.
+    /// Adds or removes members. Adding creates the group if necessary, and removing an empty list of members deletes
+    /// it.
     pub(super) async fn update_group(&self) -> Result<Reply> {
         let Members { group, members, is_remove } = parse(&self.body)?;
         self.caller.require(if is_remove { "RemoveUserFromGroup" } else { "AddUserToGroup" })?;
@@ -68,7 +70,8 @@ impl Call<'_> {
         done()
     }
 
-    /// The tags come first and go last, so that repeating an interrupted call loses no policy.
+    /// Enables or disables a group. The tags are set first and removed last, so that repeating an interrupted call
+    /// loses no policy.
     pub(super) async fn set_group_status(&self) -> Result<Reply> {
         let is_enabled = Self::is_enabled(self.parameter("status")?)?;
         self.caller.require(if is_enabled { "EnableGroup" } else { "DisableGroup" })?;

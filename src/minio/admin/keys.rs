@@ -1,5 +1,6 @@
-//! `mc admin accesskey` and `mc admin user svcacct`. A service account is an access key of an IAM user or of the
-//! account's owner, other than the one with which they sign in.
+//! `mc admin accesskey` and `mc admin user svcacct`. A service account is any access key of an IAM user or of the
+//! account's owner, except the key with which they sign in.
+//!
 //! Invariant: only a key with all rights manages the owner's keys.
 
 use std::time::SystemTime;
@@ -19,10 +20,10 @@ use crate::admin::{Call, PAGE, chosen, existing};
 use crate::fault::{Fault, Result};
 use crate::policy;
 
-/// Stands between the name and the description, which are stored as one text.
+/// Separates the name from the description, which are stored as one string.
 const SEPARATOR: &str = ": ";
 
-/// The fields of a new key, or those that change.
+/// The fields of a new key, or the fields of an existing key that change.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Fields {
@@ -42,10 +43,10 @@ struct Fields {
     status: String,
 }
 
-/// A service account, without its secret.
+/// The properties of a service account, without its secret.
 #[derive(Clone, Default, PartialEq)]
 struct Terms {
-    /// `None`: the account's owner.
+    /// The IAM user that the key belongs to, or `None` for the account's owner.
     user: Option<String>,
     policy: Option<String>,
     name: String,
@@ -71,7 +72,8 @@ impl Terms {
         }
     }
 
-    /// A policy that has nothing, not even a version, and a date of 1970, remove the limit.
+    /// Applies the given fields. An entirely empty policy, without even a version, removes the policy, and a date of
+    /// 1970 removes the expiry.
     fn with(mut self, fields: &Fields) -> Result<Self> {
         let document = match &fields.policy {
             Value::String(text) if text.is_empty() => Value::Null,
@@ -103,7 +105,7 @@ impl Terms {
     }
 
     fn text(&self) -> String {
-        // That text alone marks the key with which root signs in.
+        // The description `ROOT_KEY` without a separator is reserved for the key with which root signs in.
         match self.description.is_empty() && self.name != ROOT_KEY {
             true => self.name.clone(),
             false => [&self.name, SEPARATOR, &self.description].concat(),
@@ -125,7 +127,7 @@ fn is_service_account(key: &AccessKeyRecord, user: Option<&str>) -> bool {
 }
 
 impl Call<'_> {
-    /// `user` is `None` for the account's owner, as in the next functions.
+    /// Returns all keys of a user. `user` is `None` for the account's owner, here and in the following functions.
     pub(super) async fn keys_of(&self, user: Option<&str>) -> Result<Vec<AccessKeyRecord>> {
         let mut keys: Vec<AccessKeyRecord> = Vec::new();
         loop {
@@ -147,7 +149,8 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the user that a request names. No name stands for the caller.
+    /// Returns the user that a request names, after checking the permission for `action`. An empty name means the
+    /// caller.
     async fn target(&self, name: &str, action: &str) -> Result<Option<String>> {
         // An IAM user may have the owner's name, and must not get a key with the owner's rights.
         let is_owner = (name == self.owner() || name == self.caller.principal.name) && self.find(name).await?.is_none();
@@ -189,7 +192,7 @@ impl Call<'_> {
         let made = KeyPair::generate();
         let or = |given: String, made: &str| if given.is_empty() { made.to_owned() } else { given };
         let pair = chosen(or(fields.access_key, &made.access_key), or(fields.secret_key, made.secret.expose()))?;
-        // A key with the name of a user would be taken for that user's own.
+        // A key with the name of a user would be mistaken for that user's own key.
         let is_taken = existing(self.identity.access_key(&pair.access_key).await)?.is_some();
         if is_taken || self.find(&pair.access_key).await?.is_some() {
             return Err(Fault::refused("XMinioIAMServiceAccountNotAllowed", "The access key is in use"));
@@ -270,7 +273,7 @@ impl Call<'_> {
         self.sealed_reply(&json!({"accounts": self.service_accounts(user.as_deref()).await?})).await
     }
 
-    /// Temporary credentials are not stored, so they cannot be listed.
+    /// Lists the service accounts of several users. Temporary credentials are not stored, so they cannot be listed.
     pub(super) async fn list_keys_of_users(&self) -> Result<Reply> {
         if self.query.get("listType") == Some("sts-only") {
             return Err(Fault::not_implemented("Listing temporary credentials"));

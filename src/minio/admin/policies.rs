@@ -1,4 +1,4 @@
-//! `mc admin policy`. A policy is a managed policy. A built-in one is stored when it is first attached.
+//! `mc admin policy`. A MinIO policy is a managed IAM policy. A built-in policy is stored when it is first attached.
 
 use std::time::SystemTime;
 
@@ -54,7 +54,7 @@ impl Call<'_> {
         self.ensure(stored_name(name)?, IamKind::ManagedPolicy { version: first.name.clone() }, vec![first]).await
     }
 
-    /// Keeps only the version that counts.
+    /// Deletes all versions of a policy except the default version.
     async fn prune(&self, policy: &IamUserRecord) -> Result<()> {
         let IamKind::ManagedPolicy { version } = &policy.kind else { return Ok(()) };
         for old in policy.policies.iter().filter(|old| old.name != *version) {
@@ -90,7 +90,7 @@ impl Call<'_> {
         done()
     }
 
-    /// Returns the document, and when the policy was made.
+    /// Returns the policy's document in MinIO's form, and its creation time.
     async fn shown_policy(&self, name: &str) -> Result<(Value, u64)> {
         match self.find(&stored_name(name)?).await? {
             Some(found) => Ok((policy::shown(document(&found)), found.created_ms)),
@@ -122,7 +122,8 @@ impl Call<'_> {
         Ok(json_reply(&policies.into()))
     }
 
-    /// Returns the stored names. Fails unless all exist.
+    /// Returns the stored names of the policies, and stores built-in policies if necessary. Fails unless all of them
+    /// exist.
     async fn attachable(&self, names: &[String]) -> Result<Vec<String>> {
         let mut stored = Vec::new();
         for name in names {
@@ -169,7 +170,8 @@ impl Call<'_> {
         self.sealed_reply(&json!({field: changed, "updatedAt": now()})).await
     }
 
-    /// Replaces all policies. The new ones come first, because one of them may deny something.
+    /// Replaces all policies of a user or group. The new policies are attached first, because one of them may deny
+    /// something.
     pub(super) async fn set_policies(&self) -> Result<Reply> {
         self.caller.require("AttachUserOrGroupPolicy")?;
         let name = self.parameter("userOrGroup")?;

@@ -54,7 +54,7 @@ impl Call<'_> {
     }
 }
 
-/// All disks count as one erasure set of one pool.
+/// Builds the response of `mc admin info`. All disks are reported as one erasure set of one pool.
 fn info(survey: &Survey) -> Value {
     let state = |is_up: bool| if is_up { "online" } else { "offline" };
     let network: Map<String, Value> = survey

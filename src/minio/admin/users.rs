@@ -1,4 +1,5 @@
-//! `mc admin user`. A user is an IAM user, with an access key of the same name.
+//! `mc admin user`. A MinIO user is an IAM user with an access key of the same name.
+//!
 //! Invariant: a disabled user has a policy that denies everything, which also stops its other keys and its sessions.
 
 use onggi_base::http::timestamp::iso_8601;
@@ -27,7 +28,7 @@ impl Call<'_> {
         self.find(check_name(name)?).await?.ok_or_else(|| Fault::missing("XMinioAdminNoSuchUser", "user"))
     }
 
-    /// Returns the key with the user's name. Fails if it is somebody else's.
+    /// Returns the access key that has the user's name. Fails if that key belongs to somebody else.
     async fn own_key(&self, user: &str) -> Result<Option<KeyEntry>> {
         let rights = Some(KeyRights::IamUser(user.to_owned()));
         match existing(self.identity.access_key(user).await)? {
@@ -38,7 +39,7 @@ impl Call<'_> {
         }
     }
 
-    /// Also changes the secret of a user that exists.
+    /// Creates a user, or changes the secret of an existing user.
     pub(super) async fn add_user(&self) -> Result<Reply> {
         let name = check_name(self.parameter("accessKey")?)?;
         self.caller.require_unless_self(name, "CreateUser")?;
@@ -79,7 +80,8 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// The keys go first, so that an interruption leaves no key without a policy that denied something.
+    /// Deletes a user. The keys are deleted first, so that an interruption cannot leave a key without a policy that
+    /// denied it something.
     pub(super) async fn remove_user(&self) -> Result<Reply> {
         self.caller.require("DeleteUser")?;
         let user = self.user(self.parameter("accessKey")?).await?;
@@ -111,7 +113,7 @@ impl Call<'_> {
         self.caller.require("ListUsers")?;
         let mut users = Map::new();
         for listed in self.all("").await? {
-            // Lists leave out the policies.
+            // Each user is read again, because listings leave out the policies.
             users.extend(self.find(&listed.name).await?.map(|user| (listed.name, described(&user))));
         }
         self.sealed_reply(&users.into()).await

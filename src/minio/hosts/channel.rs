@@ -1,6 +1,11 @@
-//! Questions and answers between the hosts of a list, on the S3 port, which may speak plain HTTP.
-//! Format: a nonce and AES-256-GCM of JSON, in hex, with a key from the root credentials.
-//! Invariant: a question opens only at the host that it was meant for, and an answer only for its question.
+//! Requests and responses between the hosts of a list. They use the S3 port, which may speak plain HTTP, so they are
+//! encrypted.
+//!
+//! A message is a nonce followed by JSON encrypted with AES-256-GCM, in hex. The key is derived from the root
+//! credentials.
+//!
+//! Invariant: a request can be decrypted only by the host that it was meant for, and a response only for its own
+//! request.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -23,7 +28,7 @@ use crate::hosts::PATH;
 use crate::takeover::among::Standing;
 use crate::takeover::offer::{Offered, Wish};
 
-/// Has the question, so that a host can answer before it reads bodies.
+/// The header that carries the request, so that a host can answer before it is able to read bodies.
 const HEADER: &str = "x-onggi-question";
 const ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -32,12 +37,12 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 pub enum Question {
     State,
     Takeover,
-    /// About a file or folder of MinIO's.
+    /// Asks about one of MinIO's files or folders.
     File {
         path: PathBuf,
         wish: Wish,
     },
-    /// `earlier` is the id of the token of an interrupted join.
+    /// Asks for a join token. `earlier` is the id of the token of an interrupted join.
     Invite {
         earlier: Option<String>,
     },
@@ -45,7 +50,7 @@ pub enum Question {
 
 #[derive(Serialize, Deserialize)]
 pub enum Answer {
-    /// Has no cluster, and expects the host `first` to found one.
+    /// The host has no cluster, and expects the host `first` to found one.
     New {
         first: String,
         #[serde(default)]
@@ -54,7 +59,7 @@ pub enum Answer {
     Member,
     Takeover(Box<Standing>),
     File(Offered),
-    /// Has no token if the earlier one has admitted the host.
+    /// An invitation to join. It has no token if the earlier token has already admitted the host.
     Invited {
         peer: String,
         token: Option<String>,
@@ -66,7 +71,7 @@ pub enum Answer {
 
 pub struct Channel {
     key: LessSafeKey,
-    /// Changes with the credentials, and does not reveal the key.
+    /// A value that changes with the credentials, and does not reveal the key.
     pub fingerprint: String,
 }
 
@@ -80,7 +85,7 @@ impl Channel {
         Ok(Self { key: LessSafeKey::new(key), fingerprint: hex::encode(derive("fingerprint")) })
     }
 
-    /// The error says why there is no answer, and names the host.
+    /// Sends a request to the host at `origin`. The error names the host and says why there is no answer.
     pub async fn ask(&self, client: &JsonClient, origin: &str, question: Question) -> Result<Answer, String> {
         let id = hex::encode(rand::random::<[u8; 16]>());
         let sealed = self.seal(&format!("to {origin}"), &(&id, question)).unwrap_or_default();
@@ -95,7 +100,7 @@ impl Channel {
         }
     }
 
-    /// Returns the question of a request to the host `own`, and its id.
+    /// Decrypts a request that is addressed to the host `own`, and returns its id and its content.
     pub fn open(&self, own: &str, headers: &HeaderMap) -> Option<(String, Question)> {
         self.unseal(&format!("to {own}"), headers.get(HEADER)?.to_str().ok()?)
     }

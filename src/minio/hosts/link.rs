@@ -1,4 +1,5 @@
-//! What the takeover of MinIO's data shares with the list of hosts: the channel, and whether a takeover is due.
+//! The state that the takeover of MinIO's data shares with the list of hosts: the channel, and whether a takeover is
+//! due.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,9 +14,9 @@ use crate::hosts::{LOG_INTERVAL, List, PAUSE};
 pub struct Link {
     pub(super) list: List,
     pub channel: Channel,
-    /// Trusted for HTTPS.
+    /// The certificate authority to trust for HTTPS.
     authority: Option<PathBuf>,
-    /// Some host has MinIO's data, and this host does not know that its takeover is complete.
+    /// Whether some host has MinIO's data, and this host does not know that its takeover is complete.
     is_due: AtomicBool,
     pub is_formed: AtomicBool,
     outages: AtomicU64,
@@ -48,7 +49,7 @@ impl Link {
         self.is_due.store(is_due, Ordering::SeqCst);
     }
 
-    /// Returns how often `insist` has got no answer.
+    /// Returns how many attempts of `insist` have got no answer.
     pub fn outages(&self) -> u64 {
         self.outages.load(Ordering::SeqCst)
     }

@@ -1,6 +1,7 @@
 //! MinIO's environment variables.
-//! Invariant: each `MINIO_…` variable is translated, or named in a warning, or stops the start because it would have
-//! protected something.
+//!
+//! Invariant: each `MINIO_…` variable is either translated, or named in a warning, or stops startup because it would
+//! have protected something.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +23,7 @@ use crate::start::Settings;
 
 const PARITY: &str = "MINIO_STORAGE_CLASS_STANDARD";
 
-/// Beginnings of variables that change nothing that Onggi does.
+/// Prefixes of variables that make no difference to Onggi, and are ignored silently.
 const HARMLESS: [&str; 9] = [
     "MINIO_AUDIT_WEBHOOK_BATCH_",
     "MINIO_AUDIT_WEBHOOK_COMMENT",
@@ -35,7 +36,7 @@ const HARMLESS: [&str; 9] = [
     "MINIO_NOTIFY_WEBHOOK_COMMENT",
 ];
 
-/// Beginnings of variables that protect something, and what to do instead.
+/// Prefixes of unsupported variables that protect something, each with advice on what to do instead.
 const PROTECTING: [(&str, &str); 9] = [
     ("MINIO_KMS_", "set MINIO_KMS_SECRET_KEY, or use Vault (docs/s3/encryption.md)"),
     ("MINIO_AUDIT_KAFKA_", "use an audit webhook, or set ONGGI_AUDIT_FILE"),
@@ -48,13 +49,14 @@ const PROTECTING: [(&str, &str); 9] = [
     ("MINIO_WORM", "use Object Lock"),
 ];
 
-/// The variables that were not translated yet. An empty one counts as missing, as in MinIO.
+/// The variables that have not been translated yet. An empty variable counts as missing, as in MinIO.
 pub struct Environment {
     variables: BTreeMap<String, String>,
     home: Option<String>,
-    /// Root's key in Onggi's own variables.
+    /// Root's key, if it is given in Onggi's own variables.
     own_root: Option<(String, String)>,
-    /// What `root` has read from MinIO's variables. A file is read only once, because it may be a pipe.
+    /// The user and password that `root` has read from MinIO's variables. A file is read only once, because it may be a
+    /// pipe.
     minios_root: Option<(String, String)>,
     root: Option<KeyPair>,
     kms_key: Option<String>,
@@ -98,7 +100,7 @@ impl Environment {
         self.variables.remove(name).filter(|value| !value.is_empty())
     }
 
-    /// Returns what follows `beginning` in the names of variables, such as the name of a target.
+    /// Returns the rest of each variable's name after the prefix `beginning`, such as the name of a target.
     pub fn endings(&self, beginning: &str) -> Vec<String> {
         self.variables.keys().filter_map(|name| Some(name.strip_prefix(beginning)?.to_owned())).collect()
     }
@@ -108,7 +110,8 @@ impl Environment {
         self.take(name).map(parse).transpose()
     }
 
-    /// `NAME_FILE` takes precedence. Without a path, it names a secret of Docker.
+    /// Reads a secret from `NAME`, or from the file in `NAME_FILE`, which takes precedence. A file name without a path
+    /// names a Docker secret.
     fn secret(&mut self, name: &str) -> Result<Option<String>> {
         let (value, variable) = (self.take(name), format!("{name}_FILE"));
         let Some(file) = self.take(&variable) else { return Ok(value) };
@@ -140,7 +143,7 @@ impl Environment {
             ("MINIO_API_REQUESTS_MAX", "gateway.requests_max"),
         ];
         for (variable, setting) in copied {
-            // 0 requests leave the choice to MinIO.
+            // For the request limit, 0 means that MinIO chooses.
             if let Some(value) = self.take(variable).filter(|value| value != "0") {
                 settings.set(variable, setting, value.trim_end_matches('/'));
             }
@@ -195,7 +198,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Returns what opens MinIO's files.
+    /// Returns the secrets that decrypt MinIO's files.
     pub fn secrets(&mut self) -> Result<Secrets> {
         self.root()?;
         self.read_kms_key()?;
@@ -204,7 +207,7 @@ impl Environment {
         Secrets::new(user, password, self.kms_key.as_deref())
     }
 
-    /// The same for a command that starts no node.
+    /// Like `secrets`, for a command that starts no node. Onggi's own root variables are ignored.
     pub fn only_secrets(mut self) -> Result<Secrets> {
         self.own_root = None;
         self.secrets()
@@ -215,7 +218,8 @@ impl Environment {
         self.take(PARITY).map(|class| parse(class).with_context(|| format!("{PARITY} must be EC:N"))).transpose()
     }
 
-    /// Returns Onggi's default for so many hosts, or more if the parity covers more hosts with `disks` each.
+    /// Returns how many hosts may fail: Onggi's default for this number of hosts, or more if MinIO's parity covers more
+    /// hosts with `disks` disks each.
     pub fn hosts_may_fail(&mut self, hosts: usize, disks: usize, settings: &mut Settings) -> Result<u64> {
         match (self.given_parity()?.unwrap_or(0) / disks).min((hosts - 1) / 2) {
             0 | 1 => Ok(if hosts >= 6 { 2 } else { 1 }),
@@ -227,7 +231,8 @@ impl Environment {
         }
     }
 
-    /// By default, MinIO survives the loss of two disks from four on.
+    /// Translates MinIO's parity to Onggi's failure tolerance. By default, MinIO survives the loss of two disks if it
+    /// has four or more.
     fn parity(&mut self, disks: usize, settings: &mut Settings) -> Result<()> {
         match self.given_parity()?.unwrap_or(if disks >= 4 { 2 } else { 0 }) {
             0 => {}
@@ -256,14 +261,15 @@ impl Environment {
             if uri.host().is_some_and(|host| ["localhost", "[::1]"].contains(&host) || host.starts_with("127.")) {
                 settings.set(&endpoint, "notifications.allowed_networks", "0.0.0.0/0,::/0");
             }
-            // Onggi adds the scheme itself.
+            // Onggi adds the prefix `Bearer` itself.
             let token = token.map(|token| Secret::new(token.strip_prefix("Bearer ").unwrap_or(&token)));
             webhooks.push(Webhook { name, url, token });
         }
         Ok(webhooks)
     }
 
-    /// As in MinIO, the disks are then useless without the variable.
+    /// Derives the master key from `MINIO_KMS_SECRET_KEY`, if it is set. As in MinIO, the disks are then useless
+    /// without that variable.
     pub fn master_key(&mut self, setup: &mut Setup) -> Result<Option<Secret>> {
         self.read_kms_key()?;
         let Some(value) = &self.kms_key else { return Ok(None) };
@@ -275,7 +281,7 @@ impl Environment {
         Ok(Some(Secret::new(hex::encode(derived))))
     }
 
-    /// Returns a warning for each variable that is left.
+    /// Returns a warning for each variable that has not been translated. Fails if such a variable protects something.
     pub fn rest(self) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
         for (name, value) in self.variables {

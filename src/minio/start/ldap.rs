@@ -1,5 +1,7 @@
-//! MinIO's LDAP variables.
-//! Invariant: a password gives no more than the policies of groups, as in MinIO, and no secret is written to a disk.
+//! Translates MinIO's LDAP variables.
+//!
+//! Invariants: a password grants no more than the policies of the person's groups, as in MinIO. No secret is written to
+//! a disk.
 
 use anyhow::Result;
 
@@ -13,7 +15,8 @@ fn variable(key: &str) -> String {
     format!("MINIO_IDENTITY_LDAP_{key}")
 }
 
-/// Returns whether there is a directory. Without one, the other variables are left, and so are warned of.
+/// Translates the LDAP variables, and returns whether a directory is configured. If not, the other variables stay
+/// untranslated, and so cause warnings.
 pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
     let is_off = environment.switch(&variable("ENABLE"))? == Some(false);
     let Some(addresses) = environment.take(ORIGIN).filter(|_| !is_off) else { return Ok(false) };

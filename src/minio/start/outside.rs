@@ -1,5 +1,7 @@
-//! Variables that name other services: the identity provider and the audit webhook, and the authorities to trust.
-//! Invariant: a token gives no more than it would in MinIO, and no secret is written to a disk.
+//! Translates the variables for external services (the identity provider and the audit webhook), and the certificate
+//! authorities to trust.
+//!
+//! Invariants: a token grants no more than it would in MinIO. No secret is written to a disk.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -21,7 +23,7 @@ use crate::start::environment::Environment;
 const OPENID: &str = "MINIO_IDENTITY_OPENID_";
 const AUDIT: &str = "MINIO_AUDIT_WEBHOOK_";
 
-/// Returns the path of a file that exists only in the memory of this process, until it ends.
+/// Writes `text` to a file that exists only in the memory of this process until it exits, and returns the file's path.
 pub fn in_memory(text: &str) -> Result<String> {
     let mut file = File::from(memfd_create("onggi", MemfdFlags::CLOEXEC).context("create a file in memory")?);
     file.write_all(text.as_bytes())?;
@@ -73,7 +75,8 @@ pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &m
     Ok(())
 }
 
-/// Returns whether there is a provider. The variables of further ones are left, and so are warned of.
+/// Translates the OpenID variables, and returns whether a provider is configured. The variables of further providers
+/// stay untranslated, and so cause warnings.
 pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
     let mut enabled = Vec::new();
     for ending in environment.endings(&format!("{OPENID}CONFIG_URL")) {
@@ -127,7 +130,8 @@ pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &
     Ok(true)
 }
 
-/// The issuer must be spelled as in its tokens. Auth0 and Authentik end it with a slash.
+/// Derives the issuer from the configuration URL. It must be spelled exactly as in the tokens, and Auth0 and Authentik
+/// end it with a slash.
 fn issuer(config_url: &str) -> Result<String, String> {
     let base = config_url.strip_suffix("/.well-known/openid-configuration");
     let base = base.ok_or("expected a URL that ends in /.well-known/openid-configuration")?;
@@ -135,7 +139,7 @@ fn issuer(config_url: &str) -> Result<String, String> {
     Ok(SafeUrl::parse(base)?.0 + if has_slash { "/" } else { "" })
 }
 
-/// `MINIO_BROWSER_REDIRECT_URL` is where browsers reach the web page.
+/// Translates `MINIO_BROWSER_REDIRECT_URL`, the address at which browsers reach the web page.
 pub fn web_origin(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) {
     const VARIABLE: &str = "MINIO_BROWSER_REDIRECT_URL";
     let Some(url) = environment.take(VARIABLE) else { return };

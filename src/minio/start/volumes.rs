@@ -1,5 +1,5 @@
-//! The directories in MinIO's arguments, which may be those of several hosts: `http://minio{1...4}/data{1...2}`.
-//! Owns: which of the hosts is this process.
+//! Parses the directories in MinIO's arguments, which may belong to several hosts (`http://minio{1...4}/data{1...2}`),
+//! and finds out which of the hosts is this process.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
@@ -12,21 +12,21 @@ use onggi_minio_data::ellipses;
 
 use crate::hosts::List;
 
-/// The name of a container may resolve only some time after its start.
+/// How long to wait for DNS. The name of a container may resolve only some time after its start.
 const RESOLVE_TIME_MAX: Duration = Duration::from_secs(120);
 const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
 
 pub struct Volumes {
-    /// Those of this host, at least one.
+    /// The directories of this host. There is at least one.
     pub directories: Vec<PathBuf>,
-    /// `None` if there is one host.
+    /// The list of hosts, or `None` if there is only one host.
     pub several: Option<Several>,
 }
 
 pub struct Several {
     pub list: List,
     pub own_name: String,
-    /// Of the host that has most.
+    /// The largest number of disks that one host has.
     pub disks_max: usize,
 }
 
@@ -38,7 +38,7 @@ struct Host {
 }
 
 impl Volumes {
-    /// `s3` is where this process listens.
+    /// Parses the directory patterns. `s3` is the address at which this process listens.
     pub fn parse(patterns: &[&str], s3: SocketAddr) -> Result<Self> {
         let (mut hosts, mut directories) = (Vec::<Host>::new(), Vec::new());
         for pattern in patterns {
@@ -98,7 +98,8 @@ impl Host {
     }
 }
 
-/// Connecting a UDP socket sends nothing. Being able to bind would prove nothing where `ip_nonlocal_bind` is set.
+/// Returns whether an address belongs to this machine. Connecting a UDP socket sends nothing. A successful bind would
+/// prove nothing where `ip_nonlocal_bind` is set.
 fn is_local(address: SocketAddr) -> bool {
     let source = || -> std::io::Result<IpAddr> {
         let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
@@ -113,7 +114,7 @@ fn find_own(hosts: &[Host], s3: SocketAddr) -> Result<usize> {
     let those = |holds: &dyn Fn(&Host) -> bool| -> Vec<usize> {
         with_port.iter().copied().filter(|at| holds(&hosts[*at])).collect()
     };
-    // The machine's name comes first, because the address of another host may still be in DNS from an earlier start.
+    // The machine's name is tried first, because DNS may still hold another host's address from an earlier start.
     let machine = logging::machine().to_ascii_lowercase();
     let named = those(&|host| host.name == machine || host.name.split('.').next() == Some(machine.as_str()));
     if let [own] = named[..] {

@@ -1,5 +1,6 @@
 //! The takeover by a list of hosts: the first host imports, and the others copy its record.
-//! Invariant: the import begins, goes on after an error, and completes only when every host has answered.
+//!
+//! Invariant: the import begins, resumes after an error, and completes only when every host has answered.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,36 +25,37 @@ use crate::takeover::record::{self, Done, Record, Trace};
 use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, State, Takeover, WRONG_SECRETS, has_files};
 
 const POLL: Duration = Duration::from_millis(500);
-/// Of the threads that read for the first host, so that a disk that hangs cannot take all.
+/// The most threads that read files for the first host, so that a disk that hangs cannot occupy all threads.
 const READERS_MAX: usize = 64;
-/// Beginnings of the variables whose stored settings protect something.
+/// Prefixes of the variables whose stored settings protect something.
 const PROTECTING: [&str; 3] = ["MINIO_API_", "MINIO_POLICY_", "MINIO_AUDIT_"];
 const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each host, and start again";
 
 pub(super) struct Among {
     pub(super) link: Arc<Link>,
     secrets: Secrets,
-    /// This host has its place in the cluster, with its disks.
+    /// Whether this host has joined the cluster with its disks.
     has_arrived: AtomicBool,
     readers: Arc<Semaphore>,
 }
 
-/// What a host tells the others.
+/// The takeover status that a host reports to the other hosts.
 #[derive(Serialize, Deserialize)]
 pub struct Standing {
     is_due: bool,
     has_arrived: bool,
     directories: Vec<PathBuf>,
-    /// Without its buckets, which may be too many for an answer.
+    /// The host's record, without its buckets, which may be too many for a response.
     record: Option<Record>,
     done: Done,
     trace: Trace,
-    /// Since this host's start.
+    /// Whether MinIO has run on this host's directories since this host started.
     has_minio_run: bool,
 }
 
 impl Takeover {
-    /// For a host of a list, which may learn only from the others that there is data to take over. Changes nothing.
+    /// Prepares the takeover for a host of a list, without changing anything. Such a host may learn only from the
+    /// others that there is data to take over.
     pub fn of_host(directories: &[PathBuf], link: Arc<Link>, secrets: Secrets) -> Result<Self> {
         let (record, trace) = (Record::read(directories), Trace::of(directories));
         if let Some(record) = &record {
@@ -68,7 +70,7 @@ impl Takeover {
         Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, among, trace, state })
     }
 
-    /// Returns whether this is a host of a list that knows of no data of MinIO's.
+    /// Returns whether this is a host of a list that knows of no MinIO data.
     pub fn is_idle(&self) -> bool {
         self.among.as_ref().is_some_and(|among| !among.link.is_due()) && self.state.lock().record.is_none()
     }
@@ -88,7 +90,7 @@ impl Takeover {
         })
     }
 
-    /// Returns `None` if no takeover is under way, or this host is too busy.
+    /// Serves a file request of the first host. Returns `None` if no takeover is under way, or this host is too busy.
     pub async fn offer(&self, path: PathBuf, wish: Wish) -> Option<Offered> {
         let among = self.among.as_ref().filter(|among| among.link.is_due())?;
         let (permit, directories) = (among.readers.clone().try_acquire_owned().ok()?, self.directories.clone());
@@ -99,7 +101,8 @@ impl Takeover {
         spawn_blocking(read).await.ok()
     }
 
-    /// Returns the disks of all hosts if this host is to import them, and `None` when the takeover is complete.
+    /// Waits until this host is to import, and returns the data on the disks of all hosts. Returns `None` once the
+    /// takeover is complete.
     pub(super) async fn lead_or_follow(&self, among: &Among) -> Result<Option<(Data, Trace)>> {
         among.has_arrived.store(true, Ordering::SeqCst);
         let (client, mut logged) = (among.link.client()?, Instant::now());
@@ -108,7 +111,8 @@ impl Takeover {
             if self.adopt(among, &others)? {
                 return Ok(None);
             }
-            // With an answer missing, that host may be the one that has the record.
+            // This is checked only if all hosts have answered, because a silent host may be the one that has the
+            // record.
             ensure!(!obstacles.is_empty() || others.iter().all(|(_, other)| other.is_due), INTO_USED_STORE);
             let may_lead = among.link.is_first() && among.link.is_formed.load(Ordering::SeqCst);
             if may_lead && obstacles.is_empty() && others.iter().all(|(_, other)| other.has_arrived) {
@@ -133,7 +137,8 @@ impl Takeover {
         Ok(Some((spawn_blocking(move || open(&disks, secrets)).await??, trace)))
     }
 
-    /// Keeps the record that has come furthest, with this host's own times and disks. Returns whether it is complete.
+    /// Adopts the most advanced record of all hosts, with this host's own times and disks. Returns whether the takeover
+    /// is complete.
     fn adopt(&self, among: &Among, others: &[(String, Standing)]) -> Result<bool> {
         let own = self.state.lock().record.clone();
         let records = others.iter().filter_map(|(_, other)| other.record.as_ref());
@@ -161,7 +166,8 @@ impl Takeover {
 }
 
 impl Among {
-    /// Returns the answers by host, and why the others have given none.
+    /// Asks all other hosts for their status. Returns the answers by host, and for each host without an answer the
+    /// reason.
     async fn ask_all(&self, client: &JsonClient) -> (Vec<(String, Standing)>, Vec<String>) {
         let origins = self.link.others();
         let asked = origins.iter().map(|origin| self.link.channel.ask(client, origin, Question::Takeover));
@@ -177,7 +183,7 @@ impl Among {
         (others, obstacles)
     }
 
-    /// Waits until every host answers. Returns whether MinIO has run on one.
+    /// Waits until every host answers. Returns whether MinIO has run on any of them.
     pub(super) async fn gather(&self) -> Result<bool> {
         let (client, mut has_minio_run) = (self.link.client()?, false);
         for origin in self.link.others() {
@@ -188,10 +194,11 @@ impl Among {
     }
 }
 
-/// The settings of `mc admin config` can be read only now, when the hosts already run without them.
+/// Opens MinIO's data on all hosts, and checks its stored settings. The settings of `mc admin config` can be read only
+/// now, when the hosts already run without them.
 fn open(disks: &[DiskPath], secrets: Secrets) -> Result<Data> {
     let data = Data::of_disks(disks, secrets).context("the hosts hold MinIO's data, which cannot be read")?;
-    // A wrong KMS key has become the master key.
+    // If the KMS key is wrong, it has already become the master key, so the operator must start again.
     data.check_secrets().with_context(|| format!("{WRONG_SECRETS}; {START_AGAIN}"))?;
     let config = match data.config() {
         Ok(json) => Config::of(&json),

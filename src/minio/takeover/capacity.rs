@@ -1,4 +1,4 @@
-//! Whether the disks have space for Onggi's copy of the data beside MinIO's.
+//! Checks whether the disks have space for Onggi's copy of the data beside MinIO's.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -11,14 +11,15 @@ use onggi_cluster::placement::Safety;
 use onggi_gateway::extension::Private;
 use onggi_minio_data::Size;
 
-/// An estimate for a version's records and their share of the logs, on one disk.
+/// The estimated bytes that a version's records and their share of the logs take on one disk.
 const METADATA_BYTES: u64 = 1024;
-/// The figures of a new store take some seconds, and more if disks were just added.
+/// How long to wait for the capacity figures of a new store. They take some seconds to settle, and longer if disks were
+/// just added.
 const SETTLE_TIME_ALONE_MAX: Duration = Duration::from_secs(3);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 const SETTLE_POLL: Duration = Duration::from_millis(250);
 
-/// The cluster's figures include the disks of all `hosts`.
+/// Fails if the data does not fit. The cluster's figures include the disks of all `hosts`.
 pub async fn check(node: &Private<'_>, size: &Size, hosts: usize) -> Result<()> {
     let (begun, disks) = (Instant::now(), (node.system.status().drives.len() * hosts) as u64);
     let time_max = if disks > 1 { SETTLE_TIME_MAX } else { SETTLE_TIME_ALONE_MAX };
@@ -49,7 +50,8 @@ pub async fn check(node: &Private<'_>, size: &Size, hosts: usize) -> Result<()> 
     }
 }
 
-/// On all disks together. Versions below 64 KiB per data shard are replicated.
+/// Estimates the bytes needed on all disks together. Versions below 64 KiB per data shard are replicated instead of
+/// erasure-coded.
 pub fn needed_bytes(size: &Size, safety: &Safety, disks: u64) -> u64 {
     let shards = usize::try_from(safety.layout.data).ok().filter(|shards| *shards > 1).unwrap_or(0);
     let small: u64 = size.small_bytes.iter().take(shards).sum();
@@ -61,7 +63,7 @@ fn with_redundancy(bytes: u64, safety: &Safety) -> u64 {
     (bytes / safety.layout.data.max(1)).saturating_mul(safety.layout.width.max(1))
 }
 
-/// Names the free space of each file system, by its first directory.
+/// Describes the free space of each file system, which is named by its first directory.
 pub fn free_space(node: &Private<'_>) -> String {
     let mut file_systems = BTreeMap::new();
     for disk in node.system.status().drives {

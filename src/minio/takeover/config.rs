@@ -1,5 +1,5 @@
-//! What `mc admin config` has set, as the variables that would say the same.
-//! It is read from MinIO's files at each start, so that its secrets are written nowhere else.
+//! Converts what `mc admin config` has set to the equivalent environment variables. It is read from MinIO's files at
+//! each start, so that its secrets are written nowhere else.
 
 use std::path::PathBuf;
 
@@ -28,7 +28,7 @@ const LDAP: [&str; 11] = [
 #[derive(Default)]
 pub struct Config {
     pub variables: Vec<(String, String)>,
-    /// One sentence each.
+    /// One warning for each setting that is ignored.
     pub ignored: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl Config {
             "notify_webhook" | "audit_webhook" if is_in_use => &WEBHOOK,
             "identity_openid" if is_in_use => &OPENID,
             "identity_ldap" if is_in_use => &LDAP,
-            // They protect something, so their variables stop the start.
+            // These settings protect something, so they are converted to variables that stop startup.
             "policy_plugin" | "policy_opa" if is_in_use => &["url"],
             "audit_kafka" if is_in_use => &["enable"],
             _ => &[],

@@ -1,5 +1,6 @@
-//! How a host of a list lets the first host read MinIO's directories, and how that host reads them.
-//! Invariant: nothing outside of those directories is read, and nothing of Onggi's in them.
+//! Remote access to MinIO's directories: how a host of a list serves them, and how the first host reads them.
+//!
+//! Invariant: nothing outside of those directories is read, and none of Onggi's files inside them.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -17,7 +18,8 @@ use crate::hosts::Link;
 use crate::hosts::channel::{Answer, Question};
 use crate::start::OWN_FOLDER;
 
-/// In base64, sealed and in hex, an answer stays below the 1 MiB that the client takes.
+/// The most bytes in one response. After base64, encryption and hex, the response stays below the 1 MiB that the client
+/// accepts.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -30,15 +32,15 @@ pub enum Wish {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Offered {
     Kind(FileKind),
-    /// In base64.
+    /// The bytes that were read, in base64.
     Bytes(String),
-    /// With whether more follow.
+    /// Entries of a folder, and whether more follow.
     Entries(Vec<Entry>, bool),
     Absent,
     Failed(String),
 }
 
-/// Blocks.
+/// Serves a request for a file or folder in `directories`. This function blocks.
 pub fn answer(directories: &[PathBuf], path: &Path, wish: Wish) -> Offered {
     let is_plain = path.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
     let Some(directory) = directories.iter().find(|directory| is_plain && path.starts_with(directory)) else {
@@ -46,7 +48,8 @@ pub fn answer(directories: &[PathBuf], path: &Path, wish: Wish) -> Offered {
     };
     match resolve(directories, directory, path).and_then(|path| look(&path, wish)) {
         Ok(offered) => offered,
-        // A disk that is no longer mounted must not testify that a version was never written.
+        // A disk that is no longer mounted must report a failure, because "absent" would count as evidence that a
+        // version was never written.
         Err(_) if !holds_data(directory) => Offered::Failed("the directory has no data of MinIO's".to_owned()),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Offered::Absent,
         Err(error) => Offered::Failed(error.to_string()),
@@ -66,7 +69,7 @@ fn look(path: &Path, wish: Wish) -> io::Result<Offered> {
     let kind = DiskPath::local(path).kind()?;
     match wish {
         Wish::Kind => Ok(Offered::Kind(kind)),
-        // Opening a pipe would never end.
+        // Opening a pipe would block forever.
         Wish::Read { .. } if kind != FileKind::File => Err(io::Error::other("it is no regular file")),
         Wish::Read { offset, bytes } => {
             let (mut file, mut read) = (File::open(path)?, Vec::new());
@@ -89,7 +92,7 @@ fn look(path: &Path, wish: Wish) -> io::Result<Offered> {
     }
 }
 
-/// Another host of the list.
+/// Another host of the list, whose disks are read remotely.
 #[derive(Clone)]
 pub struct Other {
     pub link: Arc<Link>,
@@ -102,7 +105,7 @@ impl Other {
     fn ask(&self, path: &Path, wish: Wish) -> io::Result<Offered> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let (other, question) = (self.clone(), Question::File { path: path.to_owned(), wish });
-        // The end of the runtime drops the task, which ends the wait.
+        // If the runtime shuts down, it drops the task, which ends the wait.
         self.runtime.spawn(async move {
             let answer = other.link.insist(&other.client, &other.origin, question).await;
             let _ = sender.send(answer);

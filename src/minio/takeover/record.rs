@@ -1,4 +1,4 @@
-//! The record of a takeover, which is a file on each disk, and the trace by which a later run of MinIO is noticed.
+//! The record of a takeover, which is a file on each disk, and the trace by which a later run of MinIO is detected.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,23 +18,23 @@ const FILE: &str = "minio-takeover.json";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Record {
-    /// Nanoseconds since 1970, before the first object was read.
+    /// When the takeover began, in nanoseconds since 1970. This is before the first object was read.
     pub began_ns: u64,
     pub trace: Trace,
-    /// Of all that MinIO has.
+    /// The number of versions, and below of bytes, that MinIO has in total.
     pub versions: u64,
     pub bytes: u64,
-    /// The buckets up to this name have ended, with the result in `done`.
+    /// The buckets up to this name are finished, and their result is in `done`.
     pub last_bucket: String,
     pub done: Done,
     pub report: PathBuf,
-    /// Clients may have been served.
+    /// Whether the takeover is complete, so that clients may have been served.
     pub is_complete: bool,
-    /// MinIO's. Empty until it is complete.
+    /// MinIO's buckets. The set is empty until the takeover is complete.
     pub buckets: BTreeSet<String>,
-    /// How many the store had at the end.
+    /// The number of disks that the store had when the takeover completed.
     pub disks: usize,
-    /// The variables that the last start has made from MinIO's settings.
+    /// The variables that the last start has derived from MinIO's stored settings.
     pub inherited: Vec<String>,
 }
 
@@ -48,7 +48,8 @@ pub struct Done {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Trace {
     deployments: BTreeSet<String>,
-    /// The last change of the folder for temporary files, which each start and each upload of MinIO's changes.
+    /// The modification time of MinIO's folder for temporary files, which changes at each start of MinIO and each
+    /// upload.
     ran_ns: u64,
 }
 
@@ -60,24 +61,24 @@ fn nanoseconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).ok().and_then(|since| u64::try_from(since.as_nanos()).ok()).unwrap_or(0)
 }
 
-/// Returns those that are disks of the store.
+/// Returns the `.onggi` folders in `directories` that are disks of the store.
 pub fn own_folders(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
     directories.iter().map(|directory| directory.join(OWN_FOLDER)).filter(|folder| folder.join("drive.json").exists())
 }
 
 impl Record {
-    /// Returns the one that has come furthest, because a disk may have been away.
+    /// Reads the most advanced record of all disks, because a disk may have been absent.
     pub fn read(directories: &[PathBuf]) -> Option<Self> {
         let read = |folder: PathBuf| serde_json::from_slice::<Self>(&fs::read(folder.join(FILE)).ok()?).ok();
         own_folders(directories).filter_map(read).max_by_key(Self::rank)
     }
 
-    /// Grows as the takeover goes on.
+    /// Returns a value that grows as the takeover progresses.
     pub fn rank(&self) -> (bool, String) {
         (self.is_complete, self.last_bucket.clone())
     }
 
-    /// Writes to each disk. One is enough, because the others may have failed.
+    /// Writes the record to each disk. One successful write is enough, because the other disks may have failed.
     pub fn write(&self, directories: &[PathBuf]) -> Result<()> {
         let text = serde_json::to_string(self)?;
         let write = |folder: PathBuf| match fs::read_to_string(folder.join(FILE)) {
@@ -118,12 +119,12 @@ impl Trace {
         self
     }
 
-    /// Keeps the time, because each host has its own clock.
+    /// Returns a trace with the deployments of `other`. It keeps its own time, because each host has its own clock.
     pub fn of_deployments_in(&self, other: &Self) -> Self {
         Self { deployments: other.deployments.clone(), ran_ns: self.ran_ns }
     }
 
-    /// Returns whether MinIO has run since, or these are disks of another MinIO.
+    /// Returns whether MinIO has run since `earlier`, or these are disks of another MinIO deployment.
     pub fn is_after(&self, earlier: &Self) -> bool {
         self.ran_ns > earlier.ran_ns || !self.deployments.is_subset(&earlier.deployments)
     }

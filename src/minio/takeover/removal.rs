@@ -1,6 +1,7 @@
 //! `onggi admin remove-minio-files`: frees the space of MinIO's files after a takeover.
-//! Invariant: only MinIO's files go, from a directory whose own record is complete. No link is followed, and after a
-//! kill the same command goes on.
+//!
+//! Invariants: only MinIO's files are removed, and only from a directory whose own record is complete. No link is
+//! followed. After a kill, the same command continues the removal.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -17,7 +18,7 @@ use serde_json::Value;
 use crate::takeover::record::{Record, Trace, own_folders};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files, has_uploads};
 
-/// Each disk of a store has this file.
+/// A file that each disk of a store has.
 const METADATA: &str = "rocks/CURRENT";
 const NAMED_MAX: usize = 20;
 
@@ -26,7 +27,7 @@ pub struct RemoveArguments {
     /// The directories of `minio server`, like /data or /disk{1...4}
     #[arg(value_name = "DIR", required = true)]
     pub directories: Vec<String>,
-    /// Also if something was not taken over, or has changed since; that data is lost
+    /// Remove the files even if something was not taken over, or has changed since; that data is lost
     #[arg(long)]
     pub force: bool,
 }
@@ -35,7 +36,7 @@ pub struct RemoveArguments {
 struct Removal {
     bytes: u64,
     kept: u64,
-    /// The first of those.
+    /// The paths of the first files that were kept.
     named: Vec<String>,
 }
 
@@ -43,7 +44,7 @@ pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
     output::done(json, &remove(arguments)?)
 }
 
-/// Returns a sentence for the operator.
+/// Removes MinIO's files, and returns a sentence for the operator.
 pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     let (mut directories, mut checked) = (Vec::new(), Vec::new());
     for pattern in &arguments.directories {
@@ -59,7 +60,7 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
         checked.extend(record.map(|record| (directory, record)));
     }
     let had_uploads = checked.iter().any(|(directory, _)| has_uploads(directory));
-    // First on all disks, so that no MinIO serves what is half removed.
+    // MinIO's system folder is first renamed on all disks, so that no MinIO can serve half-removed data.
     for (directory, _) in &checked {
         retire(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
     }
@@ -78,7 +79,8 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     Ok(sentence)
 }
 
-/// Returns `None` if nothing is left to remove. `disks`: how many of the store's were named, and are there.
+/// Checks that MinIO's files may be removed from a directory, and returns its record. Returns `None` if nothing is left
+/// to remove. `disks` is the number of the store's disks that were named and are present.
 fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Record>> {
     fs::read_dir(directory)?;
     if !has_files(directory) {
@@ -113,7 +115,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         "settings of `mc admin config` would be lost: restart the server with {}, or pass --force",
         record.inherited.join(", ")
     );
-    // A removal that was killed has changed the folders itself.
+    // After an interrupted removal, the times of folders are ignored, because the removal itself has changed them.
     let with_folders = directory.join(SYSTEM).exists();
     for bucket in &record.buckets {
         if let Some(path) = first_changed(&directory.join(bucket), &record, with_folders)? {
@@ -123,7 +125,8 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
     Ok(Some(record))
 }
 
-/// By the time that no program can set, and that a move changes too.
+/// Returns whether a file has changed since the takeover began. It compares the ctime, which no program can set and
+/// which a move changes too.
 fn is_newer(file: &Metadata, record: &Record) -> bool {
     i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) > i128::from(record.began_ns)
 }
@@ -159,7 +162,7 @@ impl Removal {
         let system = directory.join(SYSTEM_REMOVED);
         let format = fs::read(system.join("format.json")).ok();
         let format: Value = format.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
-        // Each plain file was an object, unless it came or changed later.
+        // In the plain-file layout, each file was an object, unless it was added or changed later.
         let is_plain = format["format"] == "fs";
         let is_minios = |path: &Path, file: &Metadata| match is_plain {
             true => !is_newer(file, record),
@@ -168,11 +171,11 @@ impl Removal {
         for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
             self.tree(&directory.join(bucket), &is_minios).with_context(|| format!("bucket {bucket}"))?;
         }
-        // Last, because it marks the directory as unfinished.
+        // This folder is removed last, because it marks the removal as unfinished.
         fs::remove_dir_all(&system).with_context(|| format!("remove {SYSTEM_REMOVED}"))
     }
 
-    /// The longest path of the system limits the depth.
+    /// Removes MinIO's files below `path` recursively. The system's longest path limits the depth.
     fn tree(&mut self, path: &Path, is_minios: &dyn Fn(&Path, &Metadata) -> bool) -> io::Result<()> {
         let found = match fs::symlink_metadata(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -187,7 +190,7 @@ impl Removal {
             self.named.extend((self.named.len() < NAMED_MAX).then(|| path.display().to_string()));
             return Ok(());
         }
-        // It goes last, because it shows that the parts beside it are MinIO's.
+        // `xl.json` is removed last, because it shows that the parts beside it are MinIO's.
         let mut old_metadata = None;
         for entry in fs::read_dir(path)? {
             let inner = entry?.path();
@@ -198,7 +201,7 @@ impl Removal {
         }
         old_metadata.map_or(Ok(()), |file| self.tree(&file, is_minios))?;
         match fs::remove_dir(path) {
-            // The second is a mount point.
+            // `ResourceBusy` means that the folder is a mount point.
             Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::ResourceBusy) => Ok(()),
             removed => removed,
         }

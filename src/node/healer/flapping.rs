@@ -1,4 +1,5 @@
-//! Limits how often a disk is brought back, because its data is rebuilt each time. Pure.
+//! Limits how often a disk is brought back, because its data is rebuilt each time. This module does no I/O.
+//!
 //! Invariants: every count expires, and every pause ends. A disk that the store needs is never kept out.
 
 use std::collections::VecDeque;
@@ -6,11 +7,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// So many events within `WINDOW` are too many.
+/// The number of events within `WINDOW` that counts as too many.
 pub const EVENTS_MAX: usize = 3;
 const WINDOW: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How long a disk that hangs too often stays out after it has answered.
+/// How long a disk that hangs too often stays out of use after it answers again.
 const QUARANTINE: Duration = Duration::from_secs(60 * 60);
 
 /// The times of the last `EVENTS_MAX` events, oldest first.
@@ -37,17 +38,18 @@ pub struct Hangs {
     counted: RecentEvents,
     /// Whether the store has needed the disk at some time during the present hang.
     was_needed: bool,
-    /// When the present hang was over.
+    /// When the disk answered again after the present hang.
     answered: Option<Instant>,
 }
 
 impl Hangs {
-    /// Must be called regularly from the start of a hang until the disk returns.
+    /// Records whether the store needs the disk now. It must be called regularly from the start of a hang until the
+    /// disk returns.
     pub fn observe(&mut self, is_needed: bool) {
         self.was_needed |= is_needed;
     }
 
-    /// Returns whether a disk that answers again is opened now, which ends the present hang.
+    /// Returns whether a disk that answers again may be reopened now. If so, the present hang ends.
     pub fn try_return(&mut self, now: Instant) -> bool {
         let answered = *self.answered.get_or_insert(now);
         if !self.was_needed {

@@ -37,13 +37,14 @@ pub async fn check(opened: &[OpenDisk], reports: &[DiskReport]) -> Result<()> {
     Ok(())
 }
 
-/// A disk that cannot be read must not keep the others from starting.
+/// Returns whether the logs of two disks have diverged. An error counts as no, because a disk that cannot be read must
+/// not keep the others from starting.
 async fn contradict(one: Disk<'_>, other: Disk<'_>) -> bool {
     let compared = have_diverged((one.0, &one.1.engine), (other.0, &other.1.engine)).await;
     compared.inspect_err(|error| tracing::warn!(%error, "cannot compare the logs of two disks")).unwrap_or(false)
 }
 
-/// Returns the length of the history on a side, over all groups.
+/// Returns the largest number of log entries, summed over all groups, that a disk on this side has.
 fn entries(side: &[Disk<'_>]) -> u64 {
     let length = |(report, _): &Disk<'_>| report.replicas.iter().map(|replica| replica.end.index).sum::<u64>();
     side.iter().map(length).max().unwrap_or(0)

@@ -77,9 +77,9 @@ struct KnownNode {
 #[derive(Serialize, Deserialize)]
 struct AuthorityFile {
     format: u32,
-    /// DER in base64.
+    /// The authority's certificate, as DER in base64.
     certificate: String,
-    /// As in the record of the system group, in base64.
+    /// The authority's encrypted private key, as in the record of the system group, in base64.
     sealed_key: String,
 }
 
@@ -126,7 +126,8 @@ impl PeerFiles {
         self.replace("node.json", &json(&file)?)
     }
 
-    /// The key is kept across attempts, because the certificate must match it.
+    /// Loads the node's private key, or creates it. The key is kept across attempts, because the certificate must match
+    /// it.
     pub fn load_or_create_key(&self) -> Result<PeerKey> {
         if let Some(pem) = self.read("node-key.pem")? {
             return parse_key(&pem).with_context(|| self.damaged("node-key.pem"));
@@ -142,7 +143,7 @@ impl PeerFiles {
         parse_id(&file.cluster).with_context(|| self.damaged("join.json")).map(Some)
     }
 
-    /// Must precede all other steps of a join: see the invariant of `identity`.
+    /// Records that a join has begun. This must precede all other steps of a join: see the invariant of `identity`.
     pub fn begin_join(&self, cluster: &ClusterId) -> Result<()> {
         self.replace("join.json", &json(&JoinFile { format: FORMAT, cluster: hex::encode(cluster) })?)
     }

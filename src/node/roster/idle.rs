@@ -1,4 +1,4 @@
-//! Why a data directory is not in use: a sentence for the operator, and the fault that recovery decides by.
+//! Why a data directory is not in use: a sentence for the operator, and the fault that decides how it is recovered.
 
 use onggi_storage_engine::disk::Poison;
 use onggi_storage_engine::error::{DiskFault, Error, ErrorKind};
@@ -10,12 +10,12 @@ pub struct Idle {
 }
 
 impl Idle {
-    /// Returns a reason that `healer` does nothing about.
+    /// Creates a reason without a fault, which `healer` does not try to recover from.
     pub fn new(why: impl Into<String>) -> Self {
         Self { why: why.into(), fault: None }
     }
 
-    /// Whether `healer` brings the disk back.
+    /// Returns whether `healer` will try to bring the disk back.
     pub fn is_recoverable(&self) -> bool {
         matches!(self.fault, Some(DiskFault::Shortage | DiskFault::NoSpace | DiskFault::DamagedDatabase))
     }
@@ -31,7 +31,8 @@ pub fn fault_of(error: &anyhow::Error) -> Option<DiskFault> {
     DiskFault::find(error.as_ref())
 }
 
-/// Gives `error` the fault that the disk has met. Raft passes on only the text of the errors that stop it.
+/// Attaches the disk's fault to `error`. This is needed because Raft passes on only the text of the errors that stop
+/// it.
 pub fn with_fault_of_disk(error: anyhow::Error, poison: &Poison) -> anyhow::Error {
     let damage = poison.damage().and_then(Error::fault);
     let cause = if poison.is_curable() { poison.fault() } else { None };

@@ -90,12 +90,12 @@ impl BodyDecoder {
         Ok(Self { payload_bytes, framing: Framing::Plain { seen_bytes: 0, sha256 } })
     }
 
-    /// Returns the length of the payload without framing. `None`: only the framing marks its end.
+    /// Returns the length of the payload without framing, or `None` if only the framing marks its end.
     pub fn payload_bytes(&self) -> Option<u64> {
         self.payload_bytes
     }
 
-    /// Returns the next piece of payload and removes it from `input`. `None`: `input` is used up.
+    /// Removes the next piece of payload from `input` and returns it. Returns `None` when `input` is used up.
     pub fn decode(&mut self, input: &mut Bytes) -> Result<Option<Bytes>> {
         match &mut self.framing {
             Framing::Chunked(decoder) => decoder.decode(input),

@@ -37,7 +37,7 @@ impl Trailers {
 #[derive(Debug)]
 pub struct ChunkedDecoder {
     mode: ChunkedMode,
-    /// `None`: the request did not specify the length of its payload.
+    /// The length of the payload, or `None` if the request did not specify it.
     expected_bytes: Option<u64>,
     seen_bytes: u64,
     last_chunk_bytes: Option<u64>,

@@ -1,6 +1,7 @@
-//! Browser forms: the fields of a `multipart/form-data` upload, followed by its file as a stream.
-//! Amazon S3 API Reference, "POST Object". Data after the file is ignored, as in AWS.
-//! Owns: the limits for the fields before the file. Does not own: the permission to upload (post_policy).
+//! Browser forms: reads the fields of a `multipart/form-data` upload, followed by its file as a stream (Amazon S3 API
+//! Reference, "POST Object"). Data after the file is ignored, as in AWS.
+//!
+//! This module limits the fields before the file. `post_policy` decides whether the upload is permitted.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -40,8 +41,8 @@ const REDIRECT_FIELDS: &[&str] = &["success_action_redirect", "redirect"];
 /// Placeholder for the name of the file.
 const FILE_NAME: &str = "${filename}";
 
-/// Time limit for the fields before the file. The client is not authenticated yet, and meanwhile the request occupies
-/// one of a limited number of places.
+/// Time limit for the fields before the file. Until they have arrived, the client is not authenticated, yet its request
+/// occupies one of a limited number of slots.
 const BEFORE_FILE_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
@@ -113,7 +114,7 @@ impl PostForm {
         Self { fields: fields.iter().map(|(name, value)| (name.to_ascii_lowercase(), (*value).to_owned())).collect() }
     }
 
-    /// `name` must be in lower case.
+    /// Returns the value of a field. `name` must be in lower case.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(have, _)| have == name).map(|(_, value)| value.as_str())
     }
@@ -122,7 +123,7 @@ impl PostForm {
         self.fields.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// Returns whether the form contains any field for authentication, which must then succeed.
+    /// Returns whether the form contains any authentication field. If it does, authentication must succeed.
     pub fn claims_identity(&self) -> bool {
         self.iter().any(|(name, _)| PROOF_FIELDS.contains(&name))
     }
@@ -193,14 +194,15 @@ fn malformed() -> S3Error {
 
 // A stream that limits the memory of multer, which buffers all available data and searches part headers of any length.
 
-/// Amazon S3 allows 20 KB of fields ("MaxPostPreDataLengthExceededError"). This is twice as much, because it includes
-/// the part headers.
+/// The most bytes before the file. Amazon S3 allows 20 KB of fields ("MaxPostPreDataLengthExceededError"). This limit
+/// is twice as high, because it includes the part headers.
 pub(crate) const BEFORE_FILE_BYTES_MAX: usize = 40 * 1024;
 
-/// Small pieces, so that little of the file is counted as fields.
+/// The size of the pieces that the parser gets before the file. It is small, so that little of the file is counted as
+/// fields.
 const PIECE_BYTES_MAX: usize = 4 * 1024;
 
-/// Remaining number of bytes before the file.
+/// The number of bytes that may still arrive before the file.
 #[derive(Clone)]
 pub(crate) struct Budget(Arc<BudgetState>);
 
@@ -224,7 +226,8 @@ impl Budget {
         self.0.left_bytes.load(Ordering::Relaxed) == 0
     }
 
-    /// Returns false if the limit is exceeded. Only the stream calls this, so there is no race between load and store.
+    /// Subtracts `bytes` from the budget, and returns false if the limit is exceeded. Only the stream calls this, so
+    /// there is no race between load and store.
     fn spend(&self, bytes: usize) -> bool {
         if self.0.lifted.load(Ordering::Relaxed) {
             return true;

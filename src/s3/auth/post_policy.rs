@@ -172,7 +172,7 @@ impl PostPolicy {
         }
     }
 
-    /// If there are several ranges, all of them apply.
+    /// Narrows the allowed size of the file. If a policy has several ranges, all of them apply.
     fn add_length_range(&mut self, least: &Value, most: &Value) -> Result<()> {
         let number = |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok());
         let (Some(least), Some(most)) = (number(least), number(most)) else {

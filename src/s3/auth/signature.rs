@@ -21,8 +21,8 @@ use crate::error::{ErrorCode, Result, S3Error};
 
 pub const SHA256_OF_NOTHING: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Enough for a day's keys and regions. If it is exceeded, the cache is cleared, and each key must be derived again
-/// with four HMACs.
+/// The most derived keys in the cache, which is enough for a day's keys and regions. Beyond it, the cache is cleared,
+/// and each key must be derived again with four HMACs.
 const SIGNING_KEYS_MAX: usize = 4096;
 
 /// A key derived from a secret, valid for one day, region and service.
@@ -49,7 +49,8 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// A key, and its HMAC before the message. That has hashed two of the six blocks of a signature.
+/// A signing key with an HMAC state that is already initialized with it. This saves hashing two of the six blocks of a
+/// signature.
 #[derive(Clone)]
 pub struct PreparedKey {
     key: SigningKey,
@@ -57,7 +58,7 @@ pub struct PreparedKey {
 }
 
 impl PreparedKey {
-    /// Like `SigningKey::sign`.
+    /// Returns the same signature as `SigningKey::sign`.
     pub fn sign(&self, string_to_sign: &str) -> String {
         to_hex(&finish_hmac(self.mac.clone(), string_to_sign.as_bytes()))
     }
@@ -110,7 +111,8 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
     to_hex(&Sha256::digest(bytes).into())
 }
 
-/// `hex::encode` goes through characters, which takes longer than the hash.
+/// Encodes a hash as lower-case hex. `hex::encode` works character by character, which takes longer than computing the
+/// hash.
 fn to_hex(hash: &[u8; 32]) -> String {
     let mut text = [0; 64];
     // It fails only if the sizes do not match.
@@ -142,7 +144,8 @@ pub fn hmac_sha1(key: &[u8], message: &[u8]) -> [u8; 20] {
 // Canonical requests: the normalized form of a request that is signed. AWS IAM User Guide, "Create a canonical
 // request". For S3, each path segment is encoded once and not normalized.
 
-/// `signed_headers` has the order of the client. `skip_parameter` is the signature itself if it is in the query.
+/// Builds the canonical request. `signed_headers` is in the client's order. `skip_parameter` names the query parameter
+/// that carries the signature, if there is one.
 pub fn canonical_request(
     request: &SignedRequest<'_>,
     signed_headers: &[String],
@@ -194,7 +197,8 @@ fn push_query(out: &mut String, request: &SignedRequest<'_>, skip: Option<&str>,
     }
 }
 
-/// Adds all values of a header, joined with commas, with white space trimmed and collapsed; nothing if it is missing.
+/// Appends all values of a header, joined with commas, with white space trimmed and collapsed. Appends nothing if the
+/// header is missing.
 fn push_header_value(out: &mut String, request: &SignedRequest<'_>, name: &str) {
     if name == HOST.as_str() {
         return out.push_str(host_of(request.uri, request.headers));
@@ -221,7 +225,8 @@ pub fn signed_header_names(list: &str, code: ErrorCode) -> Result<Vec<String>> {
     }
 }
 
-/// CDNs add `x-amz-cf-id` on the way, and it has no meaning here. The payload hash is signed on a line of its own.
+/// The `x-amz-*` headers that need no signature. CDNs add `x-amz-cf-id` in transit, and it has no meaning here. The
+/// payload hash is signed on a line of its own.
 const NEED_NOT_BE_SIGNED: &[&str] = &["x-amz-cf-id", "x-amz-content-sha256"];
 
 /// Returns headers that are not signed although they must be, because they change the meaning of the request: `host`
@@ -248,7 +253,7 @@ pub struct ProofV4 {
     pub(crate) signature: String,
     /// `YYYYMMDDTHHMMSSZ`.
     pub(crate) date_time: String,
-    /// The same in Unix seconds.
+    /// `date_time` in Unix seconds.
     pub(crate) made_s: u64,
     pub(crate) payload_hash: String,
     /// The query parameter with the signature, which is not signed itself.

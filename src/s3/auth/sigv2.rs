@@ -64,19 +64,20 @@ pub const UNSUPPORTED: &str =
 pub struct ProofV2 {
     access_key: String,
     signature: String,
-    /// The signed time: `Expires` of the query, or the header `Date`. Empty beside `x-amz-date`.
+    /// The signed time: `Expires` from the query, or the `Date` header. It is empty if the request has `x-amz-date`.
     time: String,
     is_in_query: bool,
 }
 
-/// Refuses Version 2 where `setting` would allow it. Clients recognize the first two sentences, which are those of AWS.
+/// Returns the error for a Version 2 signature, which names the `setting` that would allow it. Clients recognize the
+/// first two sentences, which are the same as in AWS.
 pub fn turned_off(setting: &str) -> S3Error {
     S3Error::invalid_request(format!(
         "{UNSUPPORTED} An operator can allow Signature Version 2 with the setting {setting}."
     ))
 }
 
-/// Returns `KEY:SIGNATURE`.
+/// Returns `KEY:SIGNATURE` from the `Authorization` header, if that header uses Version 2.
 pub fn in_header(headers: &HeaderMap) -> Option<&str> {
     headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("AWS ")
 }

@@ -62,7 +62,7 @@ fn fields_of(authorization: &str) -> Result<Vec<(&str, &str)>> {
     Ok(fields.map(|(name, value)| (name.trim(), value.trim())).collect())
 }
 
-/// Returns the signed time from `x-amz-date`, or else from `Date`, with the same in Unix seconds.
+/// Returns the signed time from `x-amz-date`, or else from `Date`, both as `YYYYMMDDTHHMMSSZ` and in Unix seconds.
 fn request_time(headers: &HeaderMap) -> Result<(String, u64)> {
     let text = headers.get("x-amz-date").or(headers.get(DATE)).and_then(|value| value.to_str().ok());
     let time = text.and_then(|text| match parse_iso_8601_basic(text) {
@@ -86,7 +86,7 @@ fn iso_8601_basic(unix: u64) -> Option<String> {
 /// The only parameter that is not signed.
 const SIGNATURE: &str = "X-Amz-Signature";
 
-/// Seven days.
+/// The longest validity of a presigned URL: seven days.
 const EXPIRES_SECONDS_MAX: u64 = 604_800;
 
 impl ProofV4 {
@@ -192,7 +192,8 @@ impl Credential {
         [&self.date, &self.region, &self.service, "aws4_request"].join("/")
     }
 
-    /// Checks that the scope matches this server. `code` differs between header and query.
+    /// Checks that the scope matches this server. `code` is the error to return, which differs between signatures in
+    /// the header and in the query.
     pub fn check(&self, date_time: &str, options: &AuthOptions, code: ErrorCode) -> Result<(), S3Error> {
         if self.service != options.service {
             let (service, ours) = (&self.service, options.service);

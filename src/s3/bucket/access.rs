@@ -81,7 +81,7 @@ pub fn ownership_name(ownership: Ownership) -> Option<&'static str> {
     OWNERSHIPS.iter().find(|(known, _)| *known == ownership).map(|(_, name)| *name)
 }
 
-/// Returns `None` if the owner of the bucket did not choose an ownership.
+/// Writes the ownership controls document. Returns `None` if the owner of the bucket did not choose an ownership.
 pub fn ownership_controls(ownership: Ownership) -> Option<String> {
     let name = ownership_name(ownership)?;
     Some(XmlWriter::root("OwnershipControls", |xml| xml.nest("Rule", |xml| xml.text("ObjectOwnership", name))))
@@ -154,7 +154,7 @@ pub async fn put_bucket_policy(services: &Services, request: Request) -> Result<
     };
     let document = text::straightened(&text::decode(&document).map_err(unreadable)?);
     if document.is_empty() {
-        // The setting would remove the policy.
+        // An empty document would remove the policy.
         return Err(ErrorCode::MalformedPolicy.into());
     }
     services.buckets.set_bucket_setting(&request.principal, &bucket, BucketSetting::Policy(document)).await?;

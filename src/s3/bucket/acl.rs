@@ -1,5 +1,5 @@
-//! Access control lists (ACLs) of buckets and objects: how requests describe them, and the four operations.
-//! Owns: headers and documents. Does not own: which ACL a bucket accepts and what it allows (`services::access`).
+//! Access control lists (ACLs) of buckets and objects: their headers and documents, and the four operations.
+//! `services::access` decides which ACL a bucket accepts and what an ACL allows.
 
 use std::borrow::Cow;
 
@@ -22,7 +22,7 @@ use crate::xml::Owner;
 use crate::xml::reader::{Element, parse};
 use crate::{authorize, owner};
 
-/// Also for the ACL of an object.
+/// The elements of the ACL document, for buckets and for objects.
 pub const DOCUMENT: Document = &[
     ("AccessControlPolicy", "Owner AccessControlList", ""),
     ("Owner", "ID DisplayName", ""),
@@ -49,7 +49,7 @@ const GROUPS: [(Grantee, &str); 3] = [
 
 // Documents.
 
-/// Only the caller is shown with a name, because users sign in with it.
+/// Writes the ACL document. Only the caller has a display name in it, because users sign in with their names.
 fn document(acl: &Acl, caller: &Owner) -> String {
     let write_user = |xml: &mut XmlWriter, user: UserId| {
         let id = owner::canonical_id(user);
@@ -113,7 +113,8 @@ fn malformed() -> S3Error {
     ErrorCode::MalformedACLError.into()
 }
 
-/// Amazon S3 does the same where it has no e-mail addresses of accounts.
+/// Returns the error for a grantee that is named by e-mail address. Amazon S3 returns the same error where it does not
+/// support such grantees.
 fn email_not_allowed() -> S3Error {
     let message = "Users cannot be named by their e-mail address. Use their canonical user ID.";
     S3Error::with_message(ErrorCode::MethodNotAllowed, message)
@@ -185,7 +186,7 @@ pub fn from_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option
     }
 }
 
-/// Fails if a user in the ACL does not exist. The user would get the rights once created.
+/// Fails if a user in the ACL does not exist. Otherwise a user who is created later with that id would get the rights.
 async fn check_users(services: &Services, asked: &AskedAcl) -> Result<()> {
     let AskedAcl::Grants(grants) = asked else { return Ok(()) };
     let users = grants.iter().filter_map(|grant| match grant.grantee {
@@ -201,7 +202,7 @@ async fn check_users(services: &Services, asked: &AskedAcl) -> Result<()> {
     }
 }
 
-/// Adds the ACL as conditions compare it: its name, or each grantee under the key of its permission.
+/// Adds the ACL's condition keys: the name of a canned ACL, or each grantee under the key of its permission.
 pub fn add_facts(facts: &mut Facts, asked: Option<&AskedAcl>) {
     let grants = match asked {
         None => return,
@@ -220,7 +221,7 @@ pub fn add_facts(facts: &mut Facts, asked: Option<&AskedAcl>) {
     }
 }
 
-/// Returns the ACL that is asked for a bucket that is about to be created, and that to store. `access` has its owner and
+/// Returns the ACL that the request asks for a new bucket, and the ACL to store. `access` holds the bucket's owner and
 /// object ownership.
 pub async fn of_new_bucket(
     services: &Services,
@@ -237,7 +238,7 @@ pub async fn of_new_bucket(
     Ok((Some(asked), acl))
 }
 
-/// Returns the ACL of a new object that no policy decides about.
+/// Returns the ACL of a new object whose writer is not restricted by a policy.
 pub async fn of_own_object(
     services: &Services,
     principal: &Principal,
@@ -245,14 +246,14 @@ pub async fn of_own_object(
     headers: &HeaderMap,
 ) -> Result<Option<Acl>> {
     if parse_canned(headers)?.is_none_or(CannedAcl::is_closed) && !has_grants(headers) {
-        // Nothing but what holds anyway, so the settings of the bucket do not matter.
+        // The request grants nothing beyond the default, so the settings of the bucket do not matter.
         return Ok(None);
     }
     let access = services.policies.bucket_access(principal, bucket).await?;
     of_new_object(services, &access, None, from_headers(headers, &access)?).await
 }
 
-/// Returns the ACL of the object that a restricted caller makes by the access `write`.
+/// Returns the ACL of an object that a restricted caller creates with the access `write`.
 pub async fn of_restricted_callers_object(
     services: &Services,
     restricted: &RestrictedCaller,
@@ -281,7 +282,7 @@ async fn of_new_object(
     Ok(access.acl_of_new_object(writer, &asked)?)
 }
 
-/// Checks that a restricted caller who writes an object may open it to others.
+/// Checks that a restricted caller who writes an object may grant others access to it.
 fn require_may_open(restricted: &RestrictedCaller, write: &Access, acl: Option<&Acl>) -> Result<()> {
     let opens = acl.is_some_and(|acl| acl.admits_others_than(&[acl.owner, restricted.access.owner()]));
     match opens && !restricted.may_open(write) {
@@ -298,14 +299,15 @@ fn facts_of(asked: &AskedAcl) -> Facts {
 
 // The operations.
 
-/// Returns the ACL that a request to replace one describes, in its headers or its body. `owner` is the present owner.
+/// Returns the ACL that PutBucketAcl or PutObjectAcl describes in its headers or its body. `owner` is the current
+/// owner.
 async fn asked(services: &Services, access: &BucketAccess, owner: UserId, request: Request) -> Result<AskedAcl> {
     let headers = request.headers.clone();
     let document = request.body.into_document(&headers, DocumentProof::IfSent).await?;
     let from_document = match document.is_empty() {
         true => None,
         false => {
-            // An unknown canned ACL is the first error.
+            // An unknown canned ACL is reported before errors in the document.
             parse_canned(&headers)?;
             let grants = match parse_document(&document, owner) {
                 Err(error) if error.code == ErrorCode::NotImplemented => return Err(error),

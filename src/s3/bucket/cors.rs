@@ -30,10 +30,10 @@ pub const DOCUMENT: Document = &[
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CorsRule {
     pub id: Option<String>,
-    /// Each may contain one `*`.
+    /// Patterns of origins. Each may contain one `*`.
     pub allowed_origins: Vec<String>,
     pub allowed_methods: Vec<String>,
-    /// Each may contain one `*`.
+    /// Patterns of header names. Each may contain one `*`.
     pub allowed_headers: Vec<String>,
     pub expose_headers: Vec<String>,
     pub max_age_seconds: Option<u32>,
@@ -134,7 +134,8 @@ fn forbidden(method: &str) -> S3Error {
 
 const RULES_MAX: usize = 100;
 
-/// Amazon S3 User Guide, "CORS configuration". The stored configuration is read for every request of a browser.
+/// The largest CORS document (Amazon S3 User Guide, "CORS configuration"). The stored configuration is read for every
+/// request of a browser.
 const CONFIGURATION_BYTES_MAX: usize = 64 * 1024;
 
 const ID_CHARACTERS_MAX: usize = 255;
@@ -226,7 +227,7 @@ pub async fn put_bucket_cors(services: &Services, request: Request) -> Result<Re
     Ok(reply::empty(StatusCode::OK))
 }
 
-/// The stored document is returned as it is, because it was validated and normalized when it was set.
+/// Returns the stored document unchanged, because it was validated and normalized when it was set.
 pub async fn get_bucket_cors(services: &Services, request: Request) -> Result<Reply> {
     let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
     if bucket.cors.is_empty() {
@@ -243,8 +244,8 @@ pub async fn delete_bucket_cors(services: &Services, request: Request) -> Result
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
-/// A bucket without rules allows only `cors_origins`. A missing bucket gets the same response, so that a preflight does not reveal
-/// whether a bucket exists.
+/// Answers a preflight request. A bucket without rules allows only `cors_origins`. A missing bucket gets the same
+/// response, so that a preflight does not reveal whether a bucket exists.
 pub async fn answer_preflight(
     services: &Services,
     options: &S3Options,

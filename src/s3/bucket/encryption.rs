@@ -41,7 +41,7 @@ const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorith
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";
 const CUSTOMER_KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 
-/// The headers of the key for an object, and for the source of a copy.
+/// The headers that carry a customer's key (SSE-C): for the object, and below for the source of a copy.
 const OF_OBJECT: [&str; 3] = [CUSTOMER_ALGORITHM, CUSTOMER_KEY, CUSTOMER_KEY_MD5];
 const OF_SOURCE: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-algorithm",
@@ -49,7 +49,8 @@ const OF_SOURCE: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-key-md5",
 ];
 
-/// Returns how a request wants its new object to be encrypted. Other kinds were refused with the headers.
+/// Returns the encryption that a request asks for its new object. Unsupported kinds were already refused when the
+/// headers were checked.
 pub fn asked(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
     let text = |name| headers.get(name).map_or("", |value| value.to_str().unwrap_or("?"));
     let (kind, key_id, context) = (text(HEADER), text(KEY_ID), text(CONTEXT));
@@ -102,7 +103,7 @@ fn key_name(id: &str) -> Result<&str> {
     Some(named_key::name_in(id)).filter(|name| named_key::is_key_name(name)).ok_or_else(invalid)
 }
 
-/// An encryption context is a JSON object of texts, in Base64.
+/// Validates an encryption context, which must be a JSON object of strings in Base64.
 fn checked(context: &str) -> Result<String> {
     let is_pairs = |json: Vec<u8>| serde_json::from_slice::<BTreeMap<String, String>>(&json).is_ok();
     if context.is_empty() || context.len() <= ENCRYPTION_CONTEXT_BYTES && STANDARD.decode(context).is_ok_and(is_pairs) {
@@ -113,7 +114,7 @@ fn checked(context: &str) -> Result<String> {
     Err(S3Error::invalid_argument(message, CONTEXT.as_str(), context))
 }
 
-/// Checks the permission for the named key that a new object gets, also if that is the bucket's choice.
+/// Checks the permission to use the named key that will encrypt a new object, even if that key is the bucket's default.
 pub fn require_for_new(restricted: Option<&RestrictedCaller>, asked: &Encryption) -> Result<()> {
     let name = match asked {
         Encryption::None => restricted.and_then(|restricted| restricted.access.default_key.as_deref()),
@@ -145,7 +146,8 @@ pub fn source_key(headers: &HeaderMap, origin: RequestOrigin) -> Result<Option<C
     key_of(OF_SOURCE, headers, origin)
 }
 
-/// The errors are those of AWS. They do not repeat the key.
+/// Parses a customer's key (SSE-C) from the three headers in `names`. The errors are the same as in AWS, and never
+/// contain the key.
 fn key_of(names: [&'static str; 3], headers: &HeaderMap, origin: RequestOrigin) -> Result<Option<CustomerKey>> {
     let [algorithm, key, md5] = names.map(|name| headers.get(name).map(|value| value.to_str().unwrap_or("?")));
     if (algorithm, key, md5) == (None, None, None) {
@@ -177,7 +179,7 @@ fn key_of(names: [&'static str; 3], headers: &HeaderMap, origin: RequestOrigin) 
     }
 }
 
-/// Converts an error of a copy or of a part, for which a wrong key is not 403 but 400.
+/// Converts an error of a copy or of a part upload. In these operations, a wrong customer key gives 400 instead of 403.
 pub fn of_copy_or_part(error: Error) -> S3Error {
     match error {
         Error::CustomerKey(CustomerKeyFault::Wrong) => {
@@ -187,7 +189,7 @@ pub fn of_copy_or_part(error: Error) -> S3Error {
     }
 }
 
-/// Writes how an object is encrypted.
+/// Adds the response headers that say how an object is encrypted.
 pub fn write(encryption: &Encryption, headers: &mut HeaderMap) {
     match encryption {
         Encryption::None => {}

@@ -1,8 +1,11 @@
-//! The lifecycle configuration of a bucket, in both versions of Amazon S3: the first has `Prefix` in the rule, the
-//! second has `Filter`.
-//! Owns: the validation of values, with the messages of Amazon S3. Does not own: the supported elements
-//! (`request_fields`), the effect of rules (`lifecycle` in the cluster crate).
-//! Invariant: a rule is returned with all its elements and in the same version, because Terraform compares it.
+//! The lifecycle configuration of a bucket, in both of Amazon S3's schema versions: the first has `Prefix` in the rule,
+//! the second has `Filter`.
+//!
+//! This module validates the values, with the messages of Amazon S3. `request_fields` decides which elements are
+//! supported, and `lifecycle` in the cluster crate applies the rules.
+//!
+//! Invariant: a rule is returned with all its elements and in the same schema version, because Terraform compares it
+//! with what it sent.
 
 use http::{HeaderMap, HeaderName, StatusCode};
 use onggi_base::http::timestamp::{self, iso_8601, parse_date_rounding_up};
@@ -43,12 +46,12 @@ pub const DOCUMENT: Document = &[
 
 const DAY_S: u64 = 86_400;
 
-/// The SDKs of Amazon use signed numbers for days.
+/// The largest number of days. Amazon's SDKs use signed integers for days.
 const DAYS_MAX: u32 = i32::MAX as u32;
 
 const KEPT_MAX: u32 = 100;
 
-/// Maximum size in a filter of Amazon S3.
+/// The largest object size that Amazon S3 accepts in a filter.
 const FILTER_BYTES_MAX: u64 = 1_099_511_627_776_000;
 
 const ACTIONS: [&str; 3] = ["Expiration", "NoncurrentVersionExpiration", "AbortIncompleteMultipartUpload"];
@@ -172,8 +175,8 @@ fn parse_count(element: &Element, action: &str, max: u32) -> Result<u32> {
     Err(S3Error::invalid_argument(wrong, name, text))
 }
 
-/// Checks combinations. Delete markers and uploads have neither tags nor a size, and the first version does not support
-/// a number of versions.
+/// Checks that the elements of a rule may be combined. Delete markers and uploads have neither tags nor a size, and the
+/// first schema version does not support `NewerNoncurrentVersions`.
 fn check_together(rule: &LifecycleRule) -> Result<()> {
     let LifecycleFilter { form, tags, larger_than_bytes, smaller_than_bytes, .. } = &rule.filter;
     if *form == FilterForm::OfRule && rule.noncurrent.is_some_and(|noncurrent| noncurrent.kept.is_some()) {
@@ -247,10 +250,11 @@ const ABORT_DATE: HeaderName = HeaderName::from_static("x-amz-abort-date");
 
 const ABORT_RULE_ID: HeaderName = HeaderName::from_static("x-amz-abort-rule-id");
 
-/// Stored and returned, but without effect, because objects are never moved to another storage class.
+/// This header's value is stored and returned, but has no effect, because objects are never moved to another storage
+/// class.
 pub const SMALL_OBJECTS: HeaderName = HeaderName::from_static("x-amz-transition-default-minimum-object-size");
 
-/// Writes the expiration of an object.
+/// Adds the header that says when an object expires.
 pub fn write(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
     if let Some(Expiry { at_ms, rule }) = expiry {
         let (date, rule) = (timestamp::http_date(*at_ms), utf8_percent_encode(rule, NON_ALPHANUMERIC));
@@ -258,7 +262,7 @@ pub fn write(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
     }
 }
 
-/// Writes when an incomplete upload will be aborted.
+/// Adds the headers that say when an incomplete upload will be aborted.
 pub fn write_of_upload(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
     if let Some(Expiry { at_ms, rule }) = expiry {
         reply::insert(headers, ABORT_DATE, timestamp::http_date(*at_ms));

@@ -1,6 +1,5 @@
-//! Access logs of buckets: the setting, and the record of a request in the format of Amazon S3 ("Amazon S3 server access
-//! log format"; docs/s3/notifications.md).
-//! Does not own: delivery (`services::buckets::access_logs`).
+//! Access logs of buckets: the setting, and the record of a request in the format of Amazon S3 ("Amazon S3 server
+//! access log format"; docs/s3/notifications.md). `services::buckets::access_logs` delivers the records.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -99,7 +98,8 @@ pub async fn put_bucket_logging(services: &Services, request: Request) -> Result
     Ok(reply::empty(StatusCode::OK))
 }
 
-/// Logs are written in the name of the owner of both buckets. So whoever sets this must be allowed to write there, too.
+/// Checks that the target bucket can receive logs. Logs are written in the name of the owner of both buckets, so the
+/// caller must be allowed to write to the target, too.
 async fn check_target(services: &Services, sender: RequestSender, owner: &Principal, target: &LogTarget) -> Result<()> {
     let invalid = |why: &'static str| S3Error::with_message(ErrorCode::InvalidTargetBucketForLogging, why);
     let missing = || invalid("The target bucket for logging does not exist");
@@ -119,7 +119,8 @@ async fn check_target(services: &Services, sender: RequestSender, owner: &Princi
     }
 }
 
-// Records. What a request says is kept until its response has ended, if its bucket wants to know.
+// Log records. If a request's bucket has logging enabled, the details of the request are kept until its response has
+// ended.
 
 task_local! {
     static LOGGED: Mutex<Notes>;
@@ -132,7 +133,8 @@ struct Notes {
     more: Vec<Logged>,
 }
 
-/// An access to a bucket that wants a record. Known once the bucket has been found, even if the request is refused then.
+/// An access to a bucket that has logging enabled. It is noted as soon as the bucket has been found, even if the
+/// request is then refused.
 #[derive(Clone)]
 struct Logged {
     bucket: Arc<LoggedBucket>,
@@ -140,7 +142,7 @@ struct Logged {
     operation: String,
     key: Option<String>,
     version: Option<String>,
-    /// Set if it does not end as its request does.
+    /// The status and error code of this access, if it has an outcome of its own apart from the request's.
     outcome: Option<(StatusCode, Option<ErrorCode>)>,
 }
 
@@ -163,7 +165,7 @@ fn write(write: impl FnOnce(&mut Notes)) {
     let _ = LOGGED.try_with(|notes| write(&mut notes.lock()));
 }
 
-/// Notes what the running request does, for the audit log and that of its bucket.
+/// Notes what the current request does, for the audit log and for its bucket's access log.
 pub fn note(admission: &Admission, route: &Route) {
     let version = route.query.get("versionId");
     match &route.target {
@@ -185,7 +187,7 @@ pub fn note_source(admission: &Admission, source: &ObjectTarget, version: Versio
     write(|notes| notes.more = vec![Logged { key: Some(source.key.to_string()), version, ..logged }]);
 }
 
-/// Notes a key of the batch that the running request deletes.
+/// Notes one of the keys that the current DeleteObjects request deletes.
 pub fn note_deletion(key: &str, version: Option<&str>, error: Option<ErrorCode>) {
     write(|notes| {
         notes.more.extend(notes.main.clone().map(|batch| Logged {
@@ -198,7 +200,7 @@ pub fn note_deletion(key: &str, version: Option<&str>, error: Option<ErrorCode>)
     });
 }
 
-/// Runs a question about rights, which is no access.
+/// Runs a permission check without adding it to the access log, because it does not access anything.
 pub fn unlogged<F: Future>(question: F) -> impl Future<Output = F::Output> {
     LOGGED.scope(Mutex::default(), question)
 }
@@ -208,7 +210,8 @@ async fn noted<R>(answer: impl Future<Output = R>) -> (R, Notes) {
     LOGGED.scope(Mutex::default(), answer).await
 }
 
-/// The fields of a log record that come from the request. Cheap to make, because most requests are not logged.
+/// The fields of a log record that come from the request. They must be cheap to collect, because most requests are not
+/// logged.
 pub struct RequestFacts {
     received: SystemTime,
     begun: Instant,
@@ -245,8 +248,8 @@ impl RequestFacts {
         Self { is_of_website: true, ..self }
     }
 
-    /// Answers the request, and has the response recorded when it has ended, if the bucket wants that.
-    /// `region` is that of buckets without a location.
+    /// Awaits the response, and if the bucket has logging enabled, records the request once the response body has
+    /// ended. `region` is logged for buckets without a location.
     pub async fn logging(self, logs: &AccessLogService, region: &str, answer: impl Future<Output = Reply>) -> Reply {
         let (reply, mut notes) = noted(answer).await;
         if let Some(main) = &mut notes.main {
@@ -299,7 +302,7 @@ impl RequestFacts {
     }
 }
 
-/// A body whose end completes the record.
+/// A response body that counts the bytes sent, and writes the log record when it is dropped.
 pub struct LoggedBody {
     body: ReplyBody,
     ending: Ending,
@@ -327,7 +330,7 @@ struct Ending {
     logs: AccessLogService,
     facts: RequestFacts,
     notes: Notes,
-    /// That of buckets without a location.
+    /// The region to log for buckets without a location.
     region: String,
     error_code: Option<ErrorCode>,
     status: StatusCode,
@@ -350,7 +353,8 @@ const TIME: &[BorrowedFormatItem<'_>] =
     format_description!("[[[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000]");
 
 impl Ending {
-    /// As on Amazon S3, only the main record has the request's line and headers: the others may be in another user's log.
+    /// Formats one line of the access log. As on Amazon S3, only the main record has the request line and headers,
+    /// because the other records may go to another user's log.
     fn record(&self, logged: &Logged, is_main: bool) -> String {
         let (facts, bucket, total) = (&self.facts, &logged.bucket, self.facts.begun.elapsed());
         let (status, error_code) = logged.outcome.unwrap_or((self.status, self.error_code));
@@ -369,7 +373,7 @@ impl Ending {
         let mut record = Record::default();
         record.plain(Some(&canonical_id(bucket.owner)));
         record.plain(Some(&bucket.name));
-        // Writing a date of this century cannot fail.
+        // Formatting a date of this century cannot fail.
         record.0.push_str(&OffsetDateTime::from(facts.received).format(TIME).unwrap_or_default());
         record.0.push(' ');
         record.plain(facts.info.source.map(|source| source.to_string()).as_deref());
@@ -390,7 +394,7 @@ impl Ending {
         record.plain(logged.version.as_deref());
         record.plain(Some(HOST_ID));
         record.plain(signature);
-        // The cipher, which a proxy does not tell.
+        // The cipher suite, which is unknown behind a proxy.
         record.plain(None);
         record.plain(authentication);
         record.plain(host.and_then(|host| std::str::from_utf8(host).ok()));
@@ -403,7 +407,7 @@ impl Ending {
     }
 }
 
-/// One line. What clients chose cannot end a field.
+/// One line of the access log. Values are escaped, so that text from a client cannot end a field.
 #[derive(Default)]
 struct Record(String);
 
@@ -434,7 +438,7 @@ impl Record {
     }
 }
 
-/// A reader of the log must not be able to repeat the request.
+/// Query parameters that are redacted, because a reader of the log must not be able to replay the request.
 const SECRETS: [&str; 6] = [
     "ldappassword",
     "x-amz-signature",
@@ -448,7 +452,7 @@ fn without_secrets(uri: &Uri) -> String {
     let Some(query) = uri.query() else { return uri.path().to_owned() };
     let pairs = query.split('&').map(|pair| {
         let name = pair.split('=').next().unwrap_or("");
-        // An encoded name would get past the comparison.
+        // The name is decoded first, because a percent-encoded name would evade the comparison.
         let decoded = Query::parse(name).unwrap_or_default();
         let is_secret = decoded.iter().any(|(name, _)| SECRETS.contains(&name.to_ascii_lowercase().as_str()));
         if is_secret { format!("{name}=REDACTED") } else { pair.to_owned() }
@@ -456,7 +460,8 @@ fn without_secrets(uri: &Uri) -> String {
     format!("{}?{}", uri.path(), pairs.collect::<Vec<_>>().join("&"))
 }
 
-/// Returns the name of the operation in logs, as `REST.PUT.OBJECT`. Without a `method`, it has its usual one.
+/// Returns the name of the operation in logs, such as `REST.PUT.OBJECT`. If `method` is `None`, the operation's usual
+/// method is used.
 fn operation_name(operation: Operation, method: Option<&Method>) -> String {
     let row = operation.row();
     let (is_copy, of_object) = (operation.name().contains("Copy"), row.scope == Scope::Object);

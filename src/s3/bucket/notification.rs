@@ -1,5 +1,7 @@
 //! The notification configuration of a bucket: which events are sent to which target.
-//! Owns: the validation, with the messages of Amazon S3. Does not own: whether the targets exist (services).
+//!
+//! This module validates it, with the messages of Amazon S3. The services check that the targets exist.
+//!
 //! Invariant: a rule is returned with all its elements.
 
 use std::collections::HashSet;
@@ -29,7 +31,7 @@ pub const DOCUMENT: Document = &[
     ("FilterRule", "Name Value", ""),
 ];
 
-/// Amazon S3 User Guide, "Amazon S3 Event Notifications".
+/// The most rules in a configuration (Amazon S3 User Guide, "Amazon S3 Event Notifications").
 const CONFIGURATIONS_MAX: usize = 100;
 
 const AFFIXES: [&str; 2] = ["prefix", "suffix"];

@@ -1,7 +1,9 @@
-//! The replication configuration of a bucket, in both versions of Amazon S3: the first has `Prefix` in the rule, the
-//! second has `Filter`.
-//! Owns: the validation. Settings without an effect here are refused. Does not own: whether destinations exist
-//! (services).
+//! The replication configuration of a bucket, in both of Amazon S3's schema versions: the first has `Prefix` in the
+//! rule, the second has `Filter`.
+//!
+//! This module validates it, and refuses settings that would have no effect in Onggi. The services check that the
+//! destinations exist.
+//!
 //! Invariant: a rule is returned with all its elements.
 
 use std::collections::HashSet;
@@ -52,13 +54,13 @@ pub const DOCUMENT: Document = &[
     ("AccessControlTranslation", "Owner", ""),
 ];
 
-/// Amazon S3 API Reference, "ReplicationConfiguration".
+/// The largest configuration document (Amazon S3 API Reference, "ReplicationConfiguration").
 const CONFIGURATION_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The SDKs of Amazon use a signed number.
+/// The highest priority. Amazon's SDKs use a signed integer.
 const PRIORITY_MAX: u32 = i32::MAX as u32;
 
-/// AWS IAM API Reference, "arnType".
+/// The longest role ARN (AWS IAM API Reference, "arnType").
 const ROLE_BYTES_MAX: usize = 2048;
 
 const ACCOUNT_DIGITS: usize = 12;
@@ -152,7 +154,7 @@ fn parse_filter(rule: &Element) -> Result<RuleFilter> {
     Ok(RuleFilter { is_first_form, prefix, tags })
 }
 
-/// Refuses elements of the second version in the first one, and requires them in the second one.
+/// Refuses the elements of the second schema version in a rule of the first, and requires them in a rule of the second.
 fn check_form(rule: &Element, is_first_form: bool) -> Result<()> {
     let has = |name: &&str| rule.child(name).is_some();
     let wrong = match is_first_form {
@@ -326,7 +328,8 @@ const OF_DESTINATION: Rights = (
     &[Action::PutObjectTagging, Action::ReplicateObject, Action::ReplicateDelete, Action::ReplicateTags],
 );
 
-/// Replicas are read and written in the name of the owner. So whoever sets a rule must be allowed that for all of its keys.
+/// Checks that the caller has the given rights on all keys that a rule replicates. This is required because replication
+/// reads and writes in the name of the owner.
 fn check_rights(
     restricted: Option<&RestrictedCaller>,
     rule: &ReplicationRule,
@@ -344,7 +347,8 @@ fn check_rights(
     }
 }
 
-/// In this cluster, a replica keeps the named key of its source. Another region gets it without, whichever key that is.
+/// Checks that the sender of a rule for another region may decrypt with every named key. Within this cluster a replica
+/// keeps the named key of its source, but another region receives the object without it, whichever key it has.
 async fn check_named_keys(
     services: &Services,
     restricted: Option<&RestrictedCaller>,
@@ -357,7 +361,7 @@ async fn check_named_keys(
 }
 
 async fn check_destination(services: &Services, sender: RequestSender, rule: &ReplicationRule) -> Result<()> {
-    // The services say what is wrong with a name.
+    // The services report an invalid bucket name.
     let Ok(name) = BucketName::parse(&rule.destination.bucket) else { return Ok(()) };
     let admission = match rule.destination.region.is_empty() {
         true => services.policies.admit(sender, &name).await?,

@@ -14,8 +14,8 @@ use crate::xml::reader::{Element, malformed};
 pub(crate) const RULES_MAX: usize = 1000;
 const ID_CHARACTERS_MAX: usize = limits::RULE_ID_CHARACTERS;
 
-/// Returns the ID of a rule unchanged, so that clients recognize it, or an empty text if it has none. `name` is that of
-/// the element.
+/// Returns the ID of a rule unchanged, so that clients recognize it, or an empty string if it has none. `name` is the
+/// name of the XML element.
 pub(crate) fn parse_id(rule: &Element, name: &str) -> Result<String> {
     let id = rule.child(name).map_or("", |id| id.text.as_str());
     if id.chars().count() > ID_CHARACTERS_MAX {
@@ -25,7 +25,7 @@ pub(crate) fn parse_id(rule: &Element, name: &str) -> Result<String> {
     Ok(id.to_owned())
 }
 
-/// Returns an ID that several rules have.
+/// Returns an ID that occurs more than once, if there is one.
 pub(crate) fn find_repeated<'a>(mut ids: impl Iterator<Item = &'a String>) -> Option<&'a String> {
     let mut seen = HashSet::new();
     ids.find(|id| !id.is_empty() && !seen.insert(*id))

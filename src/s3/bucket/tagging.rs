@@ -16,10 +16,10 @@ use crate::request_fields::{Document, TAG};
 use crate::xml::reader::parse as parse_document;
 use crate::xml::{parse_tags, write_tags};
 
-/// Also for the tags of an object.
+/// The elements of the tagging document, for buckets and for objects.
 pub const DOCUMENT: Document = &[("Tagging", "TagSet", ""), ("TagSet", "Tag*", ""), TAG];
 
-/// In S3 Control.
+/// The elements of S3 Control's TagResource document.
 pub const RESOURCE_DOCUMENT: Document = &[("TagResourceRequest", "Tags", ""), ("Tags", "Tag*", ""), TAG];
 
 pub async fn get_bucket_tagging(services: &Services, request: Request) -> Result<Reply> {
@@ -47,7 +47,7 @@ pub async fn delete_bucket_tagging(services: &Services, request: Request) -> Res
 
 // ListTagsForResource, TagResource, UntagResource: the tags of a bucket in S3 Control.
 
-/// A bucket without tags returns an empty list, whereas GetBucketTagging returns 404.
+/// Lists the tags of a bucket. Without tags, the list is empty, whereas GetBucketTagging returns 404.
 pub async fn list_tags_for_resource(services: &Services, request: Request) -> Result<Reply> {
     let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
     Ok(reply::xml(listed(&bucket.tags)))

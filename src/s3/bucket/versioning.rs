@@ -14,7 +14,7 @@ use crate::request_body::DocumentProof;
 use crate::request_fields::Document;
 use onggi_services::Services;
 
-/// The refused elements are those of MinIO.
+/// The elements of the versioning document. The refused elements are MinIO's extensions.
 pub const DOCUMENT: Document =
     &[("VersioningConfiguration", "Status MfaDelete", "ExcludedPrefixes ExcludeFolders PurgeOnDelete ObjectLocking")];
 

@@ -1,6 +1,8 @@
-//! Static websites: the setting of a bucket, and the requests of browsers for its host (docs/s3/access-control.md).
-//! Owns: which object, redirect or error page answers a path. Does not own: who may read an object. Every request is an
-//! anonymous GetObject, whatever credentials it has.
+//! Static websites: the setting of a bucket, and browsers' requests to the website's host name
+//! (docs/s3/access-control.md).
+//!
+//! This module decides which object, redirect or error page answers a path. It does not decide who may read an object:
+//! every request runs as an anonymous GetObject, even if it has credentials.
 
 use std::borrow::Cow;
 
@@ -32,7 +34,7 @@ pub const DOCUMENT: Document = &[
     ("Redirect", "Protocol HostName ReplaceKeyPrefixWith ReplaceKeyWith HttpRedirectCode", ""),
 ];
 
-/// "Routing rules" (Amazon S3 User Guide).
+/// The most routing rules (Amazon S3 User Guide, "Routing rules").
 const RULES_MAX: usize = 50;
 
 #[derive(Debug, PartialEq)]
@@ -44,14 +46,14 @@ enum Website {
 #[derive(Debug, PartialEq)]
 struct Rule {
     prefix: Option<String>,
-    /// `None`: the rule applies before the object is read.
+    /// The error status on which the rule applies. If it is `None`, the rule applies before the object is read.
     status: Option<u16>,
     to: Place,
     key: NewKey,
     redirect: StatusCode,
 }
 
-/// `None` is what the request has.
+/// The protocol and host of a redirect. A field that is `None` is taken from the request.
 #[derive(Debug, Default, PartialEq)]
 struct Place {
     protocol: Option<String>,
@@ -89,10 +91,11 @@ impl Place {
         xml.text_if("HostName", self.host.as_deref());
     }
 
-    /// Returns the address of a key, for the same host without its name: only a proxy may know how it is reached.
+    /// Returns the URL of a key. A redirect to the same host omits the host name, because only a proxy may know how
+    /// this server is reached.
     fn url(&self, site: &SiteRequest<'_>, key: &str) -> String {
         let key = KeyEncoding::Url.encode(key);
-        // `//a` would be another host.
+        // A browser would read `//a` as another host.
         if *self == Self::default() && !key.starts_with('/') {
             return format!("/{key}");
         }
@@ -151,7 +154,8 @@ impl Rule {
         });
     }
 
-    /// `status` is that of an error, or `None` before the object is read.
+    /// Returns whether the rule matches. `status` is the status of the failed read, or `None` before the object is
+    /// read.
     fn applies(&self, key: &str, status: Option<StatusCode>) -> bool {
         self.status == status.map(|status| status.as_u16())
             && self.prefix.as_ref().is_none_or(|prefix| key.starts_with(prefix.as_str()))
@@ -239,7 +243,8 @@ pub async fn delete_bucket_website(services: &Services, request: Request) -> Res
 
 // Requests of browsers.
 
-/// Returns the bucket whose website a host shows: `BUCKET.DOMAIN`, or the bucket with the name of the domain.
+/// Returns the bucket whose website is served under `host`: either `BUCKET.DOMAIN`, or the bucket that is named like
+/// the domain.
 pub fn bucket_of_host<'a>(host: &'a str, domains: &'a [String]) -> Option<&'a str> {
     let is_it = |domain: &&String| domain.eq_ignore_ascii_case(name_of_host(host));
     domains.iter().find(is_it).map(String::as_str).or_else(|| virtual_host_bucket(host, domains))
@@ -248,7 +253,7 @@ pub fn bucket_of_host<'a>(host: &'a str, domains: &'a [String]) -> Option<&'a st
 /// A request for a website.
 pub struct SiteRequest<'a> {
     pub method: &'a Method,
-    /// With the port, as the browser sent it.
+    /// The host and port, as the browser sent them.
     pub host: &'a str,
     pub uri: &'a Uri,
     pub tls: bool,
@@ -256,8 +261,8 @@ pub struct SiteRequest<'a> {
     pub key: &'a str,
 }
 
-/// Whether the conditions and the range of a request count. They are about the object that it names, and no other
-/// (RFC 9110 §13.2.1, §14.2).
+/// Whether a read applies the request's conditional and `Range` headers. These headers apply only to the object that
+/// the request names (RFC 9110 §13.2.1, §14.2).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
     AsAsked,
@@ -265,7 +270,8 @@ pub enum Reading {
 }
 
 impl SiteRequest<'_> {
-    /// Answers with what `read` returns for a key: the reply to an anonymous GetObject or HeadObject.
+    /// Answers the request according to the website's configuration. `read` runs an anonymous GetObject or HeadObject
+    /// for a key.
     pub async fn answer<'r>(
         &self,
         website: &[u8],
@@ -314,7 +320,7 @@ impl SiteRequest<'_> {
     }
 }
 
-/// An object can stand for another address.
+/// Replaces the reply by a redirect if the object has `x-amz-website-redirect-location`.
 fn moved(reply: Reply) -> Reply {
     let location = reply.headers().get("x-amz-website-redirect-location").and_then(|location| location.to_str().ok());
     match location {
@@ -329,7 +335,7 @@ fn redirect(status: StatusCode, location: &str) -> Reply {
     reply
 }
 
-/// Returns an error as a page for people.
+/// Renders an error as an HTML page.
 pub fn error_page(error: S3Error, request_id: &str, is_head: bool) -> Reply {
     let title = error.code.status().to_string();
     let mut page = XmlWriter::fragment();

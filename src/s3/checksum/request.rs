@@ -1,6 +1,5 @@
 //! The checksum of a request body: Content-MD5, `x-amz-checksum-*` and trailers (Amazon S3 User Guide, "Checking object
-//! integrity").
-//! Owns: the valid combinations, and the comparison with the body.
+//! integrity"). This module checks which combinations are valid, and compares the checksum with the body.
 
 use std::fmt;
 

@@ -21,12 +21,13 @@ const SIGNATURE_PARAMETERS: &[&str] = &[
     "x-amz-content-sha256",
 ];
 
-/// Hoisted headers in addition to `x-amz-*`. Version 2 only signs the first two of them.
+/// The hoisted headers other than `x-amz-*`. Version 2 signs only the first two of them.
 const CONTENT: &[&str] =
     &["content-type", "content-md5", "content-disposition", "content-encoding", "content-language", "cache-control"];
 const CONDITIONS: &[&str] = &["if-match", "if-none-match"];
 
-/// Returns whether a parameter of a presigned request (Version 4) is a header without the prefix `x-amz-`.
+/// Returns whether a parameter of a presigned request (Version 4) is a hoisted header whose name does not begin with
+/// `x-amz-`.
 pub fn is_ordinary_header(parameter: &str) -> bool {
     let is_named = |name: &&str| name.eq_ignore_ascii_case(parameter);
     CONTENT.iter().chain(CONDITIONS).any(is_named)

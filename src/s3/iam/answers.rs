@@ -16,7 +16,7 @@ use crate::iam::calls::{SESSION_SECONDS, Subject};
 /// An IAM user, group, role or managed policy.
 pub struct Listed {
     pub user: IamUserRecord,
-    /// How many others have it.
+    /// The number of identities that a managed policy is attached to.
     pub attachments: usize,
 }
 
@@ -33,7 +33,7 @@ pub enum Content {
         credentials: TemporaryCredentials,
         arn: String,
         id: String,
-        /// How much of its limit the policy of the session takes.
+        /// The size of the session policy, as a percentage of its limit.
         packed_percent: usize,
     },
     Identity(Principal),
@@ -45,16 +45,16 @@ pub enum Content {
         caller: Principal,
         subject: Subject,
         users: Vec<Listed>,
-        /// The name that follows the page, if there is one.
+        /// The marker for the next page, if there is one.
         next: Option<String>,
     },
     Tags(Pairs),
-    /// The policy with this name, of a user, group or role.
+    /// A user, group or role, and the name of one of its inline policies.
     Policy(IamUserRecord, String),
     Policies(Vec<IamPolicy>),
     /// Managed policies, and the names of built-in ones.
     Attached(Principal, Vec<IamUserRecord>, Vec<String>),
-    /// The version with this name, of a managed policy.
+    /// A managed policy, and the name of one of its versions.
     Version(IamUserRecord, String),
     Versions(IamUserRecord),
     NewKey {
@@ -69,9 +69,10 @@ pub enum Content {
         next: Option<String>,
     },
     LastUsed(String),
-    /// A list that is always empty, because there is no such thing here.
+    /// A list that is always empty, because Onggi has no resources of that kind. The field is the name of the XML
+    /// element.
     None(&'static str),
-    /// The users, groups and roles that have a managed policy.
+    /// The users, groups and roles that a managed policy is attached to.
     Entities(IdentityPage),
     Empty,
 }
@@ -186,7 +187,7 @@ impl Content {
                 });
                 write_next(xml, next.as_deref());
             }
-            // The time is not recorded, which AWS says in this way, too.
+            // The time of the last use is not recorded. AWS also answers "N/A" when it has no data.
             Self::LastUsed(user) => {
                 xml.text("UserName", &user);
                 xml.nest("AccessKeyLastUsed", |xml| {
@@ -236,7 +237,7 @@ fn write_credentials(xml: &mut XmlWriter, credentials: &TemporaryCredentials) {
     });
 }
 
-/// Returns the word that the names of elements begin with.
+/// Returns the prefix of the XML element names for this kind of identity, such as `Role` in `RoleName`.
 fn word(kind: &IamKind) -> &'static str {
     match kind {
         IamKind::User => "User",

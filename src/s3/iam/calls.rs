@@ -1,7 +1,9 @@
-//! The table of calls, and those of IAM.
-//! Owns: their parameters, and who may make them. Does not own: the records (`services::accounts::identity`).
-//! Invariant: only keys with all rights of an account change its IAM users, so that no key can make one with more rights than
-//! it has.
+//! The table of all IAM and STS calls, and the implementation of the IAM calls.
+//!
+//! This module checks their parameters and who may make them. `services::accounts::identity` stores the records.
+//!
+//! Invariant: only a key with all rights of an account can change its IAM users, so that no key can create a key with
+//! more rights than it has itself.
 
 mod reads;
 mod sessions;
@@ -41,7 +43,8 @@ impl Service {
     }
 }
 
-/// Each call with its parameters. One that ends in `.` is a list. All calls of IAM also take the parameters of pages.
+/// Each call with its parameters. A parameter that ends in `.` is a list. All calls of IAM also take the pagination
+/// parameters.
 const CALLS: &[(&str, Service, &[&str])] = &[
     ("GetCallerIdentity", Service::Sts, &[]),
     ("GetSessionToken", Service::Sts, &["DurationSeconds"]),
@@ -80,7 +83,7 @@ const CALLS: &[(&str, Service, &[&str])] = &[
     ("ListUsers", Service::Iam, &["PathPrefix"]),
     ("DeleteUser", Service::Iam, &["UserName"]),
     ("UpdateUser", Service::Iam, &["UserName", "NewUserName", "NewPath"]),
-    // A user has none of these, and tools look for them before they delete it.
+    // No user has any of these resources, but tools list them before they delete a user.
     ("ListSSHPublicKeys", Service::Iam, &["UserName"]),
     ("ListMFADevices", Service::Iam, &["UserName"]),
     ("ListVirtualMFADevices", Service::Iam, &["AssignmentStatus"]),
@@ -133,7 +136,7 @@ const CALLS: &[(&str, Service, &[&str])] = &[
     ("GetAccessKeyLastUsed", Service::Iam, &["AccessKeyId"]),
 ];
 
-/// The only calls that need no signature.
+/// This action and `WITH_LDAP` are the only calls that need no signature.
 pub const WITH_TOKEN: &str = "AssumeRoleWithWebIdentity";
 pub const WITH_LDAP: &str = "AssumeRoleWithLDAPIdentity";
 
@@ -149,7 +152,8 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Returns the subject of an action, and the action with `User` in its place, because all have nearly the same calls.
+    /// Returns the subject of an action, and the action's name with `User` in place of the subject. All subjects have
+    /// nearly the same calls, so they share one implementation.
     fn of(action: &str) -> (Self, String) {
         if action.contains("Role") {
             (Self::Role, action.replace("Role", "User"))
@@ -198,13 +202,13 @@ impl Call {
             return Err(Fault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
         };
         let is_known = |name: &str| {
-            // An empty list has only its name.
+            // An empty list is sent as its bare name.
             let is_one = |parameter: &&str| {
                 parameter.trim_end_matches('.') == name || (parameter.ends_with('.') && name.starts_with(parameter))
             };
             matches!(name, "Action" | "Version") || PAGES.contains(&name) || parameters.iter().any(is_one)
         };
-        // SDKs send empty lists and texts, which ask for nothing.
+        // SDKs send empty lists and strings, which have no effect and are ignored.
         if let Some((unknown, _)) = form.iter().find(|(name, value)| !is_known(name) && !value.is_empty()) {
             let message = format!("The parameter {unknown} of {action} is not implemented");
             return Err(Fault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
@@ -367,7 +371,8 @@ impl Call {
         })
     }
 
-    /// Keys of the account's owner are managed on the web page only.
+    /// Creates, updates or deletes an access key of an IAM user. Keys of the account's owner can only be managed on the
+    /// web page.
     async fn change_key(&self, services: &Services, caller: &Principal) -> Result<Option<Content>> {
         let identity = &services.identity;
         if self.action == "CreateAccessKey" {
@@ -402,7 +407,8 @@ impl Call {
         Ok(None)
     }
 
-    /// Returns the name of the user that the key `AccessKeyId` belongs to, who must be of the account.
+    /// Returns the name of the user that the key `AccessKeyId` belongs to. Fails if the key is not in the caller's
+    /// account.
     async fn owner_of_key(&self, services: &Services, caller: &Principal) -> Result<String> {
         let entry = services.identity.access_key(self.required("AccessKeyId")?).await?;
         match entry.key.user == caller.user {
@@ -416,7 +422,7 @@ impl Call {
         value.ok_or_else(|| Fault::invalid(format!("The parameter {parameter} is missing")))
     }
 
-    /// Returns a name with the characters that AWS allows.
+    /// Returns the name in `parameter`, after checking its length and that it has only the characters that AWS allows.
     fn name(&self, parameter: &str, length_max: usize) -> Result<&str> {
         let name = self.required(parameter)?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
@@ -489,7 +495,7 @@ fn no_such_key() -> Fault {
     Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such access key")
 }
 
-/// Returns the IAM user of a key, or the owner of the account.
+/// Returns the name of the IAM user that a key belongs to, or else the name of the account's owner.
 fn user_of<'a>(entry: &'a KeyEntry, caller: &'a Principal) -> &'a str {
     entry.rights.as_ref().and_then(KeyRights::iam_user).unwrap_or(&caller.name)
 }

@@ -66,7 +66,7 @@ pub struct ObjectAttributes<'a> {
     pub bytes: u64,
     pub checksum: Option<&'a Checksum>,
     pub storage_class: StorageClass,
-    /// Only for objects of multipart uploads.
+    /// The parts, if the object was created by a multipart upload.
     pub parts: Option<AttributeParts<'a>>,
 }
 

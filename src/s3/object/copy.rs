@@ -1,6 +1,8 @@
 //! CopyObject, UploadPartCopy, and how requests name the object to copy.
-//! Invariant: a response begins when its outcome is known. Amazon S3 may send status 200 and white space before that, but
-//! here the commit decides the version id and the conditions, so an early response would lack headers or its true status.
+//!
+//! Invariant: a response begins only when its outcome is known. Amazon S3 may send status 200 and white space earlier.
+//! In Onggi the commit decides the version id and the conditions, so an early response would lack headers or have the
+//! wrong status.
 
 use http::{HeaderMap, HeaderName};
 use onggi_base::admission::ticket;
@@ -70,7 +72,7 @@ impl CopySource {
         Self::parse(request.header("x-amz-copy-source").unwrap_or(""))
     }
 
-    /// Returns the source as conditions compare it, however it was spelled.
+    /// Returns the condition key `s3:x-amz-copy-source` in normalized form, however the client encoded the source.
     pub fn facts(&self) -> Facts {
         let mut facts = Facts::default();
         facts.add("s3:x-amz-copy-source", format!("{}/{}", self.bucket, self.key));
@@ -173,7 +175,8 @@ async fn copy(services: &Services, request: &Request) -> Result<Reply> {
     Err(Error::Vanished.into())
 }
 
-/// Decides the write of a copy by what it stores, which may be the source's. Returns its ACL.
+/// Authorizes the write of a copy by what it will store, which may be inherited from the source. Returns the ACL of the
+/// copy.
 pub async fn admit_copy(
     services: &Services,
     (principal, restricted): (&Principal, Option<&RestrictedCaller>),

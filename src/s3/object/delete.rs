@@ -21,7 +21,8 @@ use crate::request_fields::Document;
 use crate::service_error::{DELETE_MARKER, VERSION_ID};
 use crate::xml::reader::{malformed, parse};
 
-/// The last two elements are refused for each key.
+/// The elements of the DeleteObjects document. `LastModifiedTime` and `Size` are accepted here, and refused separately
+/// for each key that has them.
 pub const DOCUMENT: Document =
     &[("Delete", "Object* Quiet", ""), ("Object", "Key VersionId ETag LastModifiedTime Size", "")];
 
@@ -31,7 +32,7 @@ const OBJECTS_MAX: usize = 1000;
 
 #[derive(Debug, PartialEq)]
 pub struct DeleteRequest {
-    /// The response only contains errors.
+    /// Whether the response lists only the errors.
     pub quiet: bool,
     pub objects: Vec<DeleteEntry>,
 }
@@ -42,7 +43,8 @@ pub struct DeleteEntry {
     /// The unparsed ID. If `versioning::parse_id` refuses it, only this key fails.
     pub version_id: Option<String>,
     pub condition: WriteCondition,
-    /// The key has a condition for directory buckets, which results in status 501 for it.
+    /// Whether the entry has a condition that is meant for directory buckets. Such an entry fails with
+    /// `NotImplemented`.
     pub not_implemented: bool,
 }
 
@@ -78,7 +80,7 @@ pub struct DeleteReply<'a> {
 
 #[derive(Clone, Debug, Default)]
 pub struct DeletedObject {
-    /// A delete marker was created or permanently deleted.
+    /// Whether a delete marker was created or permanently deleted.
     pub delete_marker: bool,
     pub delete_marker_version_id: Option<String>,
 }
@@ -107,7 +109,7 @@ pub fn to_xml(replies: &[DeleteReply<'_>], quiet: bool) -> String {
     })
 }
 
-/// The status is also 204 if there is nothing to delete.
+/// Runs DeleteObject. The status is 204 even if there is nothing to delete.
 pub async fn delete_object(services: &Services, request: Request) -> Result<Reply> {
     if is_forced(&request)? {
         // In MinIO, this deletes all keys with this prefix.
@@ -138,7 +140,7 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
 /// Deletes all keys in a single log entry. Each key has its own result, and a missing key counts as deleted.
 pub async fn delete_objects(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    // The document is only requested after the access to the bucket has been checked.
+    // The document is read only after the access to the bucket has been checked.
     services.buckets.get(&request.principal, &bucket).await?;
     let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
     let delete = parse_request(&document)?;
@@ -172,7 +174,8 @@ fn deletion(entry: &DeleteEntry) -> Result<Deletion> {
     Ok(Deletion { key: ObjectKey::parse(entry.key.as_str())?, version, condition: entry.condition.clone() })
 }
 
-/// Returns the next result. `decided` has one for each valid deletion, in the same order.
+/// Converts the service's result for one deletion. `decided` is the next of its results, which are in the order of the
+/// valid deletions.
 fn deleted(deletion: &Deletion, decided: Option<Result<ObjectDeleted, Refusal>>) -> Result<DeletedObject> {
     let deleted = decided.unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
     let version = deleted.id_text(deletion.version);

@@ -25,7 +25,7 @@ pub struct ObjectEntry<'a> {
     pub owner: Option<&'a Owner>,
 }
 
-/// The common part of both versions.
+/// The fields that the responses of ListObjects and ListObjectsV2 have in common.
 pub struct ObjectListing<'a> {
     pub bucket: &'a str,
     pub prefix: &'a str,
@@ -39,8 +39,8 @@ pub struct ObjectListing<'a> {
 }
 
 impl ObjectListing<'_> {
-    /// `next_marker` is always returned, although AWS does so only with a delimiter, so that clients need not derive
-    /// it.
+    /// Writes the response of ListObjects. `next_marker` is always returned, so that clients need not derive it. AWS
+    /// returns it only with a delimiter.
     pub fn to_v1(&self, marker: &str, next_marker: Option<&str>) -> String {
         XmlWriter::root("ListBucketResult", |xml| {
             self.write_name_and_prefix(xml);
@@ -100,7 +100,7 @@ pub async fn list_objects(services: &Services, request: Request) -> Result<Reply
     Ok(reply::xml(document.to_v1(marker, page.next.as_deref())))
 }
 
-/// Builds the common part of both versions.
+/// Builds the part of the response that ListObjects and ListObjectsV2 have in common.
 pub(crate) fn document<'a>(
     bucket: &'a BucketName,
     listing: &'a Listing,
@@ -119,7 +119,7 @@ pub(crate) fn document<'a>(
     }
 }
 
-/// Delete markers are omitted, because they hide their keys.
+/// Returns the objects of a page. Keys whose latest version is a delete marker are omitted.
 fn entries<'a>(page: &'a ObjectPage, owner: Option<&'a Owner>) -> Vec<ObjectEntry<'a>> {
     let objects = page.objects.iter().filter_map(|(key, version)| match &version.kind {
         VersionKind::Object(object) => Some((key, version, object)),

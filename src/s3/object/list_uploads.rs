@@ -73,7 +73,7 @@ pub async fn list_multipart_uploads(services: &Services, request: Request) -> Re
     Ok(reply::xml(to_xml(&marked, &page.uploads.iter().map(entry).collect::<Vec<_>>())))
 }
 
-/// An upload marker is ignored without a key marker.
+/// Parses the position after which the listing starts. An upload marker without a key marker is ignored.
 fn after(key_marker: &str, upload_marker: &str) -> Result<Option<UploadsAfter>> {
     if key_marker.is_empty() {
         return Ok(None);

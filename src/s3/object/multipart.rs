@@ -30,7 +30,8 @@ use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{KeyEncoding, Owner, write_checksum, write_checksum_kind};
 use crate::{authorize, conditional, headers, object_lock, owner};
 
-/// Clients that resume an upload send the parts as ListParts has returned them. The ETag alone identifies a part.
+/// The elements of the CompleteMultipartUpload document. `LastModified` and `Size` are accepted, because clients that
+/// resume an upload send the parts as ListParts returned them. The ETag alone identifies a part.
 pub const DOCUMENT: Document = &[
     ("CompleteMultipartUpload", "Part*", ""),
     (
@@ -83,7 +84,7 @@ fn parse_part(part: &Element) -> Result<PartReference> {
     for algorithm in ChecksumAlgorithm::ALL {
         let Some(text) = part.text(element_name(algorithm)).filter(|text| !text.is_empty()) else { continue };
         let value = parse_value(algorithm, text).ok_or_else(invalid_part)?;
-        // A part has only one checksum, so one of them must be wrong.
+        // A part has only one checksum, so if the request has two, one of them is wrong.
         if checksum.replace(Checksum { algorithm, kind: ChecksumType::FullObject, value }).is_some() {
             return Err(invalid_part());
         }

@@ -1,5 +1,5 @@
-//! The decision about a new object, which is the same whichever door it comes through: a PUT, a form, a copy, the
-//! beginning of an upload, or the web page.
+//! Authorization of a new object. It is the same for every kind of write: a PUT, a form, a copy, the start of a
+//! multipart upload, or an upload on the web page.
 
 use http::HeaderMap;
 use onggi_cluster::metadata::acl::Acl;
@@ -17,15 +17,16 @@ use onggi_services::objects::encryption::Encryption;
 use onggi_services::objects::multipart::CreateOptions;
 use onggi_services::{BucketName, Principal, Services};
 
-/// What a write stores besides the bytes. Its key is the one that the request was admitted for.
+/// What a write stores besides the data. The object's key is the key for which the request was admitted.
 pub struct NewObject<'a> {
     pub tags: &'a Pairs,
     pub lock: ObjectLock,
-    /// `None` for the beginning of an upload, whose completion has the condition.
+    /// The write condition. It is `None` for the start of a multipart upload, because the condition comes with the
+    /// completion.
     pub condition: Option<&'a WriteCondition>,
     pub encryption: &'a Encryption,
     pub redirect: Option<&'a str>,
-    /// Those of a copy.
+    /// Further condition keys, which only a copy has.
     pub facts: Facts,
 }
 
@@ -42,8 +43,8 @@ impl<'a> NewObject<'a> {
         Self { tags, lock: *lock, condition: None, encryption, redirect, facts: Facts::default() }
     }
 
-    /// Decides all accesses of the write, and returns the ACL of the object. `headers` name that, and the storage class. With
-    /// `restricted`, the `principal` is the owner of the bucket.
+    /// Authorizes all accesses of the write, and returns the ACL of the object. The ACL and the storage class are read
+    /// from `headers`. If `restricted` is set, `principal` is the owner of the bucket.
     pub async fn admit(
         mut self,
         services: &Services,
@@ -73,7 +74,7 @@ impl<'a> NewObject<'a> {
             (self.lock.legal_hold.is_some(), Action::PutObjectLegalHold),
         ];
         let write = authorize::resolved(restricted, &self.facts)?;
-        // The others are done to the new object, which has no tags before.
+        // The additional actions apply to the new object, which has no existing tags.
         let of_new = write.clone().with_existing_tags(&Pairs::new());
         let more = more.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, action)| of_new.with(action));
         authorize::decide(services, restricted, write.clone(), more.collect())?;

@@ -18,10 +18,12 @@ use crate::error::{Result, S3Error};
 use crate::reply;
 use crate::request::Request;
 
-/// With this beginning it must be signed, so the holder of a presigned URL cannot add it.
+/// The header's name. Because it begins with `x-amz-`, it must be signed, so the holder of a presigned URL cannot add
+/// it.
 pub const HEADER: &str = "x-amz-onggi-origin";
 
-/// A version from the future would stay above those that are written until then. Signatures allow as much.
+/// How far in the future a version's time may be, in seconds. Signatures allow the same clock skew. A version from the
+/// future would stay the latest, above all versions that are written before its time.
 const AHEAD_S_MAX: u64 = 15 * 60;
 
 pub fn to_text(origin: Origin) -> String {
@@ -49,7 +51,7 @@ pub fn of_request(request: &Request) -> Result<Option<Origin>> {
         return Err(S3Error::access_denied("Only an administrator may import a version with its id"));
     }
     if origin.id == OriginId::Null {
-        // It replaces the null version also where every other write adds a version.
+        // Such an import replaces the null version even in a bucket where every other write adds a version.
         let deletion =
             authorize::of_version([Action::DeleteObjectVersion; 2], &request.object()?.key, VersionSelector::Null);
         authorize::require(request.restricted.as_ref(), &deletion)?;
@@ -60,14 +62,14 @@ pub fn of_request(request: &Request) -> Result<Option<Origin>> {
     }
 }
 
-/// Replaces the id in the response to a write.
+/// Replaces the version id in the response to a write by its alias, if it has one.
 pub fn write_alias(alias: Option<VersionAlias>, headers: &mut HeaderMap) {
     if let Some(alias) = alias {
         reply::write_version(headers, true, alias.to_string());
     }
 }
 
-/// For senders who cannot import.
+/// Fails if the request has the origin header. Use it for senders that may not import.
 pub fn refuse(headers: &HeaderMap) -> Result<Option<Origin>> {
     match headers.contains_key(HEADER) {
         true => Err(S3Error::access_denied("Only the owner of a bucket may import, with an unlimited access key")),

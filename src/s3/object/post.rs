@@ -108,7 +108,7 @@ pub async fn post_object(
     Ok(reply)
 }
 
-/// In a form, the tags are an XML document.
+/// Parses the tags of a form, which are an XML document.
 fn tags(form: &PostForm) -> Result<Pairs> {
     let tags = form.get("tagging").map_or(Ok(Pairs::new()), |document| parse_tagging(document.as_bytes()))?;
     check_object_tags(&tags)?;

@@ -1,5 +1,5 @@
-//! Reads of an object: the common part of GetObject and HeadObject, which is everything but the data.
-//! Owns: the order of the checks (version, conditions, range), and the response headers.
+//! GetObject and HeadObject, which share everything but the data: the order of the checks (version, conditions, range)
+//! and the response headers.
 
 use std::ops::Range;
 
@@ -30,14 +30,14 @@ const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count")
 
 const REPLICATION_STATUS: HeaderName = HeaderName::from_static("x-amz-replication-status");
 
-/// A map that grows to so many headers would hash them twice.
+/// The number of response headers to reserve space for. Growing the map to this size would hash them twice.
 const USUAL_HEADERS: usize = 12;
 
 /// An object and the range of it to return.
 pub struct ObjectRead {
     pub found: FoundObject,
     pub range: Range<u64>,
-    /// The request specified a range or a part, so the status is 206.
+    /// Whether the request specified a range or a part, so that the status is 206.
     is_partial: bool,
     part: Option<u16>,
 }
@@ -151,7 +151,7 @@ impl ObjectRead {
         Ok(())
     }
 
-    /// Writes the headers that need more than the permission to read.
+    /// Writes the headers that need further permissions beyond reading the object.
     fn write_details(&self, request: &Request, reply: &mut HeaderMap) -> Result<()> {
         let (restricted, version, found) = (request.restricted.as_ref(), request.version()?, &self.found);
         let tags = &found.object.tags;

@@ -74,7 +74,7 @@ fn invalid_tag(message: &'static str, key: &str) -> S3Error {
     S3Error::with_message(ErrorCode::InvalidTag, message).field("TagKey", key)
 }
 
-/// An object without tags returns an empty set.
+/// Runs GetObjectTagging. For an object without tags, the tag set is empty.
 pub async fn get_object_tagging(services: &Services, request: Request) -> Result<Reply> {
     let found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
     let mut reply = reply::xml(bucket::tagging(&found.object.tags));

@@ -56,7 +56,7 @@ pub async fn rename_object(services: &Services, request: Request) -> Result<Repl
     note_object(&target.bucket, options.source.as_str(), None);
     let mut source = Access::new(Action::RenameObject, AskTarget::Object(options.source.clone()));
     condition_keys::add_condition(&mut source.facts, &options.source_condition);
-    // Under its new name, the object may be readable.
+    // A policy may protect the object by its tags, and under its new name the object might become readable.
     if request.restricted.as_ref().is_some_and(RestrictedCaller::asks_for_tags) {
         return Err(S3Error::access_denied("A policy compares the tags of objects: copy and delete instead"));
     }

@@ -1,5 +1,6 @@
-//! Operations: all operations of Amazon S3, how a request selects them, and how Onggi answers them.
-//! Owns: the only table of them, which the router uses and docs/s3/compatibility.md is generated from.
+//! The table of all operations of Amazon S3: how a request selects each operation, and how Onggi answers it. The router
+//! uses this table, and docs/s3/compatibility.md is generated from it.
+//!
 //! Invariant: requests that are not in the table are refused, and never handled by a write or a listing.
 
 use Marker::{CopySource, ElsewhereOnly, Form, ListType2, Plain, Query, QueryWith, TagsByArn};
@@ -55,14 +56,15 @@ pub enum Marker {
     Form,
     /// A request of S3 Control that specifies the bucket by its ARN (`router::target`).
     TagsByArn,
-    /// Never on this endpoint, because AWS uses another host name for it.
+    /// No request to this endpoint selects the operation, because AWS serves it under another host name.
     ElsewhereOnly,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     Enforced,
-    /// Reads a setting that cannot be made here, so the response is an empty document with this root element.
+    /// The operation reads a setting that Onggi does not support, so the response is an empty document with this root
+    /// element.
     AlwaysEmpty(&'static str),
     NotImplemented,
 }
@@ -111,8 +113,9 @@ macro_rules! operations {
                 match self { $(Operation::$name => stringify!($name),)* }
             }
 
-            /// Runs the operation of an authenticated principal. PostObject and Preflight are handled elsewhere, because
-            /// they authenticate differently. Each future is boxed, so that no request moves that of the largest operation.
+            /// Runs the operation for an authenticated principal. PostObject and Preflight are handled elsewhere,
+            /// because they authenticate differently. Each future is boxed, so that not every request has to move a
+            /// future of the largest operation's size.
             pub fn run(self, services: &Services, request: Request) -> BoxFuture<'_, Result<Reply>> {
                 match self {
                     $($(Operation::$name => Box::pin($run(services, request)),)?)*
@@ -222,7 +225,7 @@ operations! {
     GetObject Get Object Plain => read::get_object, policy [GetObject] [GetObjectVersion];
     HeadObject Head Object Plain => read::head_object, policy [GetObject] [GetObjectVersion];
     PutObject Put Object Plain => write::put_object, policy [PutObject];
-    // The policy of a copy's source is checked where the source is known.
+    // Access to the source of a copy is authorized later, once the source is known.
     CopyObject Put Object CopySource(None) => copy::copy_object, policy [PutObject];
     DeleteObject Delete Object Plain => delete::delete_object, policy [DeleteObject] [DeleteObjectVersion];
     GetObjectAttributes Get Object Query("attributes")
@@ -324,8 +327,8 @@ impl Operation {
         &Self::TABLE[self as usize]
     }
 
-    /// Returns whether conditions may compare what it writes, so that its function decides it again when it knows that
-    /// (`authorize::decide_again`).
+    /// Returns whether policy conditions may compare the values that the operation writes. Its function then authorizes
+    /// it a second time, once those values are known (`authorize::decide_again`).
     pub fn is_decided_again(self) -> bool {
         matches!(
             self,
@@ -342,7 +345,7 @@ impl Operation {
         )
     }
 
-    /// Returns whether it is an operation of S3 Control, which has another format of errors.
+    /// Returns whether the operation belongs to S3 Control, which has a different error format.
     pub fn is_of_control(self) -> bool {
         self.row().marker == TagsByArn
     }

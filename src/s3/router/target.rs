@@ -1,5 +1,6 @@
-//! Targets: the bucket and key of a request.
-//! Owns: path-style and virtual-hosted-style requests. Does not own: which names are valid (services).
+//! Targets: the bucket and key of a path-style or virtual-hosted-style request. The services decide which names are
+//! valid.
+//!
 //! Invariant: a key is decoded once and not normalized. `//`, `.` and `..` have no special meaning.
 
 use http::{HeaderMap, Method, Uri};
@@ -81,16 +82,17 @@ pub fn virtual_host_bucket<'a>(host: &'a str, base_domains: &[String]) -> Option
     })
 }
 
-// S3 Control, Amazon's second API for buckets. Only tags by ARN are supported, which S3 clients need.
-// Owns: the detection of its requests, independent of the host name, to which SDKs add the account.
+// S3 Control is Amazon's second API for buckets. Only tags by ARN are supported, which S3 clients need. Its requests
+// are detected without the host name, because SDKs add the account to that name.
 
 const PREFIX: &str = "/v20180820/";
 
-/// All requests of S3 Control have this header, but none of S3, where a bucket may be called `v20180820`. Its value is
-/// ignored, because Terraform sends an invented account to other stores, and the ARN specifies the bucket.
+/// Every request of S3 Control has this header, and no request of S3 does. The path alone is not enough, because a
+/// bucket may be called `v20180820`. The value is ignored: Terraform sends an invented account to other stores, and the
+/// ARN specifies the bucket.
 const ACCOUNT: &str = "x-amz-account-id";
 
-/// Returns `None` for a request of S3.
+/// Routes a request of S3 Control. Returns `None` for an ordinary S3 request.
 pub(crate) fn route(method: &Method, uri: &Uri, headers: &HeaderMap, query: &Query) -> Option<Result<Route>> {
     let path = uri.path().strip_prefix(PREFIX).filter(|_| headers.contains_key(ACCOUNT))?;
     Some(route_path(method, path, query).map_err(S3Error::of_control))

@@ -1,6 +1,8 @@
-//! XML reader: parses a request document to a small tree.
-//! Owns: the limits for depth and size. Document type declarations are refused, and so are all entities except the five
-//! of XML. Namespaces are ignored.
+//! The XML reader parses a request document into a small tree.
+//!
+//! It limits depth and size. It refuses document type declarations, and all entities except the five that XML
+//! predefines. Namespaces are ignored.
+//!
 //! Invariant: the tree only contains elements that `request_fields` allows.
 
 use onggi_base::http::xml_reference::resolve;
@@ -10,16 +12,16 @@ use quick_xml::events::Event;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::request_fields;
 
-/// Twice the size of 1,000 keys in DeleteObjects, or of 10,000 parts with checksums.
+/// The largest document: twice the size of 1,000 keys in DeleteObjects, or of 10,000 parts with checksums.
 pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const DEPTH_MAX: usize = 16;
-/// Enough for 10,000 parts with number, ETag and all types of checksums. An empty element has four bytes in a document
-/// but over a hundred in memory.
+/// The most elements in a document. This is enough for 10,000 parts with number, ETag and all types of checksums. The
+/// limit is needed because an empty element takes four bytes in a document but over a hundred in memory.
 const ELEMENTS_MAX: usize = 100_000;
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Element {
-    /// Without the namespace prefix.
+    /// The element's name, without the namespace prefix.
     pub name: String,
     /// All text directly in the element. White space is kept, because it may be part of a key.
     pub text: String,
@@ -45,7 +47,8 @@ impl Element {
     }
 }
 
-/// Parses the document that the table of operations has under the name `root`.
+/// Parses a request document, and checks it against the schema that the table of operations has for the root element
+/// `root`.
 pub fn parse(document: &[u8], root: &str) -> Result<Element> {
     let mut element = read(document)?;
     request_fields::check_document(&mut element, root)?;

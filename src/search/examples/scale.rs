@@ -1,6 +1,7 @@
 //! Measures the size of an index and the time of its lookups: `cargo run --release -p onggi-search --example scale`.
-//! Arguments: the number of documents (100,000), and of words in an average one (800). A fifth of them is Korean.
-//! The times leave out what a search does afterwards: checking the hits in the tree, and reading their lines.
+//! The arguments are the number of documents (default 100,000), and the number of words in an average document (default
+//! 800). A fifth of the documents are Korean. The times exclude what a search does afterwards: checking the hits in the
+//! tree, and reading their lines.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ const VOCABULARY: usize = 500_000;
 const COMMIT_DOCUMENTS: usize = 500;
 const PARTICLES: [&str; 8] = ["", "", "을", "는", "이", "의", "에서", "으로"];
 
-/// SplitMix64, so that runs repeat.
+/// A SplitMix64 generator, so that runs are repeatable.
 struct Random(u64);
 
 impl Random {
@@ -28,12 +29,12 @@ impl Random {
         (self.fraction() * count as f64) as usize
     }
 
-    /// Zipf's law: the chance of a rank is about proportional to its inverse.
+    /// Returns a random rank by Zipf's law: the chance of a rank is about proportional to its inverse.
     fn rank(&mut self, count: usize) -> usize {
         ((count as f64).powf(self.fraction()) as usize).clamp(1, count) - 1
     }
 
-    /// Frequent words are short.
+    /// Returns a random word for a rank. Frequent words are short.
     fn word(&mut self, rank: usize, is_korean: bool) -> String {
         let digits = (rank + 1).ilog10() as usize;
         if is_korean {

@@ -1,10 +1,12 @@
-//! Policy service: admits restricted callers to a bucket, in the name of its owner (docs/s3/access-control.md).
-//! Owns: which policy may be set, and finding the records that apply. Does not own: the decision (`access`).
-//! Invariant: whoever acts in the name of another user only does what that user's bucket allows (`Admission`).
+//! The policy service admits restricted callers to a bucket, where they act in the name of its owner
+//! (docs/s3/access-control.md). It validates new policies and reads the records that apply to a request; `access` makes
+//! the decision.
+//!
+//! Invariant: a caller who acts in the name of another user can do only what that user's bucket allows (`Admission`).
 //!
 //! For each request of a restricted caller, one linearizable read returns the access settings of the bucket. If only
 //! the object's ACL can admit the caller, both are read together. An ACL is in the same log entry as its object, so
-//! nobody sees one without the other. A write that takes long is decided again before its commit (`standing`).
+//! nobody sees one without the other. A slow write is authorized again before its commit (`standing`).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -36,11 +38,11 @@ use crate::short_cache::ShortCache;
 #[derive(Clone)]
 pub struct PolicyService {
     metadata: MetadataAccess,
-    /// Owners of buckets. A stale entry does not admit anybody, because the old owner does not have the bucket any
-    /// more.
+    /// A cache of bucket owners by bucket name. A stale entry admits nobody, because the old owner no longer has the
+    /// bucket.
     hosts: Arc<ShortCache<String, Arc<Principal>>>,
-    /// Settings of buckets for requests of their owners. A Deny for the owner, and its end, reaches other nodes when the
-    /// entry expires.
+    /// A cache of bucket settings, used for requests by the bucket's owner. Adding or removing a Deny for the owner
+    /// takes effect on other nodes when their entry expires.
     of_owners: Arc<ShortCache<String, Arc<BucketAccess>>>,
 }
 
@@ -50,7 +52,7 @@ pub struct RequestSender {
     /// `None` if anonymous.
     pub principal: Option<Principal>,
     pub origin: RequestOrigin,
-    /// Those of the request that are the same for all of its accesses, without those of the principal.
+    /// The condition key values that are the same for all accesses of the request, excluding the principal's values.
     pub facts: Arc<Facts>,
 }
 
@@ -75,9 +77,9 @@ pub struct RestrictedCaller {
     pub bucket: String,
     /// The accesses by which the operation was admitted.
     pub admitted: Vec<Access>,
-    /// Those of the request and of its principal.
+    /// The condition key values of the request and of its principal.
     facts: Facts,
-    /// Those of its principal, if the bucket's policy names a team.
+    /// The principal's teams. They are looked up only if the bucket's policy names a team.
     teams: Vec<UserId>,
     budget: Budget,
     since: Instant,
@@ -111,7 +113,7 @@ impl PolicyService {
         parse(&self.access(principal, bucket).await?, bucket)
     }
 
-    /// Returns all that decides about the bucket, which belongs to `host`.
+    /// Returns all settings that decide access to the bucket. `host` is the bucket's owner.
     pub async fn bucket_access(&self, host: &Principal, bucket: &BucketName) -> Result<BucketAccess> {
         let in_bucket = self
             .metadata
@@ -162,7 +164,7 @@ impl PolicyService {
         } else if Pinned::of_stored(&stored).has_pins() || Policy::parse_stored(&stored, name, Level(2)).is_err() {
             self.metadata.require_level(Level(3)).await?;
         } else if policy.may_deny(principal.user) {
-            // The first release does not ask for owners.
+            // The first release does not evaluate the policy for the bucket's owner.
             self.metadata.require_level(Level(2)).await?;
         }
         if access.public_access_block.is_some_and(|block| block.block_public_policy) && policy.is_public() {
@@ -185,8 +187,8 @@ impl PolicyService {
         Ok(())
     }
 
-    /// Decides in whose name a request is executed. Users act in their own name in their own buckets, and in missing
-    /// ones. Elsewhere they are restricted callers, who may do what `RestrictedCaller::verdict` allows.
+    /// Decides in whose name a request is executed. Users act in their own name in their own buckets and in buckets
+    /// that do not exist. Elsewhere they are restricted callers, who may do what `RestrictedCaller::verdict` allows.
     pub async fn admit(&self, sender: RequestSender, bucket: &BucketName) -> Result<Admission> {
         let host = self.host(bucket).await?;
         let is_own = |host: &Arc<Principal>| sender.principal.as_ref().is_some_and(|asks| asks.user == host.user);
@@ -257,7 +259,7 @@ impl PolicyService {
         Ok(Some(access))
     }
 
-    /// Lets the next requests of owners see new settings.
+    /// Clears the cached bucket settings, so that the next requests by owners see new settings.
     pub(crate) fn forget_owners(&self) {
         self.of_owners.clear();
     }
@@ -268,7 +270,7 @@ impl PolicyService {
         Ok(existing.is_some())
     }
 
-    /// Returns the owner of the bucket, if there is one who is enabled.
+    /// Returns the owner of the bucket, or `None` if there is no owner or the owner is disabled.
     async fn host(&self, bucket: &BucketName) -> Result<Option<Arc<Principal>>> {
         let now = Instant::now();
         if let Some(host) = self.hosts.get(bucket.as_str(), now) {
@@ -308,8 +310,8 @@ impl PolicyService {
     }
 }
 
-/// Returns whether a bucket admits everybody to something. A policy that an older release accepted but this one does not
-/// enforce admits nobody.
+/// Returns whether a bucket allows some action to everybody. A policy that an older release accepted but this one does
+/// not enforce admits nobody.
 pub(crate) fn is_public(owner: UserId, bucket: &BucketRecord, record: BucketPolicyRecord) -> bool {
     let policy = BucketName::parse(&bucket.name).and_then(|name| parse(&record, &name));
     let access = policy.map(|policy| BucketAccess::new(owner, policy, record));
@@ -324,8 +326,8 @@ fn parse(access: &BucketPolicyRecord, bucket: &BucketName) -> Result<Option<Poli
 }
 
 impl RequestSender {
-    /// For requests that no policy of a bucket decides. Services admit users to their own buckets only. `bucket` is empty if
-    /// there is none.
+    /// Admits a request that no bucket policy decides, in the sender's own name. Services then allow access only to the
+    /// sender's own buckets. `bucket` is empty if the request names no bucket.
     pub fn in_own_name(self, bucket: &str) -> Result<Admission> {
         match self.principal {
             None => Err(Error::AccessDenied),
@@ -337,7 +339,7 @@ impl RequestSender {
         }
     }
 
-    /// The sender owns the bucket, and `RestrictedCaller::verdict` decides what they may do there.
+    /// Admits the bucket's owner as a restricted caller, so that `RestrictedCaller::verdict` decides each access.
     fn in_own_name_by(self, access: Arc<BucketAccess>, teams: Vec<UserId>, bucket: &str) -> Result<Admission> {
         let principal = self.principal.clone().ok_or(Error::AccessDenied)?;
         let restricted = RestrictedCaller::new(self, access, teams, bucket);
@@ -359,7 +361,8 @@ impl RequestSender {
         facts
     }
 
-    /// `facts` are `all_facts`. `owner` is the account of the bucket or role.
+    /// Returns the sender as policies see it. `facts` must be the result of `all_facts`. `owner` is the account that
+    /// owns the bucket or role.
     pub fn requester<'a>(
         &'a self,
         facts: &'a Facts,
@@ -398,8 +401,8 @@ impl RestrictedCaller {
         }
     }
 
-    /// Lets the request change something only while these accesses are allowed. `needed` is what the object's
-    /// ACL gives.
+    /// Registers a recheck before the commit, so that the request can write only while the accesses in `decided` are
+    /// still allowed. `needed` is the permission that the object's ACL granted.
     pub fn rest_on(&self, services: &Services, decided: Vec<Access>, needed: Option<ObjectGrant>) {
         let (policies, identity) = (services.policies.clone(), services.identity.clone());
         let admitted = Arc::new((policies, identity, self.sender.clone(), self.bucket.clone(), decided));
@@ -426,7 +429,7 @@ impl RestrictedCaller {
         });
     }
 
-    /// Decides an access. Every door to a bucket asks here.
+    /// Decides one access. Every API that reaches a bucket calls this function.
     pub fn verdict(&self, ask: &Access) -> Verdict {
         // Only a key with all rights may change a policy that denies it.
         let is_denied = self.sender.is_limited() && self.access.denies(self.requester(), ask);
@@ -436,12 +439,13 @@ impl RestrictedCaller {
         }
     }
 
-    /// Returns whether the access key allows it, whatever its user may do.
+    /// Returns whether the access key's limits allow the access, regardless of its user's rights.
     pub fn key_allows(&self, bucket: &str, ask: &Access) -> bool {
         self.sender.limits().is_none_or(|limits| limits.allow(self.key_holder(bucket), ask))
     }
 
-    /// Within an account, the policy of the identity or that of the bucket suffices.
+    /// Returns whether the access key's limits allow the access in this bucket. Within one account, an Allow in either
+    /// the identity's policy or the bucket's policy suffices.
     fn key_allows_here(&self, ask: &Access) -> bool {
         let lets_pass = |limits: &KeyLimits| limits.let_pass(self.key_holder(&self.bucket), ask);
         self.key_allows(&self.bucket, ask)
@@ -465,7 +469,7 @@ impl RestrictedCaller {
         self.access.asks_for_tags() || self.sender.limits().is_some_and(KeyLimits::asks_for_tags)
     }
 
-    /// Returns whether the sender may open the object that they write to others.
+    /// Returns whether the sender may give others access to the object that they write.
     pub fn may_open(&self, write: &Access) -> bool {
         self.key_allows_here(&write.with(Action::PutObjectAcl)) && self.access.may_open(self.requester(), write)
     }
@@ -476,7 +480,7 @@ impl RestrictedCaller {
         self.sender.limits().is_some_and(of_key) || self.access.denies(self.requester(), ask)
     }
 
-    /// Returns whether a Deny applies, or the access key does not allow it.
+    /// Returns whether a Deny applies, or the access key does not allow the access.
     pub fn is_denied(&self, ask: &Access) -> bool {
         !self.key_allows_here(ask) || self.access.denies(self.requester(), ask)
     }
@@ -491,7 +495,7 @@ impl RestrictedCaller {
         Requester { teams: &self.teams, ..asker }
     }
 
-    /// Returns whether the policies have cost this request all that they may. Every further access is then refused.
+    /// Returns whether the request has used up its budget for policy evaluation. Every further access is then refused.
     pub fn has_spent_budget(&self) -> bool {
         self.budget.is_spent()
     }
@@ -501,16 +505,16 @@ impl RestrictedCaller {
         self.user() == Some(self.access.owner())
     }
 
-    /// Returns `None` if anonymous.
+    /// Returns the sender's user, or `None` if the request is anonymous.
     pub fn user(&self) -> Option<UserId> {
         self.sender.principal.as_ref().map(|principal| principal.user)
     }
 }
 
-// Authorization: the function that checks every operation of every front end. Users may do everything in their own
+// Authorization: every operation of every API is checked by this function. Users may do everything in their own
 // buckets, and nothing in those of others. Admins are no exception: they manage users, but do not read their data.
-// Services cannot be called without a principal. Somebody whom an owner admits acts in the owner's name: by a bucket's
-// policy or ACLs (`access`), or by a share link (`shares`).
+// Services cannot be called without a principal. A caller whom the owner admits, by a bucket's policy or ACLs
+// (`access`) or by a share link (`shares`), acts in the owner's name.
 
 pub fn authorize(principal: &Principal, bucket_owner: UserId) -> Result<()> {
     match principal.user == bucket_owner && principal.needs.is_none() && principal.limits.is_none() {

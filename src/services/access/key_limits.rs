@@ -21,11 +21,11 @@ pub struct KeyLimits {
     pub facts: Facts,
     /// The token, if the key is that of a session.
     pub session_token: Option<Secret>,
-    /// The name of the session, if GetFederationToken has issued it.
+    /// The name of the session, if GetFederationToken issued the session.
     pub federated_user: Option<String>,
 }
 
-/// The keys of an identity's tags begin with it.
+/// The prefix of the condition keys for an identity's tags.
 pub const PRINCIPAL_TAG: &str = "aws:principaltag/";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,12 +68,12 @@ impl KeyLimits {
         Ok(limits)
     }
 
-    /// Limits the key further.
+    /// Adds a policy that limits the key further.
     pub fn and(self, document: &str) -> Result<Self, PolicyFault> {
         self.and_any([document])
     }
 
-    /// Limits the key to what one of the policies allows. Without any, it may do nothing.
+    /// Limits the key further, to what at least one of the policies allows. With no policies, the key may do nothing.
     pub fn and_any<'a>(mut self, documents: impl IntoIterator<Item = &'a str>) -> Result<Self, PolicyFault> {
         let budget = Budget::default();
         let policies = documents.into_iter().map(|document| Policy::parse_within(document, &budget));
@@ -93,8 +93,8 @@ impl KeyLimits {
         self.allow_from(0, asker, ask)
     }
 
-    /// Like `allow`, where the policy of a bucket or role has allowed it to the identity, which then needs no Allow of its
-    /// own. That of a session still limits it.
+    /// Like `allow`, for an access that the policy of a bucket or role has already allowed to the identity. The
+    /// identity then needs no Allow of its own, but a session policy still limits it.
     pub fn let_pass(&self, asker: Requester<'_>, ask: &Access) -> bool {
         self.allow_from(usize::from(self.identity.is_some()), asker, ask)
     }
@@ -113,12 +113,12 @@ impl KeyLimits {
     }
 }
 
-/// Some buckets, or a part of them, as people choose it for a key.
+/// The buckets and the key prefix to which a user limits an access key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
-    /// Empty: all buckets.
+    /// An empty list means all buckets.
     pub buckets: Vec<BucketName>,
-    /// Only keys that begin with it.
+    /// Only object keys with this prefix are accessible.
     pub prefix: String,
     pub is_read_only: bool,
 }
@@ -129,10 +129,10 @@ impl Reach {
         Ok(Self { buckets, prefix, is_read_only })
     }
 
-    /// Returns the policy. It includes the creation of the buckets, because many clients try that before they write, and
-    /// no other change of their settings.
+    /// Returns the equivalent policy. It allows creating the buckets, because many clients try that before they write,
+    /// but allows no other change to their settings.
     pub fn to_policy(&self) -> String {
-        // In a policy, they stand for other characters.
+        // `*`, `?` and `$` are special in a policy, so they must be escaped.
         let literal = |text: &str| {
             let escape = |character: char| match character {
                 '*' | '?' | '$' => format!("${{{character}}}"),

@@ -38,16 +38,16 @@ use pins::Pinned;
 use super::key_limits::IamIdentity;
 use crate::name::{BucketName, ObjectKey};
 
-/// The limit of Amazon S3.
+/// The largest policy document, as in Amazon S3.
 const DOCUMENT_BYTES_MAX: usize = limits::BUCKET_POLICY_BYTES;
 
-/// Checking the effect, the principals and the actions of a statement, for both effects.
+/// The budget cost of checking a statement's effect, principals and actions, once for Allow and once for Deny.
 const STATEMENT_STEPS: usize = 16;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     statements: Vec<Statement>,
-    /// A policy that an older release stored takes an IAM user or role for its account.
+    /// False for a policy that an older release stored. Such a policy treats an IAM user or role as its account.
     knows_identities: bool,
 }
 
@@ -56,7 +56,8 @@ struct Statement {
     effect: Effect,
     whom: AnyOf<PolicyPrincipal>,
     actions: Vec<Action>,
-    /// It names an action that is reserved for the bucket's account, and not only among others by a wildcard.
+    /// Whether the statement explicitly names an action that is reserved for the bucket's account. A wildcard that also
+    /// matches other actions does not count.
     names_reserved: bool,
     resources: AnyOf<Resource>,
     conditions: Vec<Condition>,
@@ -66,7 +67,7 @@ struct Statement {
 #[derive(Clone, Debug, PartialEq)]
 struct AnyOf<T> {
     items: Vec<T>,
-    /// Stands for everything but the items.
+    /// Whether the list matches everything except the items.
     is_except: bool,
 }
 
@@ -86,9 +87,9 @@ enum PolicyPrincipal {
         account: UserId,
         id: String,
     },
-    /// The accounts of its members. Its number is never reused.
+    /// The accounts of a team's members. A team's number is never reused.
     Team(UserId),
-    /// Writes access logs. They need no permission, because both buckets have the same owner.
+    /// The service that writes access logs. It needs no permission, because both buckets have the same owner.
     LogDelivery,
 }
 
@@ -106,7 +107,8 @@ enum Resource {
     Objects(Pattern),
     /// Everything whose name matches the pattern: `BUCKET` or `BUCKET/KEY`. Only in the policy of an identity.
     Named(Pattern),
-    /// Named keys whose name matches the pattern. Only in the policy of an identity; so are the next.
+    /// Named keys whose name matches the pattern. This variant and the following ones occur only in the policy of an
+    /// identity.
     NamedKeys(Pattern),
     /// Everything whose ARN matches the pattern.
     Arn(Pattern),
@@ -123,15 +125,15 @@ pub struct Requester<'a> {
     /// The teams of that account. They are only looked up if the bucket's policy names one.
     pub teams: &'a [UserId],
     pub origin: RequestOrigin,
-    /// Those of the sender and the connection.
+    /// The condition key values of the sender and the connection.
     pub facts: &'a Facts,
     /// The account that the bucket or role belongs to.
     pub owner: Option<UserId>,
-    /// The bucket that the request is about. Its own policy does not need to know it.
+    /// The bucket that the request is for. The bucket's own policy does not need this field.
     pub bucket: &'a str,
     /// Replaces `aws:username` in buckets of other accounts, because an account names its IAM users as it likes.
     pub account_name: Option<&'a str>,
-    /// `None` only where no request is decided (`Requester::of`).
+    /// `None` only when no real request is being decided (`Requester::of`).
     pub budget: Option<&'a Budget>,
 }
 
@@ -151,9 +153,9 @@ pub struct RequestOrigin {
 pub struct Access {
     pub action: Action,
     pub target: AskTarget,
-    /// Those of the operation, from the values that it runs with.
+    /// The condition key values of the operation, taken from the parameters that it runs with.
     pub facts: Facts,
-    /// Beginnings of keys whose conditions are left to another decision about the same operation.
+    /// Prefixes of condition keys whose conditions are deferred to another decision about the same operation.
     pub open: &'static [&'static str],
     knows_tags: bool,
 }
@@ -191,7 +193,7 @@ pub enum AskTarget {
         delimiter: Option<String>,
     },
     Object(ObjectKey),
-    /// All objects whose keys begin with it: an Allow must cover each of them, and a Deny of one applies.
+    /// All objects with this key prefix. An Allow must cover all of them, and a Deny applies if it covers any.
     Prefix(String),
     NamedKey(String),
     /// The ARN of a role or of a federated user.
@@ -203,7 +205,7 @@ impl AskTarget {
 }
 
 impl Requester<'static> {
-    /// Returns a client of whose request nothing else is known.
+    /// Returns a requester of which only the user is known.
     pub fn of(user: Option<UserId>) -> Self {
         Self {
             user,
@@ -226,7 +228,8 @@ impl<T> AnyOf<T> {
 }
 
 impl Policy {
-    /// Parses a policy of `bucket` in its stored form (`pins`). It was set at this format level.
+    /// Parses a policy of `bucket` in its stored form (`pins`). `level` is the format level at which the policy was
+    /// set.
     pub fn parse_stored(stored: &str, bucket: &BucketName, level: Level) -> Result<Self, PolicyFault> {
         check_size(stored)?;
         document::parse(&Pinned::of_stored(stored), Some(bucket), level, &Budget::default())
@@ -285,7 +288,8 @@ impl Policy {
 
     fn says(&self, effect: Effect, asker: Requester<'_>, ask: &Access) -> impl Iterator<Item = &Statement> {
         self.statements.iter().filter(move |said| {
-            // As on AWS, `NotPrincipal` spares an IAM user or role only if it names that, and not its account.
+            // As on AWS, `NotPrincipal` exempts an IAM user or role only if it names that identity. Naming its account
+            // is not enough.
             let needs_name = self.knows_identities && said.whom.is_except && asker.identity.is_some();
             let is_named = |whom: &PolicyPrincipal| {
                 whom.is_itself(asker) || (!needs_name && whom.is_account(asker.user, asker.teams))
@@ -315,7 +319,8 @@ impl Policy {
         self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_hold_for(Some(user), None))
     }
 
-    /// Returns whether an Allow names a reserved action for an identity of another account, which would not get it.
+    /// Returns whether an Allow names a reserved action for an identity of another account. Such a grant would have no
+    /// effect.
     pub fn gives_away_reserved(&self, owner: UserId) -> bool {
         let is_other =
             |whom: &PolicyPrincipal| !matches!(whom, PolicyPrincipal::Identity { account, .. } if *account == owner);
@@ -372,7 +377,7 @@ impl PolicyPrincipal {
 
 impl Statement {
     fn is_about(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        // What is unknown never grants access. What is open does not refuse it.
+        // An unknown value never grants access. A deferred condition does not refuse it.
         let is_deny = self.effect == Effect::Deny;
         let must_be_sure = is_deny == self.resources.is_except;
         let is_met = |condition: &Condition| match condition.is_open(ask) {
@@ -415,7 +420,8 @@ impl Resource {
         }
     }
 
-    /// With `must_be_sure`, it has to cover all that the access may touch; otherwise, anything.
+    /// Returns whether the resource matches the target of the access. With `must_be_sure`, it must match everything
+    /// that the access may touch; otherwise any overlap suffices.
     fn covers(&self, asker: Requester<'_>, ask: &Access, must_be_sure: bool) -> bool {
         let bucket = asker.bucket;
         let (how, key) = match &ask.target {

@@ -18,22 +18,23 @@ use crate::access::policy::Facts;
 pub struct Principal {
     pub user: UserId,
     pub name: String,
-    /// Whether the user may use the admin API. It does not give access to other users' data (see `authorization`).
+    /// Whether the user may use the admin API. It does not give access to other users' data (see `access::admission`).
     pub admin: bool,
     pub access_key: String,
     /// Maximum size of the user's buckets in bytes. `None` is unlimited.
     pub quota_bytes: Option<u64>,
-    /// Set if the request may only use an object whose ACL gives this to its sender. Services then refuse everything
-    /// else.
+    /// Set if the request may use only an object whose ACL grants this permission to the sender. Services then refuse
+    /// everything else.
     pub needs: Option<ObjectGrant>,
-    /// Set if a policy has decided by these tags of the object. Services then find no object with others.
+    /// Set if a policy decision depended on these tags of the object. Services then treat an object with other tags as
+    /// not found.
     pub tags_seen: Option<Arc<Pairs>>,
     /// Set if the access key may do less than its user. Services refuse such a principal, until `PolicyService::admit` has
     /// checked the limits.
     pub limits: Option<Arc<KeyLimits>>,
-    /// Set if a member uses the bucket of a team space in its name.
+    /// Set if a member of a team space uses its bucket in the name of the space.
     pub author: Option<Arc<Author>>,
-    /// The request that events name. Its sender need not be this user.
+    /// The request that event notifications describe. Its sender need not be this user.
     pub request: Option<Arc<EventRequest>>,
 }
 
@@ -68,16 +69,17 @@ pub fn identity_arn(account: UserId, identity: &IamUserRecord) -> String {
     iam_arn(account, kind, &identity.path, identity.shown_name())
 }
 
-/// Returns the ARN of a session that GetFederationToken has issued.
+/// Returns the ARN of a session that GetFederationToken issued.
 pub fn federated_user_arn(account: UserId, name: &str) -> String {
     format!("arn:aws:sts::{}:federated-user/{name}", account_id(account))
 }
 
-/// The fact that has the name of a federated user. No policy can name it.
+/// The key of the fact that holds a federated user's name. No policy can refer to this key.
 pub(crate) const FEDERATED_USER: &str = "federated user";
 
 impl Principal {
-    /// `access_key` is empty if the user was authenticated in another way.
+    /// Creates a principal with all rights of the user. `access_key` is empty if the user was authenticated in another
+    /// way.
     pub fn new(user: UserRecord, access_key: String) -> Self {
         Self {
             user: user.id,
@@ -93,13 +95,14 @@ impl Principal {
         }
     }
 
-    /// Returns the user if they authenticated with a password, or with a session or token that it opened, and not with
-    /// an access key.
+    /// Returns the user if they authenticated with a password, or with a session or token obtained by a password.
+    /// Returns `None` for an access key.
     pub fn visitor(&self) -> Option<UserId> {
         self.access_key.is_empty().then_some(self.user)
     }
 
-    /// Returns the IAM user that the access key belongs to. `None` for a key of the user.
+    /// Returns the IAM user that the access key belongs to, or `None` if it belongs to the account's owner or to a
+    /// role.
     pub fn iam_user(&self) -> Option<&IamIdentity> {
         self.identity().filter(|identity| identity.session.is_none())
     }
@@ -109,12 +112,12 @@ impl Principal {
         self.limits.as_ref()?.identity.as_ref()
     }
 
-    /// Returns the name of the session, if GetFederationToken has issued it.
+    /// Returns the name of the session, if GetFederationToken issued the session.
     pub fn federated_user(&self) -> Option<&str> {
         self.limits.as_ref()?.federated_user.as_deref()
     }
 
-    /// Returns the name that AWS has for whoever sent the request.
+    /// Returns the ARN of the request's sender.
     pub fn arn(&self) -> String {
         if let Some(name) = self.federated_user() {
             return federated_user_arn(self.user, name);
@@ -128,7 +131,7 @@ impl Principal {
         }
     }
 
-    /// Returns the id that AWS has for whoever sent the request, as in `aws:userid`.
+    /// Returns the unique id of the request's sender, as in `aws:userid`.
     pub fn unique_id(&self) -> String {
         if let Some(name) = self.federated_user() {
             return format!("{}:{name}", account_id(self.user));
@@ -140,7 +143,7 @@ impl Principal {
         }
     }
 
-    /// Returns what conditions can compare of the sender ("Principal key values", IAM User Guide).
+    /// Returns the condition key values that describe the sender ("Principal key values", IAM User Guide).
     pub fn facts(&self) -> Facts {
         let mut facts = self.limits.as_ref().map(|limits| limits.facts.clone()).unwrap_or_default();
         facts.add("aws:userid", self.unique_id());
@@ -161,9 +164,9 @@ impl Principal {
     }
 }
 
-// Secret: a secret text in memory, like the secret half of an access key.
+// Secret strings in memory, such as the secret half of an access key.
 
-/// Never printed.
+/// A secret string, which `Debug` does not print.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Arc<str>);
 

@@ -1,6 +1,7 @@
-//! Standing: whether a request that has taken long may still change something.
-//! Owns: when the checks that admitted the request are repeated. Does not own: the checks, which each door registers.
-//! Invariant: no change of a user's records is proposed on a check that is older than `FRESH_FOR`.
+//! Repeats the checks that admitted a slow request before the request changes anything. Each API registers its own
+//! checks; this module decides when they run again.
+//!
+//! Invariant: no change to a user's records is proposed on the basis of a check that is older than `FRESH_FOR`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,28 +15,29 @@ use tokio::task_local;
 
 use crate::error::Result;
 
-/// With the half second for which a node keeps credentials, a revocation takes effect within a second.
+/// How long a passed check stays valid. A node also caches credentials for half a second, so a revocation takes effect
+/// within a second.
 const FRESH_FOR: Duration = Duration::from_millis(500);
 
 type Run = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
 task_local! {
-    /// Each check, with the time at which it last passed.
+    /// The checks of the current request, each with the time at which it last passed.
     static CHECKS: Arc<Mutex<Vec<(Instant, Run)>>>;
 }
 
-/// Runs a request, which has no checks yet.
+/// Runs a request in a new scope, with no checks registered yet.
 pub fn of_request<F: Future>(request: F) -> impl Future<Output = F::Output> {
     CHECKS.scope(Arc::default(), request)
 }
 
-/// For a part of the request that runs in a task of its own, or while the response is sent. It keeps the notes and
-/// the ticket, too.
+/// Wraps a part of the request that runs in its own task, or while the response is sent, so that it keeps the request's
+/// checks, access log notes and admission ticket.
 pub fn carried<F: Future>(part: F) -> impl Future<Output = F::Output> {
     CHECKS.scope(CHECKS.try_with(Arc::clone).unwrap_or_default(), access::still_noting(ticket::still_holding(part)))
 }
 
-/// Registers a check that the request has just passed.
+/// Registers a check that the request has just passed, to be repeated before a commit.
 pub fn rests_on<F>(check: impl Fn() -> F + Send + Sync + 'static)
 where
     F: Future<Output = Result<()>> + Send + 'static,
@@ -43,7 +45,7 @@ where
     rests_on_since(Instant::now(), check);
 }
 
-/// Registers a check that the request has passed by what was known at `since`.
+/// Like `rests_on`, for a check that passed on data that was current at `since`.
 pub fn rests_on_since<F>(since: Instant, check: impl Fn() -> F + Send + Sync + 'static)
 where
     F: Future<Output = Result<()>> + Send + 'static,
@@ -51,7 +53,7 @@ where
     let _ = CHECKS.try_with(|checks| checks.lock().push((since, Arc::new(move || check().boxed()))));
 }
 
-/// Repeats the checks that are old.
+/// Repeats each registered check that last passed at least `FRESH_FOR` ago.
 pub(crate) async fn confirm() -> Result<()> {
     let Ok(checks) = CHECKS.try_with(Arc::clone) else { return Ok(()) };
     let count = checks.lock().len();
@@ -59,7 +61,7 @@ pub(crate) async fn confirm() -> Result<()> {
         let (passed, check) = checks.lock()[at].clone();
         if passed.elapsed() >= FRESH_FOR {
             let now = Instant::now();
-            // What the check registers again is dropped.
+            // The check runs in its own scope, so that any check that it registers again is dropped.
             of_request(check()).await?;
             checks.lock()[at].0 = now;
         }

@@ -31,7 +31,7 @@ struct Statement {
     effect: String,
     principal: PrincipalJson,
     action: OneOrMore<String>,
-    /// By operator and key.
+    /// The values of the conditions, by operator and then by key.
     #[serde(default)]
     condition: Entries<Entries<OneOrMore<String>>>,
 }
@@ -40,7 +40,7 @@ struct Statement {
 #[serde(untagged)]
 enum PrincipalJson {
     Everybody(String),
-    /// By kind.
+    /// The principals by kind: `AWS`, `Federated` or `Service`.
     Named(Entries<OneOrMore<String>>),
 }
 
@@ -95,7 +95,7 @@ impl<T> OneOrMore<T> {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Trust(Vec<Rule>);
 
-/// A statement, for one of its principals.
+/// One statement of a trust policy, applied to one of its principals.
 #[derive(Clone, Debug, PartialEq)]
 struct Rule {
     is_deny: bool,
@@ -106,16 +106,16 @@ struct Rule {
 
 #[derive(Clone, Debug, PartialEq)]
 enum Trusted {
-    /// Whoever has an access key.
+    /// Anybody who has an access key.
     Everybody,
     Account(UserId),
     /// The IAM user or role with this id.
     Identity(String),
-    /// Whoever has this ARN: the owner of an account, or an IAM user in a policy that an older release stored.
+    /// The principal with this ARN: the owner of an account, or an IAM user in a policy that an older release stored.
     Named(String),
-    /// Whoever has a token of this provider.
+    /// Anybody who has a token from this identity provider.
     Bearer(String),
-    /// A service of AWS, which sends no requests here.
+    /// An AWS service. It never matches, because AWS services send no requests to Onggi.
     Service,
 }
 
@@ -151,8 +151,9 @@ impl Trust {
         Ok(Self(rules))
     }
 
-    /// Returns whether the sender may do this with a role of the account `owner`. As on AWS, a Deny of either policy wins,
-    /// and a limited key needs an Allow of its own unless the role's account trusts its own IAM user.
+    /// Returns whether the sender may do the action with a role of the account `owner`. As on AWS, a Deny in either the
+    /// trust policy or the key's policy wins, and a limited key needs an Allow of its own unless the role's account
+    /// trusts its own IAM user.
     pub fn admits(&self, sender: &RequestSender, owner: UserId, ask: &Access) -> bool {
         let Some(caller) = &sender.principal else { return false };
         let (facts, budget) = (sender.all_facts(), Budget::default());
@@ -161,7 +162,7 @@ impl Trust {
         let Some(limits) = sender.limits() else { return !allowing.is_empty() };
         let suffices = |whom: &&Trusted| match whom {
             Trusted::Everybody | Trusted::Identity(_) => caller.user == owner,
-            // Older releases could not store an Allow of the caller.
+            // Older releases could not store such an Allow in the caller's own policy.
             Trusted::Named(_) => true,
             Trusted::Account(_) | Trusted::Bearer(_) | Trusted::Service => false,
         };
@@ -172,7 +173,7 @@ impl Trust {
         }
     }
 
-    /// Returns whether the bearer of a token of this issuer may assume the role. `ask` has the claims.
+    /// Returns whether the bearer of a token from this issuer may assume the role. `ask` contains the token's claims.
     pub fn admits_bearer(&self, issuer: &str, asker: Requester<'_>, ask: &Access) -> bool {
         let is_it = |whom: &Trusted| matches!(whom, Trusted::Bearer(provider) if provider == provider_name(issuer));
         let allowing = self.allowing(asker, ask, |whom| is_it(whom) || *whom == Trusted::Everybody);
@@ -200,14 +201,15 @@ impl Trusted {
     }
 }
 
-/// Each has its own copy of the statement's conditions.
+/// The most principals in one trust policy. Each principal has its own copy of the statement's conditions.
 const PRINCIPALS_MAX: usize = 500;
 
 fn invalid_principal() -> PolicyFault {
     PolicyFault::malformed("Invalid principal in policy")
 }
 
-/// Other actions of STS, such as `sts:SetSourceIdentity`, are needed by no call here.
+/// Parses the actions of a statement. Other STS actions, such as `sts:SetSourceIdentity`, are ignored because no call
+/// needs them.
 fn parse_actions(patterns: &[String]) -> Result<Vec<Action>, PolicyFault> {
     match patterns.iter().find(|pattern| *pattern != "*" && !pattern.to_ascii_lowercase().starts_with("sts:")) {
         Some(other) => Err(PolicyFault::malformed(format!("A trust policy can only have actions of STS, not {other}"))),
@@ -235,12 +237,12 @@ fn parse_principals(principal: PrincipalJson, pinned: &Pinned<'_>) -> Result<Vec
     all.collect::<Option<_>>().ok_or_else(invalid_principal)
 }
 
-/// AWS names a provider by its URL without the scheme.
+/// Returns the name that AWS uses for a provider: its URL without the scheme.
 fn provider_name(issuer: &str) -> &str {
     issuer.split_once("://").map_or(issuer, |(_, name)| name).trim_end_matches('/')
 }
 
-/// For the bearer of a token, `PROVIDER:CLAIM` is a key, too.
+/// Parses the conditions of a statement. For the bearer of a token, `PROVIDER:CLAIM` is also a valid key.
 fn parse_conditions(whom: &Trusted, all: &Entries<Entries<OneOrMore<String>>>) -> Result<TrustConditions, PolicyFault> {
     let mut parsed = TrustConditions::default();
     for (operator, keys) in &all.0 {

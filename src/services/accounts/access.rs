@@ -1,6 +1,5 @@
-//! Finds out who uses an access token, an app password or a cookie.
-//! Owns: checking that everything is still valid: the grant, the user, and the password that the sign-in was made
-//! under.
+//! Authenticates the user of an access token, an app password or a cookie. It checks that the grant, the user, and the
+//! password under which the sign-in was made are all still valid.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -19,7 +18,7 @@ use crate::accounts::{
 };
 use crate::{Error, Principal};
 
-/// Precision of the last use of a grant: its record changes at most once in this time.
+/// The precision of a grant's time of last use: the record is updated at most once in this interval.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// Credentials of a request.
@@ -89,21 +88,23 @@ impl AccountService {
         Ok(caller)
     }
 
-    /// Returns `None` if the user does not exist or is disabled.
+    /// Returns the principal of a user, or `None` if the user does not exist or is disabled.
     pub async fn principal(&self, user: UserId) -> Result<Option<Principal>> {
         let account = self.account(user).await?;
         let user = account.map(|account| account.user).filter(|user| user.enabled);
         Ok(user.map(|user| Principal::new(user, String::new())))
     }
 
-    /// Returns the user while one of their sign-ins or app passwords is valid, for what was handed out under it.
+    /// Returns the user's principal if `grant`, a sign-in or app password, is still valid. This authenticates
+    /// credentials that were issued under that grant.
     pub async fn principal_under(&self, user: UserId, grant: GrantId) -> Result<Principal> {
         let principal = self.user_under(user, grant).await?;
         self.rest_on(user, grant);
         Ok(principal)
     }
 
-    /// Lets the request change something only while the grant is valid. Its access token may expire meanwhile.
+    /// Registers a recheck before the commit, so that the request can write only while the grant is valid. The access
+    /// token may expire in the meantime.
     fn rest_on(&self, user: UserId, grant: GrantId) {
         let accounts = self.clone();
         standing::rests_on(move || {
@@ -203,14 +204,15 @@ pub enum ProofKind {
 }
 
 impl Caller {
-    /// An app password must not manage the account: somebody who finds one in a program's settings must not gain
-    /// permanent access.
+    /// Returns whether the caller may manage the account. An app password may not, so that somebody who finds one in a
+    /// program's settings cannot gain permanent access.
     pub fn may_manage_account(&self) -> bool {
         self.proof != ProofKind::AppPassword
     }
 
-    /// Returns whether a person uses the web page, and not a program that they authorized. Only they may manage access
-    /// keys, because a key outlives the sign-in that created it, and the key of an admin gives access to the admin API.
+    /// Returns whether the caller is a person on the web page, and not a program that the person authorized. Only the
+    /// person may manage access keys, because a key outlives the sign-in that created it, and an admin's key gives
+    /// access to the admin API.
     pub fn is_on_the_web_page(&self) -> bool {
         self.proof == ProofKind::Console
     }

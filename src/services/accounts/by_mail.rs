@@ -26,7 +26,7 @@ impl AccountService {
         self.prove_again(caller.principal.user, &caller.principal.name, password, second, address).await.map(drop)
     }
 
-    /// Counts a request that proves nothing against the budget of its address, like a wrong token.
+    /// Counts an unauthenticated request against the failure budget of its address, like an invalid token.
     pub(crate) fn count_stranger(&self, address: IpAddr) -> Result<()> {
         let counted = self.failures.token_failed(address, Instant::now());
         counted.map_err(|retry_after| AccountError::TooManyAttempts { retry_after })

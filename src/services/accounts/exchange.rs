@@ -1,6 +1,5 @@
-//! Exchanges a code or a refresh token for an access token.
-//! Owns: what must come with them. Does not own: the single use of codes, and the reaction to a refresh token that is
-//! used twice (`apply`).
+//! Exchanges an authorization code or a refresh token for an access token, and checks the parameters that must
+//! accompany them. `apply` enforces the single use of codes, and handles a refresh token that is used twice.
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -19,7 +18,7 @@ use crate::Secret;
 use crate::accounts::token::{Token, TokenKind};
 use crate::accounts::{ACCESS_TOKEN_LIFE, AccountError, AccountService, REFRESH_TOKEN_LIFE, Result};
 
-/// The tokens. They cannot be shown again.
+/// Newly issued tokens. They cannot be shown again.
 #[derive(Clone, Debug)]
 pub struct Tokens {
     pub user: UserId,
@@ -31,7 +30,7 @@ pub struct Tokens {
 pub struct RedeemCode<'a> {
     pub code: &'a str,
     pub verifier: &'a str,
-    /// The same as in the request for the code.
+    /// Must be the same as in the request for the code.
     pub redirect_uri: Option<&'a str>,
     pub client: &'a str,
 }
@@ -63,7 +62,8 @@ impl AccountService {
         self.counted(redeemed.await, address)
     }
 
-    /// `client`, if the request names one, must be the client that the token was issued to.
+    /// Exchanges a refresh token for new tokens. `client`, if the request names one, must be the client that the token
+    /// was issued to.
     pub async fn refresh(&self, token: &str, client: Option<&str>, address: IpAddr) -> Result<Tokens> {
         let refreshed = async {
             let token = Token::parse(token).filter(|token| token.kind == TokenKind::Refresh);
@@ -133,7 +133,8 @@ impl Terms {
         Self { refresh, expires_ms: now.after(REFRESH_TOKEN_LIFE), shows_refresh: true }
     }
 
-    /// Without a refresh token the sign-in ends with its access token.
+    /// Returns the terms for redeeming a code. Without `offline`, the client gets no refresh token and the sign-in ends
+    /// with its access token.
     fn of_code(code: &Token, offline: bool, now: LatestTime) -> Self {
         let refresh = Some(code.successor());
         let life = if offline { REFRESH_TOKEN_LIFE } else { ACCESS_TOKEN_LIFE };
@@ -152,7 +153,8 @@ impl Challenge {
         URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok().map(Self)
     }
 
-    /// RFC 7636 §4.1: 43 to 128 unreserved characters.
+    /// Returns whether the verifier hashes to this challenge. It must have 43 to 128 unreserved characters (RFC 7636
+    /// §4.1).
     pub(crate) fn is_met_by(&self, verifier: &str) -> bool {
         let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
         let is_well_formed = (43..=128).contains(&verifier.len()) && verifier.bytes().all(is_unreserved);

@@ -1,6 +1,8 @@
-//! Second factors: the step that follows a right password, and what admins demand (docs/internals/second-factor.md).
-//! Owns: which proof a user must give. Does not own: the protocols (`onggi-factors`), that a proof works once (`apply`).
-//! Invariant: only `apply` accepts a factor, and no node remembers anything between two steps.
+//! Second factors: the sign-in step that follows a correct password, and the rules by which admins require it
+//! (docs/internals/second-factor.md). This module decides which proof a user must give. `onggi-factors` implements the
+//! protocols, and `apply` ensures that a proof works only once.
+//!
+//! Invariant: only `apply` accepts a factor, and no node keeps state between two steps.
 
 mod changes;
 mod seals;
@@ -32,7 +34,7 @@ const CLOCKS_DIFFER_MS: u64 = 2 * FAR_OFF_MS;
 /// What a client sends beside the password.
 #[derive(Clone, Debug, Default)]
 pub struct SecondStep {
-    /// Where the client has reached us, as `https://host:port`.
+    /// The origin at which the client reached the server, as `https://host:port`.
     pub origin: String,
     /// A code of the authenticator app, or a recovery code.
     pub otp: Option<Secret>,
@@ -40,11 +42,11 @@ pub struct SecondStep {
     pub passkey: Option<String>,
 }
 
-/// How a user whose password was right can go on, besides with a recovery code.
+/// The second factors that a user can present after a correct password, besides a recovery code.
 #[derive(Clone, Debug)]
 pub struct Offer {
     pub has_authenticator: bool,
-    /// For `navigator.credentials.get`, in JSON. `None`: the user has no passkey for this origin.
+    /// The options for `navigator.credentials.get`, in JSON. `None` if the user has no passkey for this origin.
     pub passkey_options: Option<String>,
 }
 
@@ -64,20 +66,21 @@ impl Factors {
 pub enum PasswordSource {
     Local,
     Directory,
-    /// The user may have a local password as well.
+    /// An identity provider (single sign-on). The user may have a local password as well.
     Provider,
 }
 
-/// What a password is given for.
+/// The purpose for which a user gives a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Access,
-    /// The only one that is open to a user who must have a factor and has none.
+    /// Changing the second factors. This is the only purpose that is open to a user who must have a factor and has
+    /// none.
     Factors,
 }
 
 impl AccountService {
-    /// Returns whether the user has a second factor or must have one. The password alone must then open nothing.
+    /// Returns whether the user has a second factor or must have one. If so, the password alone must give no access.
     pub async fn needs_second_factor(&self, user: UserId) -> Result<bool> {
         self.require_whole_accounts().await?;
         Ok(self.metadata.read_system(move |view| factor::needs_second_factor(view, user)).await?)
@@ -119,7 +122,7 @@ impl AccountService {
         self.commit_factors(FactorChange::Require { user, is_required }).await.map(drop)
     }
 
-    /// Repeating an interrupted call completes it.
+    /// Sets whether every user must have a second factor. Repeating an interrupted call completes it.
     pub async fn require_factor_of_all(&self, is_required: bool) -> Result<()> {
         self.commit_factors(FactorChange::RequireOfAll { is_required }).await.map(drop)
     }
@@ -132,8 +135,8 @@ impl AccountService {
         Ok(())
     }
 
-    /// Call this only after the password was right. A factor that appears later raises the `sign_ins` that were read
-    /// with the password, so the sign-in is void.
+    /// Checks the second factor. Call this only after the password was correct. If a factor is added afterwards, the
+    /// user's `sign_ins` counter passes the value that was read with the password, which voids the sign-in.
     pub(super) async fn check_second(&self, user: &UserRecord, given: &SecondStep, purpose: Purpose) -> Result<()> {
         self.require_whole_accounts().await?;
         let factors = self.factors(user.id).await?;
@@ -160,7 +163,8 @@ impl AccountService {
         Ok(())
     }
 
-    /// A restore brings passwords before factors, and may be interrupted in between.
+    /// Fails while a restore of accounts is unfinished. A restore writes passwords before factors, and may be
+    /// interrupted in between.
     async fn require_whole_accounts(&self) -> Result<()> {
         match self.metadata.read_system(backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
             true => Err(AccountError::Denied("nobody can sign in until the restore of the backup is finished")),
@@ -179,7 +183,8 @@ impl AccountService {
         Ok(offer)
     }
 
-    /// The origin is the one on record, because whoever relays an assertion chooses that of the request.
+    /// Verifies a passkey assertion, and returns the change that records its use. It is verified against the passkey's
+    /// stored origin, because whoever relays an assertion can choose the origin of the request.
     fn use_of_passkey(&self, user: &UserRecord, record: &FactorsRecord, answer: &str) -> Option<FactorChange> {
         let assertion = Assertion::parse(answer).ok()?;
         self.seals.redeem(&challenge_name(user.id, record), &assertion.challenge)?;
@@ -189,7 +194,9 @@ impl AccountService {
         Some(FactorChange::UsePasskey { user: user.id, assertions: record.assertions, id: assertion.id, counter })
     }
 
-    /// Recovery codes cannot be guessed and have no budget, so that wrong codes of somebody else lock nobody out.
+    /// Returns the change that uses an app code or a recovery code, or `None` if the user has no such app or recovery
+    /// code. Recovery codes cannot be guessed and are not rate-limited, so that somebody else's wrong codes cannot lock
+    /// a user out.
     fn use_of_code(&self, user: UserId, record: &FactorsRecord, otp: &Secret) -> Result<Option<FactorChange>> {
         let code = plain(otp.expose());
         if code.len() != totp::DIGITS {
@@ -198,7 +205,7 @@ impl AccountService {
         }
         let Some(app) = &record.authenticator else { return Ok(None) };
         let now_ms = fresh::unix_ms();
-        // `apply` decides this. Asking here keeps a flood of guesses out of the log.
+        // `apply` enforces the rate limit. Checking it here too keeps a flood of guesses out of the Raft log.
         let retry_after = Duration::from_millis(app.wait_ms(self.metadata.earliest_ms()));
         if !retry_after.is_zero() {
             return Err(AccountError::TooManyAttempts { retry_after });
@@ -209,7 +216,7 @@ impl AccountService {
             )
         })?;
         let step = totp::step_of(&secret, &code, now_ms);
-        // The latest time does not follow a clock that jumps back, so such a jump lets no code work twice.
+        // The latest time does not follow a clock that jumps back, so such a jump cannot make a code work twice.
         let step_max = (self.latest_time().unix_ms.max(now_ms) + CLOCKS_DIFFER_MS) / totp::STEP_MS;
         Ok(Some(FactorChange::UseCode { user, revision: record.revision, step, step_max }))
     }
@@ -220,17 +227,18 @@ impl AccountService {
     }
 }
 
-/// Removes the spaces and dashes with which codes are shown.
+/// Converts a code to lower case, and removes the spaces and dashes with which codes are shown.
 fn plain(code: &str) -> String {
     code.chars().filter(|c| !c.is_whitespace() && *c != '-').map(|c| c.to_ascii_lowercase()).collect()
 }
 
-/// A code has 80 random bits, so it needs no slow hash.
+/// Hashes a recovery code. A code has 80 random bits, so it needs no slow hash.
 fn recovery_hash(user: UserId, code: &str) -> TokenHash {
     Sha256::digest(format!("onggi recovery code {} {}", user.0, plain(code))).into()
 }
 
-/// With a space, which no access key has.
+/// Returns the name under which the secret of a user's authenticator app is sealed. The name contains a space, so it
+/// cannot collide with an access key.
 fn secret_name(user: UserId) -> String {
     format!("authenticator {}", user.0)
 }
@@ -239,7 +247,8 @@ fn challenge_name(user: UserId, record: &FactorsRecord) -> String {
     format!("challenge {} {}", user.0, record.assertions)
 }
 
-/// WebAuthn's user handle. An authenticator keeps one passkey for each, so two clusters on a host must not share one.
+/// Returns the WebAuthn user handle. An authenticator keeps one passkey per handle, so two clusters under the same host
+/// name must not share a handle.
 fn handle(user: &UserRecord) -> Vec<u8> {
     Sha256::digest(format!("onggi user {} {}", user.id.0, user.created_ms)).to_vec()
 }

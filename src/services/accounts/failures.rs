@@ -1,8 +1,8 @@
-//! Limits how often passwords and tokens may be wrong.
-//! Owns: a budget for each user name and one for each address, which refill slowly. Each node has its own.
-//! Invariant: the memory is fixed. A name or address is assigned to a cell by a hash with a random seed. Two that share
-//! a cell share its budget.
-//! The `governor` crate does not fit, because it cannot give back what a successful attempt has taken.
+//! Limits the rate of wrong passwords and tokens. Each user name and each address has a budget, which refills slowly.
+//! Each node has its own budgets.
+//!
+//! Invariant: the memory use is fixed. A hash with a random seed assigns each name or address to a cell, and all that
+//! share a cell share its budget. The `governor` crate does not fit, because it cannot refund a successful attempt.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
@@ -32,7 +32,7 @@ pub(super) struct Failures {
     addresses: Mutex<Vec<Cell>>,
 }
 
-/// When the budget is full again, in milliseconds since the start.
+/// The time at which the budget is full again, in milliseconds since `Failures::start`.
 type Cell = u64;
 
 /// An attempt counts as a failure until it succeeds, so that concurrent attempts cannot exceed the budget.
@@ -49,7 +49,8 @@ impl Failures {
         Self { seed: RandomState::new(), start: now, users: cells(), addresses: cells() }
     }
 
-    /// Call this before checking a password. The error is the time to wait.
+    /// Charges one attempt to the user name and the address. Call this before checking a password. The error is the
+    /// time to wait.
     pub fn begin(&self, user: &str, address: IpAddr, now: Instant) -> Result<Attempt<'_>, Duration> {
         let (user, address) = (self.cell_of(&user_name::key(user)), self.cell_of(&network(address)));
         take(&self.addresses, address, OF_ADDRESS, self.elapsed_ms(now))?;
@@ -98,7 +99,7 @@ fn give_back(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget) {
     cells[at] = cells[at].saturating_sub(budget.refill.as_millis() as u64);
 }
 
-/// Returns what belongs to one customer: an IPv4 address, or an IPv6 network of 64 bits.
+/// Returns the addresses that one customer has: an IPv4 address, or an IPv6 network of 64 bits.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),

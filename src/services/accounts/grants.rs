@@ -16,11 +16,11 @@ pub struct AppPassword {
     pub id: GrantId,
     pub name: String,
     pub created_ms: u64,
-    /// Accurate to an hour.
+    /// The time of the last use, accurate to an hour.
     pub used_ms: u64,
 }
 
-/// The password cannot be shown again.
+/// A new app password, which cannot be shown again.
 pub struct NewAppPassword {
     pub id: GrantId,
     pub name: String,
@@ -158,7 +158,8 @@ impl AccountService {
     }
 }
 
-/// Fails for an app password: somebody who finds one in a program's settings must not be able to create others.
+/// Checks that the caller may manage the account. An app password may not: somebody who finds one in a program's
+/// settings must not be able to create others.
 pub(super) fn manage(caller: &Caller) -> Result<&Caller> {
     if caller.may_manage_account() {
         return Ok(caller);

@@ -9,7 +9,8 @@ use onggi_cluster::metadata::account::iam::{self, GROUP, IamPolicy, ListIdentiti
 use onggi_cluster::metadata::view::MetadataView;
 use serde_json::{Value, json};
 
-/// Begins a link that gives only the Deny statements of the stored name after it. Older releases ignore it.
+/// The prefix of a link that gives only the Deny statements of the stored name that follows. Older releases ignore such
+/// a link.
 pub(crate) const DENIALS_OF: &str = "deny:";
 
 /// Returns the stored names of the account's IAM groups that have one of these names, in any case.
@@ -35,7 +36,7 @@ pub(crate) fn policies(view: &dyn MetadataView, account: UserId, links: &[String
     Ok(policies)
 }
 
-/// Returns whether one of the groups that are not `held` has a Deny.
+/// Returns whether any of `groups` that is not in `held` has a Deny.
 pub(crate) fn lacks_denial(
     view: &dyn MetadataView,
     account: UserId,
@@ -46,7 +47,7 @@ pub(crate) fn lacks_denial(
     Ok(iam::linked_policies(view, account, others)?.into_iter().any(|policy| denials(policy).is_some()))
 }
 
-/// Returns the Deny statements of a policy, if it has any. One that cannot be read denies everything.
+/// Returns the Deny statements of a policy, if it has any. A policy that cannot be parsed denies everything.
 fn denials(policy: IamPolicy) -> Option<IamPolicy> {
     let Ok(Value::Object(mut document)) = serde_json::from_str(&policy.document) else {
         let document = json!({"Statement": {"Effect": "Deny", "Action": "*", "Resource": "*"}});

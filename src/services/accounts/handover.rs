@@ -35,23 +35,24 @@ use crate::name::BucketName;
 
 /// Maximum number of concurrent handovers on a node. Each reads and writes as fast as it can.
 const AT_ONCE_MAX: usize = 4;
-/// Files that are copied concurrently, so that small ones share a sync of the disk.
+/// The number of files that are copied concurrently, so that small files share a disk sync.
 const FILES_AT_ONCE: usize = 16;
 const PAGE: usize = 1_000;
 /// Name of the device in the history of the files.
 const DEVICE: &str = "handover";
-/// Handovers that are remembered, including finished ones whose result may still be requested.
+/// The most handovers that a node remembers, including finished ones whose result may still be requested.
 const KNOWN_MAX: usize = 100;
 /// How long a request waits for the end of a handover before it returns the progress.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// Cheap to clone.
+/// The service that hands a user's files over to another user. It is cheap to clone.
 #[derive(Clone)]
 pub struct HandoverService {
     drive: DriveService,
     buckets: BucketService,
     identity: IdentityService,
-    /// By the name of the user to be deleted, because the user does not exist after that.
+    /// The handovers, by the name of the user who is being deleted. The name is the key because the id cannot be looked
+    /// up after the deletion.
     running: Arc<Mutex<HashMap<String, Running>>>,
 }
 
@@ -112,7 +113,7 @@ impl HandoverService {
         Ok(now)
     }
 
-    /// `user` is the present user of this name.
+    /// Returns the progress of a remembered handover. `user` is the user who has this name now, if any.
     fn known(&self, name: &str, user: Option<UserId>) -> Option<watch::Receiver<Handover>> {
         let running = self.running.lock();
         let known = running.get(name).filter(|known| user.is_none_or(|user| user == known.user))?;
@@ -172,7 +173,8 @@ impl HandoverService {
         self.identity.delete_user(user.id, true).await
     }
 
-    /// Fails if the user has other buckets. These have settings, versions and names, which a folder does not have.
+    /// Fails if the user has buckets other than the drive. Buckets have settings, versions and names that a folder
+    /// cannot keep.
     async fn check_buckets(&self, user: &Principal) -> Result<()> {
         let mut after = None;
         loop {
@@ -241,7 +243,7 @@ impl HandoverService {
             // Somebody may have put another file there.
             autorename: true,
             client_modified_ms: Some(head.client_modified_ms.unwrap_or(head.modified_ms)),
-            // An older release accepted longer ones.
+            // An older release accepted longer media types.
             media_type: head.headers.content_type.clone().filter(|text| text.len() <= MEDIA_TYPE_BYTES),
             attributes: Attributes::of(head),
         };

@@ -1,6 +1,6 @@
-//! Identity service: users and their access keys.
-//! Owns: creating keys, and deciding which keys are valid. Does not own: signatures (the authentication of each API),
-//! encrypting secrets (cluster's secret box), the access rule (`authorization`).
+//! The identity service manages users and their access keys. It creates keys and decides which keys are valid. Each API
+//! verifies signatures itself, the cluster's secret box encrypts secrets, and the access rule is in
+//! `access::admission`.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -89,8 +89,8 @@ impl IdentityService {
         self.opened(self.metadata.read_system(move |view| FoundKey::read(view, &wanted)).await?)
     }
 
-    /// Like `credentials`, but from this node's own copy of the records, which may be stale. An administrator must be
-    /// able to ask a node that does not reach a majority what is wrong.
+    /// Like `credentials`, but reads this node's own copy of the records, which may be stale. An administrator must be
+    /// able to diagnose a node that cannot reach a majority.
     pub async fn credentials_as_known_here(&self, access_key: &str) -> Result<Credentials> {
         let wanted = access_key.to_owned();
         self.opened(self.metadata.read_system_as_known_here(move |view| FoundKey::read(view, &wanted)).await?)
@@ -150,7 +150,8 @@ impl IdentityService {
         }
     }
 
-    /// Returns whether another user has this name in another case. Of two that are created at once, neither sees the other.
+    /// Returns whether another user has the same name in a different case. Two such users who are created concurrently
+    /// are not detected.
     pub(super) async fn is_respelling(&self, name: &str) -> Result<bool> {
         let name = name.to_owned();
         self.metadata.read_system(move |view| user_name::is_respelling(view, &name)).await
@@ -160,7 +161,7 @@ impl IdentityService {
         self.metadata.read_system(account::space::people).await
     }
 
-    /// Includes the team spaces.
+    /// Returns all users, including team spaces.
     pub async fn users(&self) -> Result<Vec<UserRecord>> {
         self.metadata.read_system(account::query::users).await
     }
@@ -170,7 +171,8 @@ impl IdentityService {
         user.ok_or(Error::Refused(Refusal::NoSuchUser))
     }
 
-    /// For what cannot be undone: once `Ana` is deleted, her name would find an older user `ana`.
+    /// Finds a user by the exact name, for operations that cannot be undone: once `Ana` is deleted, a lenient lookup of
+    /// her name would find an older user `ana`.
     pub async fn user_by_exact_name(&self, name: &str) -> Result<UserRecord> {
         let user = self.user_by_name(name).await?;
         if user.name == name { Ok(user) } else { Err(Error::InexactUserName(user.name)) }
@@ -186,7 +188,7 @@ impl IdentityService {
         }
     }
 
-    /// Takes the name as people type it.
+    /// Finds a user by the name as people type it, for example in a different case.
     pub async fn user_by_name(&self, name: &str) -> Result<UserRecord> {
         let name = name.to_owned();
         let user = self.metadata.read_system(move |view| user_name::find(view, &name)).await?;
@@ -203,7 +205,8 @@ impl IdentityService {
         self.commit(change).await.map(drop)
     }
 
-    /// With `with_files`, deletes all buckets of the user and their content, too. Otherwise fails if there are any.
+    /// Deletes a user. With `with_files`, also deletes the user's buckets and their content; otherwise fails if there
+    /// are any buckets.
     pub async fn delete_user(&self, user: UserId, with_files: bool) -> Result<()> {
         let removed = self.metadata.remove_user(user, with_files).await;
         self.forget();
@@ -235,7 +238,8 @@ impl IdentityService {
         key.ok_or(Error::Refused(Refusal::NoSuchAccessKey))
     }
 
-    /// `visitor` is the user who requests this on the web page, signed in with a password.
+    /// Enables or disables an access key. `visitor` is the user who requests this on the web page, signed in with a
+    /// password.
     pub async fn set_access_key_enabled(&self, access_key: &str, enabled: bool, visitor: Option<UserId>) -> Result<()> {
         if !enabled {
             self.end_password_of(access_key, visitor).await?;
@@ -244,16 +248,16 @@ impl IdentityService {
         self.commit(change).await.map(drop)
     }
 
-    /// `visitor` is the user who requests this on the web page, signed in with a password.
+    /// Deletes an access key. `visitor` is the user who requests this on the web page, signed in with a password.
     pub async fn delete_access_key(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
         self.end_password_of(access_key, visitor).await?;
         let change = SystemChange::DeleteAccessKey { access_key: access_key.to_owned() };
         self.commit(change).await.map(drop)
     }
 
-    /// Invalidates the user's password if it is the secret of this key, like root's first password. Removing or
-    /// disabling a key must end all access with it, including that to the web port. The password comes first, so that
-    /// repeating an interrupted request completes it.
+    /// Invalidates the user's password if it is the secret of this key, as root's first password is. Removing or
+    /// disabling a key must end all access with its secret, including on the web port. Callers do this before they
+    /// change the key, so that repeating an interrupted request completes it.
     async fn end_password_of(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
         let key = self.access_key(access_key).await?.key;
         // A key whose secret cannot be decrypted, because the master key was lost, can still be deleted.
@@ -283,7 +287,7 @@ impl IdentityService {
         let root = self.metadata.read_system(|view| account::query::user(view, UserId::ROOT)).await?;
         let name = root.ok_or(Error::Refused(Refusal::NoSuchUser))?.name;
         self.accounts.set_password(UserId::ROOT, &name, key.secret.clone()).await.map_err(of_account)?;
-        // Last, so that the old password is never enough alone.
+        // The factors are removed last, so that the old password alone is never enough.
         self.accounts.reset_factors(UserId::ROOT).await.map_err(of_account)
     }
 
@@ -300,7 +304,7 @@ impl IdentityService {
         outcome
     }
 
-    /// A secret that cannot be decrypted is another one.
+    /// Returns whether `secret` is the key's secret. Returns false if the stored secret cannot be decrypted.
     pub fn has_secret(&self, key: &AccessKeyRecord, secret: &Secret) -> bool {
         self.unsealed(key).is_ok_and(|known| known == *secret)
     }
@@ -344,10 +348,11 @@ pub enum Initialized {
     Before,
 }
 
-// Own keys: access keys that people create for themselves.
-// Owns: that only people can do this, and the number of keys. Operators can create keys for any user (`admin`).
+// Access keys that users create for themselves. Only a person on the web page can do this, and the number of keys is
+// limited. Operators can create keys for any user (`admin`).
 
-/// The number is limited because every node has all keys in its copy of the system group.
+/// A user who has this many access keys cannot create more, because every node holds all keys in its copy of the system
+/// group.
 const KEYS_MAX: usize = 100;
 
 const NAME_BYTES_MAX: usize = limits::DESCRIPTION_BYTES;

@@ -1,7 +1,7 @@
-//! People from LDAP or Active Directory (docs/ldap.md).
-//! Owns: whom the directory's answers admit, and as what. Does not own: asking it (`onggi-ldap`), what its word does to
-//! a user (`apply`).
-//! Invariant: a person is known by the id of their entry, never by name. A question that fails locks nobody out.
+//! Users from LDAP or Active Directory (docs/ldap.md). This module decides from the directory's answers who is
+//! admitted, and whether as an admin. `onggi-ldap` queries the directory, and `apply` updates the user from the result.
+//!
+//! Invariants: a person is identified by the id of their entry, never by name. A failed query locks nobody out.
 
 mod absence;
 mod checks;
@@ -27,11 +27,12 @@ use crate::{Result, mail};
 pub(super) use sign_in::Compared;
 pub use sign_in::LdapIdentity;
 
-/// Sign-ins that ask the directory at once, and that may wait for it. Checks do not count, so sign-ins cannot delay them.
+/// The most sign-ins that query the directory concurrently; `WAITING_MAX` more may wait. Periodic checks do not count,
+/// so sign-ins cannot delay them.
 const AT_ONCE_MAX: usize = 8;
 const WAITING_MAX: usize = 64;
 
-/// By default, there is no directory.
+/// The directory to use. By default, there is none.
 #[derive(Clone, Default)]
 pub struct LdapOptions(Option<Directory>);
 
@@ -41,7 +42,7 @@ impl LdapOptions {
     }
 }
 
-/// Cheap to clone.
+/// The service that looks up and checks people in the directory. It is cheap to clone.
 #[derive(Clone)]
 pub struct LdapService {
     directory: Directory,
@@ -56,9 +57,9 @@ pub struct LdapService {
 /// What the directory says about a person.
 pub struct Profile {
     pub person: Person,
-    /// Not asked for if the person is locked.
+    /// The person's groups. They are not queried if the person is locked.
     pub groups: Vec<String>,
-    /// Those of the groups that become teams.
+    /// The groups that become teams.
     pub teams: Vec<String>,
     pub verdict: Verdict,
     /// Those of the groups that the directory hides now. They keep what they gave, but give nothing new.
@@ -67,15 +68,15 @@ pub struct Profile {
     is_admitted_by_hidden_group: bool,
     /// All groups of the person, if they differ from those on record.
     changed_groups: Option<Vec<Group>>,
-    /// The directory shows no group at all, so the person's lack of groups takes nothing away.
+    /// Whether the directory shows no group at all. If so, the person's empty list of groups removes no rights.
     are_groups_hidden: bool,
-    /// When the directory said so.
+    /// When the directory gave this answer.
     said_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// `admin` is `None` if the directory does not decide that.
+    /// The person is admitted. `admin` is `None` if the directory does not decide who is an admin.
     In {
         admin: Option<bool>,
     },
@@ -100,7 +101,7 @@ impl LdapService {
         self.directory.config()
     }
 
-    /// Returns what is wrong with each server, in the order of the settings.
+    /// Tests each server, and returns its error, if any, in the order of the settings.
     pub async fn try_servers(&self) -> Vec<Option<String>> {
         let mut tries = Vec::new();
         for server in 0..self.config().servers.len() {
@@ -135,7 +136,7 @@ impl LdapService {
         read.await
     }
 
-    /// Also returns the record of a person of single sign-on.
+    /// Returns the person record of a user, who may come from the directory or from single sign-on.
     async fn record_of_user(&self, user: Option<UserId>) -> Result<Option<PersonRecord>> {
         let Some(user) = user else { return Ok(None) };
         self.metadata.read_system(move |view| person::of_user(view, user)).await
@@ -163,7 +164,7 @@ impl LdapService {
         let mut found = connection.memberships(&profile.person, &last_seen.groups).await?;
         if found.shown.is_empty() && admits_everybody(config) && groups_give_rights(config) {
             let shows_groups = connection.shows_groups().await?;
-            // They may have been hidden until a moment ago.
+            // Query the groups again, because they may have been hidden until a moment ago.
             found = connection.memberships(&profile.person, &last_seen.groups).await?;
             profile.are_groups_hidden = !shows_groups && found.shown.is_empty();
         }
@@ -179,8 +180,8 @@ impl LdapService {
         Ok(profile)
     }
 
-    /// Takes over what the directory says about a person who is in, at each sign-in and each check. The next one
-    /// repeats what fails.
+    /// Updates the teams and the mail address of an admitted person from the directory. This runs at each sign-in and
+    /// each check, so the next run retries what fails.
     async fn follow(&self, user: UserId, profile: &Profile) {
         self.remember_groups(user, profile).await;
         if !profile.are_groups_hidden
@@ -209,7 +210,7 @@ impl Profile {
     }
 }
 
-/// Returns whether the records of a person who is in need no change.
+/// Returns whether the records of an admitted person need no change.
 fn is_current(record: &PersonRecord, user: &UserRecord, admin: Option<bool>) -> bool {
     !record.is_out && admin.is_none_or(|admin| admin == user.admin)
 }
@@ -230,7 +231,8 @@ fn groups_give_rights(config: &LdapConfig) -> bool {
     !config.admin_groups.is_empty() || !config.team_groups.is_empty() || !config.account.is_empty()
 }
 
-/// Case does not count, as in the directory. A `*` at the end of a name stands for any ending.
+/// Returns whether the group matches one of the names, ignoring case as the directory does. A name that ends in `*` is
+/// a prefix.
 fn is_named(group: &str, names: &[String]) -> bool {
     let group = group.to_lowercase();
     names.iter().map(|name| name.to_lowercase()).any(|name| match name.strip_suffix('*') {

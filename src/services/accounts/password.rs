@@ -1,7 +1,7 @@
-//! Rules for passwords, and their hashes.
-//! Owns: Argon2id with OWASP's parameters (19 MiB, 2 passes), and how many hashes are computed at once, so that
-//! sign-ins cannot exhaust the memory.
-//! Invariant: checking a password that cannot be right takes as long as checking one that is.
+//! Validates, hashes and changes passwords. Hashes use Argon2id with OWASP's parameters (19 MiB, 2 passes). The number
+//! of concurrent hashes is limited, so that sign-ins cannot exhaust the memory.
+//!
+//! Invariant: checking a password that cannot be correct takes as long as checking one that is.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -28,10 +28,10 @@ use crate::{Error, KeyPair, Secret};
 
 const CHARS_MIN: usize = 8;
 
-/// Longer than any pass phrase; hashing reads every byte.
+/// The longest password. It is longer than any pass phrase; the limit exists because hashing reads every byte.
 const BYTES_MAX: usize = 1024;
 
-/// Each hash takes 19 MiB and a core.
+/// The most hashes that are computed concurrently. Each takes 19 MiB and a core.
 const AT_ONCE_MAX: usize = 4;
 
 /// Number of callers that may wait. Further ones get an error and should retry.
@@ -53,7 +53,7 @@ pub fn check_password(user: &str, password: &Secret) -> Result<()> {
     Ok(())
 }
 
-/// Cheap to clone.
+/// Hashes and verifies passwords, with limited concurrency. It is cheap to clone.
 #[derive(Clone)]
 pub(super) struct PasswordHasher {
     running: Arc<Semaphore>,
@@ -75,7 +75,7 @@ impl PasswordHasher {
         .await
     }
 
-    /// Without a `hash` to compare with, no password is right.
+    /// Returns whether the password matches `hash`. Without a `hash`, it returns false after the same amount of work.
     pub async fn verify(&self, password: Secret, hash: Option<PasswordHash>) -> Result<bool> {
         if password.expose().len() > BYTES_MAX {
             return Ok(false);
@@ -95,7 +95,8 @@ impl PasswordHasher {
         .await
     }
 
-    /// The thread holds the permits, so that a client that disconnects does not release them early.
+    /// Runs `compute` on a blocking thread. The thread holds the permits, so that a client that disconnects does not
+    /// release them early.
     async fn run<T: Send + 'static>(&self, compute: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let admitted = self.admitted.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
         let running = self.running.clone().acquire_owned().await.map_err(|_| AccountError::Busy)?;
@@ -120,8 +121,8 @@ fn failed(error: HashError) -> AccountError {
 // users.
 
 impl AccountService {
-    /// The caller's own sign-in stays valid. If the second step fails, the password is changed, but the caller must
-    /// sign in again.
+    /// Changes the caller's password, and then updates the caller's own sign-in so that it stays valid. If that second
+    /// commit fails, the password is changed, but the caller must sign in again.
     pub async fn change_password(
         &self,
         caller: &Caller,
@@ -143,7 +144,7 @@ impl AccountService {
         self.commit(principal.user, OwnerChange::TouchGrant(touch)).await.map(drop)
     }
 
-    /// Sets a password for an operator. This ends all sign-ins and app passwords of the user.
+    /// Sets a user's password on behalf of an operator. This ends all sign-ins and app passwords of the user.
     pub async fn set_password(&self, user: UserId, name: &str, password: Secret) -> Result<()> {
         self.require_local_password(user).await?;
         check_password(name, &password)?;
@@ -172,7 +173,7 @@ impl AccountService {
         }
     }
 
-    /// Replaces the password by one that nobody knows. The user can sign in when an operator has set another one.
+    /// Replaces the password by a random one. The user can sign in again once an operator has set a new password.
     pub async fn end_password(&self, user: UserId) -> Result<()> {
         let Some(account) = self.account(user).await? else { return Ok(()) };
         self.set_password(user, &account.user.name, KeyPair::generate().secret).await
@@ -191,7 +192,8 @@ impl AccountService {
         self.hasher.hash(password).await
     }
 
-    /// `of` identifies what the password protects. It has a budget of wrong passwords, like a user.
+    /// Checks a password that protects something other than a user. `of` identifies that thing, which has a budget of
+    /// wrong passwords like a user.
     pub(crate) async fn check_guess(
         &self,
         of: &str,

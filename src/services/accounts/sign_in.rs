@@ -1,6 +1,7 @@
-//! Sign-in with a user name and a password, or by an identity provider. The result is a grant: tokens for a program, a cookie for a browser, or a
-//! code for an OAuth client.
-//! Invariant: everything that is wrong returns the same error, and takes as long as a successful sign-in.
+//! Sign-in with a user name and a password, or through an identity provider. The result is a grant: tokens for a
+//! program, a cookie for a browser, or a code for an OAuth client.
+//!
+//! Invariant: all wrong credentials return the same error, and take as long as a successful sign-in.
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -99,7 +100,8 @@ impl AccountService {
         self.code_of(self.vouched(user).await?, &sign_in, request).await
     }
 
-    /// Grants count under the record of a password, so a user without one gets one that nobody knows.
+    /// Treats a user whom the provider or directory has authenticated as verified. Grants are tied to a password
+    /// record, so a user without a password gets a random one.
     async fn vouched(&self, user: UserRecord) -> Result<VerifiedUser> {
         self.set_first_password(user.id, KeyPair::generate().secret).await?;
         let account = self.account(user.id).await?.filter(|account| account.user.enabled);
@@ -155,13 +157,15 @@ impl AccountService {
         if proven.user.id == user { Ok(proven.password) } else { Err(AccountError::WrongPassword) }
     }
 
-    /// Returns the user who may change their second factors, and the number of `sign_ins` under which that holds.
+    /// Authenticates a user who wants to change their second factors. Returns the user, and the value of `sign_ins` for
+    /// which the proof is valid.
     pub(super) async fn prove_for_factors(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
         let proven = self.prove_for(sign_in, Purpose::Factors).await?;
         Ok((proven.user, proven.password.sign_ins))
     }
 
-    /// Like `open_console`, for a user who has just proven their first factor under this number of `sign_ins`.
+    /// Like `open_console`, for a user who has just added their first second factor. It fails unless the user's counter
+    /// still equals `sign_ins`.
     pub(super) async fn open_console_under(
         &self,
         user: UserId,
@@ -179,7 +183,7 @@ impl AccountService {
         self.prove_for(sign_in, Purpose::Access).await
     }
 
-    /// Every door that takes a password leads here.
+    /// Checks the password and the second factor. Every API that accepts a user's password calls this function.
     async fn prove_for(&self, sign_in: &SignIn, purpose: Purpose) -> Result<VerifiedUser> {
         let proven = match self.check(sign_in).await {
             Ok(proven) => {
@@ -214,7 +218,7 @@ impl AccountService {
         if proven.user.enabled { Ok(proven) } else { Err(AccountError::Disabled) }
     }
 
-    /// Returns `None` if the user name or the password is wrong.
+    /// Verifies the password, locally or in the directory. Returns `None` if the user name or the password is wrong.
     async fn compare(&self, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
         let account = self.account_by_name(&sign_in.user).await?;
         let named = account.as_ref().map(|account| account.user.id);

@@ -42,17 +42,19 @@ use crate::{Error, KeyPair, Secret, fresh};
 
 pub use token::Claims;
 
-/// From the click on the button to the return from the provider.
+/// The longest time from the click on the sign-in button to the return from the provider.
 pub const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// Time between two looks for persons to check, and how many are checked then.
+/// The time between two scans for people who are due for a check. Each scan checks at most `CHECKS_MAX` people.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECKS_MAX: usize = 200;
 const CHECKS_AT_ONCE: usize = 4;
-/// After a start, failed checks lock nobody out for so long: the store may have been off, and the provider still is.
+/// For this long after a start, failed checks lock nobody out: the cluster may have been down, and the provider may
+/// still be.
 const AFTER_START: Duration = Duration::from_secs(60 * 60);
 
-/// The name under which a `Pending` is sealed. Refresh tokens have their subject, which contains a space.
+/// The name under which a `Pending` is sealed. It cannot collide with a refresh token's name, which is a subject and
+/// contains a space.
 const SIGN_IN: &str = "sign-in";
 
 const OF_OTHER_CLIENT: &str = "it was issued to another application, which `oidc.audiences` does not name";
@@ -75,11 +77,11 @@ pub enum Refused {
     Service(#[from] Error),
 }
 
-/// The settings, and what is known of the providers. By default, there are none.
+/// The settings and the configured providers. By default, there are no providers.
 #[derive(Clone, Default)]
 pub struct SingleSignOnOptions {
     config: Arc<OidcConfig>,
-    /// Where people sign in.
+    /// The provider at which people sign in.
     main: Option<Arc<Provider>>,
     for_roles: Vec<Arc<Provider>>,
 }
@@ -99,7 +101,7 @@ impl SingleSignOnOptions {
     }
 }
 
-/// Cheap to clone.
+/// The single sign-on service. It is cheap to clone.
 #[derive(Clone)]
 pub struct SingleSignOn {
     options: SingleSignOnOptions,
@@ -109,7 +111,8 @@ pub struct SingleSignOn {
     started: Instant,
 }
 
-/// A sign-in while the browser is at the provider. Only the browser has it, sealed, so any node can end it.
+/// The state of a sign-in while the browser is at the provider. Only the browser holds it, encrypted, so any node can
+/// finish the sign-in.
 #[derive(Serialize, Deserialize)]
 struct Pending {
     state: String,
@@ -154,8 +157,8 @@ impl SingleSignOn {
         Client { id: &self.options.config.client_id, secret_file: self.options.config.client_secret_file.as_deref() }
     }
 
-    /// Returns where the browser goes, and the cookie that it must come back with to `path` of `host`. `finish` returns
-    /// `next`.
+    /// Begins a sign-in. Returns the provider's URL to redirect to, and the cookie that the browser must send when it
+    /// returns to `path` on `host`. `finish` returns `next`.
     pub async fn begin(&self, host: &str, path: &str, next: String) -> Result<(String, String), Refused> {
         let (description, config) = (self.main()?.description().await?, &self.options.config);
         let endpoint = description.authorization_endpoint.as_ref();
@@ -188,7 +191,8 @@ impl SingleSignOn {
         Ok((format!("{endpoint}{}{query}", if endpoint.contains('?') { '&' } else { '?' }), cookie))
     }
 
-    /// Ends a sign-in with what the browser brings back. Returns the user, and `next` of `begin`.
+    /// Finishes a sign-in with the values that the browser brings back. Returns the user, and the `next` that was
+    /// passed to `begin`.
     pub async fn finish(&self, cookie: &str, state: &str, code: &str) -> Result<(UserRecord, String), Refused> {
         let opened = URL_SAFE_NO_PAD.decode(cookie).ok().and_then(|sealed| self.secrets.open(SIGN_IN, &sealed).ok());
         let is_its = |pending: &Pending| {
@@ -221,16 +225,17 @@ impl SingleSignOn {
 
     async fn id_claims(&self, issued: &Issued) -> Result<Option<Claims>, Refused> {
         let Some(token) = &issued.id_token else { return Ok(None) };
-        // It was issued just now. By the latest time, nobody could sign in for a day after a clock is corrected.
+        // The token was issued just now, so the wall clock is used. With the latest time, nobody could sign in for a
+        // day after a clock is corrected.
         let (claims, _) = self.main()?.verify(Token::parse(token)?, &[self.client().id], fresh::unix_ms()).await?;
-        // The provider has sent it to this client itself, so more audiences do no harm.
+        // The provider sent the token directly to this client, so additional audiences do no harm.
         match claims.text("azp").is_none_or(|client| client == self.client().id) {
             true => Ok(Some(claims)),
             false => Err(Refused::Invalid(OF_OTHER_CLIENT)),
         }
     }
 
-    /// Some providers tell names and groups only when they are asked.
+    /// Adds the claims from the user info endpoint. Some providers give names and groups only there.
     async fn with_user_info(&self, claims: Claims, issued: &Issued) -> Result<Claims, Refused> {
         Ok(match self.main()?.user_info(issued.access.as_ref(), claims.subject()).await? {
             Some(more) => more.with(claims),
@@ -244,13 +249,14 @@ impl SingleSignOn {
         matter && claims.get(&config.groups_claim).is_null()
     }
 
-    /// Like `lacks_groups`, also if only teams need them.
+    /// Like `lacks_groups`, but also true if the missing groups are needed only for teams.
     fn wants_groups(&self, claims: &Claims) -> bool {
         let config = &self.options.config;
         self.lacks_groups(claims) || (!config.team_groups.is_empty() && claims.get(&config.groups_claim).is_null())
     }
 
-    /// A missing claim means no groups, because providers leave out an empty one.
+    /// Updates the user's teams from the groups claim. A missing claim means no groups, because providers omit an empty
+    /// claim.
     async fn follow_groups(&self, user: UserId, claims: &Claims) -> Result<(), Error> {
         let config = &self.options.config;
         if config.team_groups.is_empty() {
@@ -260,7 +266,7 @@ impl SingleSignOn {
         TeamService::new(self.metadata.clone()).follow_groups(user, groups).await
     }
 
-    /// Returns whether the groups admit the person, and as what.
+    /// Returns whether the groups admit the person, and whether as an admin.
     fn word_of(&self, claims: &Claims) -> Word {
         let config = &self.options.config;
         let groups = claims.texts(&config.groups_claim);
@@ -273,7 +279,8 @@ impl SingleSignOn {
         }
     }
 
-    /// Returns whether the person is an admin, if the provider decides that.
+    /// Fails unless the claims admit the person. Returns whether the person is an admin, or `None` if the provider does
+    /// not decide that.
     fn admit(&self, claims: &Claims) -> Result<Option<bool>, Refused> {
         match self.word_of(claims) {
             Word::In { admin } => Ok(admin),
@@ -293,7 +300,8 @@ impl SingleSignOn {
         Ok(self.metadata.read_system(move |view| person::person_of(view, &subject)).await?)
     }
 
-    /// Returns the user of a person, who is made the first time.
+    /// Records that the provider has authenticated a person, and returns their user. The user is created at the first
+    /// sign-in.
     async fn vouch(
         &self,
         claims: &Claims,
@@ -381,13 +389,13 @@ impl SingleSignOn {
         Ok(WebIdentity { issuer: provider.issuer.clone(), audience, claims, is_person })
     }
 
-    /// Returns the bearer's own user.
+    /// Returns the user of the token's bearer, and creates it if necessary.
     pub async fn user_of(&self, bearer: &WebIdentity) -> Result<UserRecord, Refused> {
         let issued_ms = bearer.claims.time_ms("iat").unwrap_or(0).min(fresh::unix_ms());
         let claims = bearer.of_person()?;
         // The groups may be only in the user info, for which there is no access token here.
         let admin = self.admit(claims)?.filter(|_| !self.lacks_groups(claims));
-        // A token from before the provider's last word must not bring anybody back into a team.
+        // A token that was issued before the provider's last answer must not bring anybody back into a team.
         let tells_teams = !self.options.config.team_groups.is_empty()
             && !self.wants_groups(claims)
             && self.person_of(claims).await?.is_none_or(|person| issued_ms > person.heard_ms);
@@ -408,7 +416,7 @@ impl SingleSignOn {
         }
     }
 
-    /// Returns whether claims stand for the IAM groups and policies of some account.
+    /// Returns whether `oidc.account` is set, so that claims map to the IAM groups and policies of that account.
     pub fn has_account(&self) -> bool {
         !self.options.config.account.is_empty()
     }
@@ -418,7 +426,8 @@ impl SingleSignOn {
         arn.split_once(":role/").is_some_and(|(_, name)| !name.is_empty() && name == self.options.config.claims_role)
     }
 
-    /// Returns that account, and the stored names of the groups and policies that the bearer gets.
+    /// Returns the account of `oidc.account`, and the stored names of the groups and policies that the bearer gets in
+    /// it.
     pub async fn links_of(&self, bearer: &WebIdentity) -> Result<(UserId, Vec<String>), Refused> {
         let (claims, config) = (bearer.of_person()?, &self.options.config);
         let account = match self.identity.user_by_name(&config.account).await {
@@ -455,10 +464,12 @@ impl WebIdentity {
     }
 }
 
-// Checks: every node looks for persons who are due, and the one whose `BeginCheck` comes first asks the provider.
+// Periodic checks. Every node scans for people who are due, and the node whose `BeginCheck` is committed first asks the
+// provider.
 
 impl SingleSignOn {
-    /// Checks that have begun are finished before it stops: a refresh token may be valid only once.
+    /// Runs the periodic checks until `stop`. Checks that have begun are finished first, because a refresh token may be
+    /// valid only once.
     pub async fn run(self, stop: CancellationToken) {
         let interval = self.options.config.check_interval;
         while self.options.main.is_some() {
@@ -491,7 +502,7 @@ impl SingleSignOn {
         Ok(())
     }
 
-    /// Returns the provider's word, and the next refresh token.
+    /// Refreshes the person's token at the provider. Returns the result of the check, and the next refresh token.
     async fn ask_about(&self, person: &PersonRecord) -> (Word, Option<Secret>) {
         let opened = person.sealed_token.as_ref().and_then(|sealed| self.secrets.open(&person.subject, sealed).ok());
         let token = opened.and_then(|token| String::from_utf8(token).ok());
@@ -544,14 +555,14 @@ impl SingleSignOn {
                 let claims = claims.unwrap_or(Claims(serde_json::Value::Null));
                 let needs_groups = self.options.config.allowed_groups != ["*"] || self.identity.user(user).await?.admin;
                 match self.lacks_groups(&claims) {
-                    // They may be only in the ID token.
+                    // The groups may be only in the ID token.
                     true if !needs_groups => (Word::In { admin: None }, claims),
                     true => return Err(Refused::Invalid("the refresh brought neither an ID token nor groups")),
                     false => (self.word_of(&claims), claims),
                 }
             }
         };
-        // Without an ID token, a missing claim says nothing: the groups may be only there.
+        // Without an ID token, a missing claim proves nothing, because the groups may be only in that token.
         let tells_teams = issued.id_token.is_some() || !self.wants_groups(&claims);
         if word != Word::Out
             && tells_teams

@@ -1,7 +1,9 @@
-//! Team service: teams, their members, and which groups of a directory become teams (docs/files/teams.md).
-//! Owns: names as people type them, and how old the knowledge of a user's teams may be.
-//! Does not own: the limits (cluster's `apply`), what a team may access (`drive::shares`, `access`).
-//! Invariant: who leaves a team is out on every node within a second. Every way out of a team is a `Departure`.
+//! The team service manages teams and their members, and turns directory groups into teams (docs/files/teams.md). It
+//! resolves names as people type them, and bounds how stale the cache of a user's teams may be. The cluster's `apply`
+//! enforces the limits; `drive::shares` and `access` decide what a team may access.
+//!
+//! Invariants: a user who leaves a team loses its access on every node within a second. Every removal from a team goes
+//! through a `Departure`.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -22,10 +24,10 @@ use crate::drive::departure::{Departure, postponed};
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
-/// Groups that are looked at together. It bounds the size of a command.
+/// The most groups that are processed together. This bounds the size of a command.
 const GROUPS_MAX: usize = 1_000;
 
-/// Cheap to clone.
+/// The service that manages teams. It is cheap to clone.
 #[derive(Clone)]
 pub struct TeamService {
     metadata: MetadataAccess,
@@ -41,7 +43,7 @@ impl TeamService {
         Self { metadata }
     }
 
-    /// The name must have passed `check_team_name`.
+    /// Creates a team. The name must have passed `check_team_name`.
     pub async fn create(&self, name: &str) -> Result<()> {
         self.commit(TeamChange::CreateTeam { name: team_name(name.to_owned()) }).await
     }
@@ -92,13 +94,13 @@ impl TeamService {
         found.await
     }
 
-    /// Makes the user's memberships that came from groups exactly those of these groups, and creates missing teams. A
-    /// group whose name no team can have, or another team has, is left out. Writes nothing if nothing has changed.
+    /// Sets the user's group-derived memberships to exactly these groups, and creates missing teams. A group is skipped
+    /// if its name is not a valid team name or belongs to another team. Writes nothing if nothing has changed.
     pub async fn follow_groups(&self, user: UserId, groups: Vec<String>) -> Result<()> {
         let groups = valid_names(groups);
         let asked = groups.clone();
         let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
-        // During an upgrade, people still sign in. Nobody is in a team before it has ended.
+        // People must still be able to sign in during an upgrade. Nobody is in a team until the upgrade has finished.
         if plan == Plan::default() || (plan.leave.is_empty() && self.metadata.require_level(Level(3)).await.is_err()) {
             return Ok(());
         }
@@ -138,7 +140,7 @@ impl TeamService {
     pub(crate) async fn create_for_groups(&self, groups: Vec<String>) -> Result<()> {
         let asked = valid_names(groups);
         let read = self.metadata.read_system(move |view| match backup::restore(view)? {
-            // The numbers must stay free for those of the backup.
+            // During a restore, the ids must stay free for the users and teams of the backup.
             Some(_) => Ok(Vec::new()),
             None => team::missing(view, &asked),
         });
@@ -161,7 +163,7 @@ impl TeamService {
         Ok(teams)
     }
 
-    /// Like `of_user`, but as old as cached credentials may be.
+    /// Like `of_user`, but may return a cached result, which is no older than cached credentials.
     pub(crate) async fn recently_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
         match self.metadata.teams.get(&user, Instant::now()) {
             Some(teams) => Ok(teams),
@@ -169,7 +171,8 @@ impl TeamService {
         }
     }
 
-    /// Only a yes comes from the cache, because the user may just have joined through another node.
+    /// Returns whether the user is in the team. Only a positive answer comes from the cache, because the user may just
+    /// have joined through another node.
     pub(crate) async fn has_member(&self, team: UserId, user: UserId) -> Result<bool> {
         let is_known = self.metadata.teams.get(&user, Instant::now()).is_some_and(|teams| teams.contains(&team));
         Ok(is_known || self.of_user(user).await?.contains(&team))
@@ -180,7 +183,7 @@ impl TeamService {
         departure.around(self.commit(change)).await
     }
 
-    /// Clears the cache, so that a change takes effect on this node at once.
+    /// Commits a change and clears the cache, so that the change takes effect on this node at once.
     async fn commit(&self, change: TeamChange) -> Result<()> {
         self.metadata.require_level(Level(3)).await?;
         let outcome = self.metadata.commit_system(SystemChange::ChangeTeam(change)).await;

@@ -1,7 +1,8 @@
-//! Token that authenticates its holder: `<prefix>_` and base64url of user (8) ‖ grant (8) ‖ lineage (16) ‖ random (16).
-//! The lineage is random, too, and is shared by a code and the refresh tokens that follow it.
-//! Owns: creating, parsing and hashing tokens. The user id determines which group to ask, the grant id which record.
-//! Invariant: the text is never logged or stored, only its SHA-256.
+//! Creates, parses and hashes bearer tokens. A token is `<prefix>_` and the base64url of user (8) ‖ grant (8) ‖ lineage
+//! (16) ‖ random (16). The user id determines which group to ask, and the grant id which record to read. The lineage is
+//! also random, and is shared by a code and the refresh tokens that follow it.
+//!
+//! Invariant: the token's text is never logged or stored, only its SHA-256.
 
 use std::fmt;
 
@@ -30,7 +31,8 @@ pub(super) enum TokenKind {
 impl TokenKind {
     const ALL: [Self; 5] = [Self::Access, Self::Refresh, Self::AppPassword, Self::Code, Self::Console];
 
-    /// The prefix helps people who find a token in a file, and programs that search for leaked ones.
+    /// Returns the token's prefix, which helps people who find a token in a file, and programs that scan for leaked
+    /// tokens.
     fn prefix(self) -> &'static str {
         match self {
             Self::Access => "ona_",
@@ -52,7 +54,7 @@ pub(super) struct Token {
     lineage: Lineage,
 }
 
-/// Never printed.
+/// The random bytes that a code shares with its refresh tokens. `Debug` does not print them.
 #[derive(Clone)]
 struct Lineage([u8; LINEAGE_BYTES]);
 

@@ -1,12 +1,13 @@
-//! User names as people type them: case, the form of accents, and spaces around the name do not count.
-//! Users whose names differ only in these may exist from earlier versions. Each is found by its exact name.
+//! Compares user names as people type them, ignoring case, the Unicode form of accents, and surrounding spaces. Earlier
+//! versions may have created users whose names differ only in these respects. Each such user is found by the exact
+//! name.
 
 use onggi_cluster::metadata::account::{UserRecord, query, space};
 use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::name::folded;
 
-/// Returns what all spellings of a name have in common.
+/// Returns the normalized form that all spellings of a name share.
 pub(super) fn key(typed: &str) -> String {
     if typed.is_ascii() { typed.trim().to_ascii_lowercase() } else { folded(onggi_base::text::plain(typed).trim()) }
 }
@@ -34,7 +35,7 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
     }
 }
 
-/// Reads all users.
+/// Finds a team space by any spelling of its name. This reads all users.
 pub(crate) fn find_space(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
     Ok(choose(space::spaces(view)?, typed, |user| user.name.as_str()))
 }

@@ -1,8 +1,9 @@
-//! Access logs: records of the requests for a bucket, which the node that answered them delivers as objects to another
-//! bucket of the same owner (docs/s3/notifications.md).
-//! Owns: how many records wait in memory, when they are delivered, and under which keys. Does not own: the text of a
-//! record (the S3 API).
-//! Invariant: no request waits for a log, and a log is not logged. What waits when the process dies is lost.
+//! Access logs record the requests for a bucket. The node that answered the requests buffers the records in memory, and
+//! delivers them as objects to another bucket of the same owner (docs/s3/notifications.md). The S3 API formats the
+//! records.
+//!
+//! Invariants: no request waits for a log, and the delivery of a log is not logged. Buffered records are lost if the
+//! process dies.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,18 +27,18 @@ use crate::name::{BucketName, ObjectKey, ObjectTarget};
 use crate::objects::found::ObjectBytes;
 use crate::objects::{ObjectService, PutOptions};
 
-/// Records for one object. More are delivered before their time.
+/// A batch of records that reaches this size is delivered early.
 const OBJECT_BYTES_MAX: usize = 4 << 20;
-/// Limit for all records that wait. Further ones are dropped.
+/// The limit for all buffered records. Further records are dropped.
 const WAITING_BYTES_MAX: usize = 32 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// At a stop, the node does not wait longer for a group that has no leader.
+/// The longest time for the final delivery at shutdown, in case a group has no leader.
 const LAST_DELIVERY_MAX: Duration = Duration::from_secs(5);
 
 const SECOND: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]-[hour]-[minute]-[second]");
 const FOLDERS_OF_DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]/[month]/[day]");
 
-/// Cheap to clone.
+/// The service that buffers and delivers access logs. It is cheap to clone.
 #[derive(Clone)]
 pub struct AccessLogService {
     identity: IdentityService,
@@ -57,7 +58,8 @@ pub struct LoggedBucket {
 
 #[derive(Default)]
 struct Waiting {
-    /// The day is that of the requests (days since 1970), if the keys say so.
+    /// The batches by bucket and day. The day of the requests (days since 1970) is set only if the log's keys are
+    /// partitioned by it.
     batches: HashMap<(Arc<LoggedBucket>, Option<u64>), Batch>,
     bytes: usize,
     dropped: u64,
@@ -86,7 +88,8 @@ impl AccessLogService {
         waiting.batches.entry((bucket.clone(), day)).or_insert_with(new).records.extend_from_slice(record.as_bytes());
     }
 
-    /// Delivers records once they are `delay` old, and the rest at the end. `region` is that of buckets without a location.
+    /// Delivers records once they are `delay` old, and the rest at shutdown. `region` is the region of buckets without
+    /// a location.
     pub async fn run(self, region: String, delay: Duration, stop: CancellationToken) {
         while stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_some() {
             self.deliver(&region, delay).await;
@@ -130,7 +133,7 @@ impl AccessLogService {
         }
     }
 
-    /// Puts records back, before those that came meanwhile.
+    /// Puts records back into the buffer, ahead of those that arrived in the meantime.
     fn keep(&self, bucket: Arc<LoggedBucket>, day: Option<u64>, records: &[u8]) {
         let mut waiting = self.waiting.lock();
         let new = || Batch { since: Instant::now(), records: Vec::new() };

@@ -1,6 +1,6 @@
-//! Lifecycle service: the rules by which versions and uploads of a bucket expire (docs/s3/lifecycle.md).
-//! Owns: that the rules of every bucket are followed.
-//! Does not own: the format of rules (the S3 API), their effect (cluster's `lifecycle`).
+//! The lifecycle service stores the rules by which versions and uploads of a bucket expire (docs/s3/lifecycle.md), and
+//! makes sure that the rules of every bucket are processed. The S3 API parses the rules, and the cluster's `lifecycle`
+//! applies them.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl LifecycleService {
         Self { metadata, short_day }
     }
 
-    /// Returns `None` if the bucket has no rules.
+    /// Returns the bucket's lifecycle rules, or `None` if it has none.
     pub async fn rules(&self, principal: &Principal, bucket: &BucketName) -> Result<Option<LifecycleRecord>> {
         let in_bucket = self
             .metadata
@@ -57,7 +57,7 @@ impl LifecycleService {
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
         let (user, bucket) = (principal.user, in_bucket.bucket.id);
         let mark = |has_changed| SystemChange::MarkLifecycle { user, bucket, has_changed };
-        // The first mark ensures that the rules are never ignored, and the second one that they are followed at once.
+        // The first mark ensures that the rules are never ignored, and the second that they are applied at once.
         self.metadata.commit_system(mark(false)).await?;
         self.metadata.commit(in_bucket.owner, OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })).await?;
         self.metadata.commit_system(mark(true)).await.map(drop)
@@ -82,7 +82,7 @@ impl LifecycleService {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
-    /// Unix time, a midnight UTC.
+    /// The Unix time in milliseconds, always at midnight UTC.
     pub at_ms: u64,
     /// The rule's id.
     pub rule: String,

@@ -1,6 +1,8 @@
-//! Live events: what has just happened to buckets through this machine, for those who watch (docs/s3/notifications.md).
-//! Owns: the buffer, and which events it keeps. Does not own: who may watch, and collecting the pages of all machines.
-//! Invariant: while nobody watches, a request pays one atomic load. A watcher gets all of its events, or `Missed`.
+//! Live events report to watchers what has just happened to buckets through this machine (docs/s3/notifications.md).
+//! This module keeps the buffer of events. Its callers decide who may watch, and collect the pages of all machines.
+//!
+//! Invariants: while nobody watches, a request costs one atomic load. A watcher gets either all of its events or
+//! `Missed`.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,20 +22,20 @@ use crate::fresh;
 use crate::objects::bucket_view;
 use crate::objects::found::FoundObject;
 
-/// Events without a key. Amazon S3 has none like them.
+/// The names of the events that have no object key. Amazon S3 has no such events.
 pub const BUCKET_CREATED: &str = "s3:BucketCreated:*";
 pub const BUCKET_REMOVED: &str = "s3:BucketRemoved:*";
 
-/// A watcher that has not asked for this long is forgotten.
+/// A watcher that has not polled for this long is dropped.
 const LEASE: Duration = Duration::from_secs(10);
-/// Bounds what an event costs. Further watchers get `Missed`.
+/// The most watchers, which bounds the cost of an event. Further watchers get `Missed`.
 const WATCHERS_MAX: usize = 1024;
 const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// What an event takes besides its key, roughly.
+/// The approximate memory that an event takes, besides its key.
 const EVENT_BYTES: usize = 480;
 const PAGE_EVENTS: usize = 500;
 
-/// An event in the words of its message.
+/// An event, with its fields as they appear in the notification message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketEvent {
     /// Like `s3:ObjectCreated:Put`.
@@ -46,7 +48,8 @@ pub struct BucketEvent {
     pub version: Option<String>,
     pub bytes: Option<u64>,
     pub etag: Option<String>,
-    /// These three describe the request. They are empty if it is unknown, as in the events of older releases.
+    /// This field and the next two describe the request. They are empty if it is unknown, as in the events of older
+    /// releases.
     #[serde(default)]
     pub principal_id: String,
     #[serde(default)]
@@ -68,7 +71,7 @@ pub struct EventFilter {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Watch {
-    /// Chosen at random.
+    /// The watcher's id, chosen at random.
     pub id: u64,
     pub filter: EventFilter,
 }
@@ -84,7 +87,7 @@ pub enum EventPage {
     Missed,
 }
 
-/// One for each process.
+/// The buffer of live events. Each process has one.
 #[derive(Default)]
 pub struct LiveEvents {
     is_watched: AtomicBool,
@@ -93,7 +96,7 @@ pub struct LiveEvents {
 
 #[derive(Default)]
 struct Buffer {
-    /// By id, with the end of the lease.
+    /// Each watcher's filter and the end of its lease, by watcher id.
     watchers: HashMap<u64, (EventFilter, Instant)>,
     events: VecDeque<BucketEvent>,
     /// The position of the first of `events`.
@@ -102,7 +105,7 @@ struct Buffer {
 }
 
 impl BucketEvent {
-    /// `owner` is the owner of the bucket, in whose name the request runs.
+    /// Creates an event. `owner` is the owner of the bucket, in whose name the request runs.
     fn new(name: &str, owner: &Principal, bucket: &str, key: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -141,7 +144,7 @@ impl EventFilter {
 }
 
 impl LiveEvents {
-    /// Returns the events from the position `from` on. Without one, the watch begins.
+    /// Returns the events from the position `from` on. If `from` is `None`, starts a new watch.
     pub fn page(&self, watch: &Watch, from: Option<u64>) -> EventPage {
         let mut buffer = self.buffer.lock();
         let is_lost = match from {
@@ -176,7 +179,7 @@ impl LiveEvents {
         (self.is_watched() && !bucket_view::is_drive(bucket)).then(|| key.to_owned())
     }
 
-    /// `key` comes from `key_if_watched`, as in `deleted`.
+    /// Records that an object was written. `key` comes from `key_if_watched`, as in `deleted`.
     pub(crate) fn written(
         &self,
         kind: EventKind,
@@ -193,7 +196,7 @@ impl LiveEvents {
         });
     }
 
-    /// `asked` is the selector of the delete.
+    /// Records that an object was deleted. `asked` is the version that the delete request selected.
     pub(crate) fn deleted(
         &self,
         (owner, bucket): (&Principal, &BucketRecord),
@@ -214,7 +217,7 @@ impl LiveEvents {
         }
     }
 
-    /// `name` is `BUCKET_CREATED` or `BUCKET_REMOVED`.
+    /// Records that a bucket was created or removed. `name` is `BUCKET_CREATED` or `BUCKET_REMOVED`.
     pub fn bucket_changed(&self, name: &str, owner: &Principal, bucket: &str) {
         if self.is_watched() {
             self.add(BucketEvent::new(name, owner, bucket, ""));

@@ -1,6 +1,6 @@
-//! Notification service: the targets and rules for events in buckets (docs/s3/notifications.md).
-//! Owns: that rules refer to existing targets, and that their events are sent; the tokens of targets.
-//! Does not own: the format of rules (the S3 API), sending events (cluster's `notification`).
+//! The notification service manages the targets and rules for events in buckets (docs/s3/notifications.md). It checks
+//! that rules refer to existing targets, marks the users whose events must be sent, and stores the tokens of targets.
+//! The S3 API parses the rules, and the cluster's `notification` sends the events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl NotificationService {
         Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), reads }
     }
 
-    /// Fails unless the principal has this bucket, and it is not that of a drive, which has no events.
+    /// Fails unless the principal owns this bucket and it is not a drive's bucket. Drives have no events.
     pub async fn require_events(&self, principal: &Principal, bucket: &BucketName) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, bucket, |_, _, _| Ok(())).await?;
         if bucket_view::is_drive(&in_bucket.bucket) { Err(Error::Refused(Refusal::WrongBucketKind)) } else { Ok(()) }
@@ -107,7 +107,7 @@ impl NotificationService {
 
     /// Adds a target, or replaces the URL and the token of an existing one.
     pub async fn set_target(&self, name: String, url: String, token: Option<&Secret>) -> Result<()> {
-        // Encrypted even if there is none. This always changes the record, so that a target that responded with 410
+        // Even an empty token is encrypted. This always changes the record, so that a target that responded with 410
         // Gone is tried again.
         let token = token.map_or(&b""[..], |token| token.expose().as_bytes());
         let sealed_token = self.secret_box.seal(&sealed_name(&name), token)?;
@@ -131,7 +131,8 @@ fn asks_for_reads(rule: &NotificationRule) -> bool {
     rule.events.iter().any(|pattern| names_event(pattern, OBJECT_GET) || names_event(pattern, OBJECT_HEAD))
 }
 
-/// The encrypted token is bound to this name. No access key has it, because access keys have no spaces.
+/// Returns the name that a target's encrypted token is bound to. It contains spaces, so it cannot collide with an
+/// access key.
 fn sealed_name(target: &str) -> String {
     format!("notification target {target}")
 }

@@ -1,7 +1,8 @@
-//! Read events: sends the reads that this node has served to the targets whose rules ask for them
-//! (docs/s3/notifications.md).
-//! Owns: one queue in memory for each target. Does not own: the transport, which the caller of `run` brings.
-//! Invariant: a read never waits for a target. Each event is sent at most once, and one that is not accepted is counted.
+//! Sends events about the reads that this node has served to the targets whose rules ask for them
+//! (docs/s3/notifications.md). Each target has one queue in memory. The caller of `run` provides the transport.
+//!
+//! Invariants: a read never waits for a target. Each event is sent at most once, and an event that is not accepted is
+//! counted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use crate::metadata_access::MetadataAccess;
 use crate::objects::found::FoundObject;
 use crate::short_cache::ShortCache;
 
-/// For each target.
+/// The most events in the queue of one target.
 const WAITING_MAX: usize = 10_000;
 const SENT_AT_ONCE: usize = 16;
-/// After a failure, unless the target asks for another pause.
+/// The pause after a failed delivery, unless the target asks for a different one.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
@@ -47,7 +48,7 @@ pub struct ReadEvent {
     pub event: BucketEvent,
 }
 
-/// Cheap to clone.
+/// The service that queues and sends read events. It is cheap to clone.
 #[derive(Clone)]
 pub struct ReadEventService {
     metadata: MetadataAccess,
@@ -67,7 +68,7 @@ struct Queues {
 struct Queue {
     events: VecDeque<ReadEvent>,
     is_sending: bool,
-    /// The target as it was when it refused all events.
+    /// The target's record at the time when it responded that it is gone. No events are sent until the record changes.
     gone: Option<NotificationTargetRecord>,
 }
 
@@ -76,7 +77,7 @@ impl ReadEventService {
         Self { metadata, live, rules: Arc::default(), queues: Arc::default() }
     }
 
-    /// Reports a read to watchers and targets. `name` is that of the event.
+    /// Reports a read to watchers and targets. `name` is the name of the event.
     pub async fn report(&self, name: &'static str, owner: &Principal, found: &FoundObject) {
         self.live.read(name, owner, found);
         if found.bucket.has_notifications && Box::pin(self.enqueue(name, owner, found)).await.is_err() {
@@ -89,7 +90,7 @@ impl ReadEventService {
         self.queues.dropped.load(Ordering::Relaxed)
     }
 
-    /// Lets the next reads on this node see new rules.
+    /// Clears the cached rules, so that the next reads on this node see new rules.
     pub(crate) fn forget_rules(&self) {
         self.rules.clear();
     }
@@ -117,7 +118,7 @@ impl ReadEventService {
         Ok(())
     }
 
-    /// Events that wait when it stops are lost.
+    /// Sends queued events until `stop`. Events that are still queued then are lost.
     pub async fn run(self, link: Arc<dyn ReadEventLink>, stop: CancellationToken) {
         self.queues.release_all();
         let mut sending = FuturesUnordered::new();
@@ -187,7 +188,7 @@ impl Queues {
         }
     }
 
-    /// After `None`, the caller is no longer the target's sender.
+    /// Takes the next batch of a target's events. If it returns `None`, the caller is no longer the target's sender.
     fn take(&self, target: &str) -> Option<Vec<ReadEvent>> {
         let mut by_target = self.by_target.lock();
         let queue = by_target.get_mut(target)?;
@@ -200,7 +201,7 @@ impl Queues {
         self.by_target.lock().get(&target.name).is_some_and(|queue| queue.gone.as_ref() == Some(target))
     }
 
-    /// Returns the pause before the next events.
+    /// Counts the failed deliveries, and returns how long to pause before the next events.
     fn settle(&self, target: &NotificationTargetRecord, answers: Vec<Result<(), DeliveryError>>) -> Duration {
         let mut pause = Duration::ZERO;
         for error in answers.into_iter().filter_map(|answer| answer.err()) {
@@ -220,7 +221,7 @@ impl Queues {
         pause
     }
 
-    /// Logs each time that the total has doubled.
+    /// Counts dropped events, and logs a warning each time the total has doubled.
     fn count_dropped(&self, count: usize, why: &str) {
         let before = self.dropped.fetch_add(count as u64, Ordering::Relaxed);
         let total = before + count as u64;

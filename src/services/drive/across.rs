@@ -1,6 +1,8 @@
-//! Copies and moves from one tree or shared folder to another. Trees share no bytes, so they are read and stored again.
-//! Owns: the order of the steps, and taking back a copy that cannot be finished.
-//! Invariant: the source of a move goes to its trash only when the copy is whole, and only if it is as it was copied.
+//! Copies and moves from one tree or shared folder to another. Trees share no data, so the bytes are read and stored
+//! again. A copy that cannot be finished is rolled back.
+//!
+//! Invariant: the source of a move goes to the trash only when the copy is complete, and only if the source has not
+//! changed since it was copied.
 
 use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::id::EntryId;
@@ -23,16 +25,17 @@ const FILES_AT_ONCE: usize = 8;
 
 pub struct Crossing {
     pub from: Actor,
-    /// A file is only copied while it has this revision.
+    /// The file or folder to copy. A file is copied only while it still has this revision.
     pub source: Entry,
     pub to: Actor,
     pub path: TreePath,
-    /// For a file. A folder needs a name that is free.
+    /// The write mode for a file. A folder always needs an unused name.
     pub mode: WriteMode,
     pub is_move: bool,
 }
 
-/// Runs to its end even if the caller is dropped, because connections that wait for long often break.
+/// Runs `run` in its own task, so that it finishes even if the caller is dropped. Connections that wait for a long time
+/// often break.
 async fn to_the_end<T: Send + 'static>(run: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     spawn(standing::carried(run)).await.map_err(|panic| {
         onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy to another drive", panic)
@@ -40,7 +43,8 @@ async fn to_the_end<T: Send + 'static>(run: impl Future<Output = Result<T>> + Se
 }
 
 impl DriveService {
-    /// Returns the copy. It has the current revisions, with their times and attributes.
+    /// Copies or moves an entry to another tree, and returns the copy. The copy has the current revisions, with their
+    /// times and attributes.
     pub async fn copy_across(&self, crossing: Crossing) -> Result<Entry> {
         let service = self.clone();
         to_the_end(async move {
@@ -88,7 +92,7 @@ impl DriveService {
         };
         match self.leave_source(crossing, folder.subtree_seq).await {
             Err(error @ Error::Refused(_)) => Err(self.take_back(to, top, error).await),
-            // After other errors the source may be in the trash, so the copy stays.
+            // After other errors the source may already be in the trash, so the copy is kept.
             left => left.map(|()| copy),
         }
     }
@@ -97,7 +101,7 @@ impl DriveService {
         let path = name::tree_path(&format!("{}/{}", name::path_text(&crossing.path), member.path))?;
         let Some(file) = member.file else {
             return match self.create_folder(&crossing.to, path, false).await {
-                // A file in it was faster.
+                // The concurrent copy of a file inside it has already created the folder.
                 Err(Error::Refused(Refusal::EntryExists { is_folder: true, .. })) => Ok(()),
                 made => made.map(drop),
             };
@@ -127,15 +131,15 @@ impl DriveService {
             return Ok(());
         }
         match self.trash_entry(&crossing.from, At::Entry(crossing.source.record.id), Some(state)).await {
-            // Somebody else was faster, perhaps the same client with a second try.
+            // Another request has already removed the source, perhaps a retry by the same client.
             Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(()),
             trashed => trashed.map(drop),
         }
     }
 
-    /// Returns `cause`.
+    /// Moves an unfinished copy to the trash, and returns `cause`.
     async fn take_back(&self, actor: &Actor, copy: EntryId, cause: Error) -> Error {
-        // The cause may be that the request's credentials were revoked.
+        // Use a new scope without rechecks, because the cause may be that the request's credentials were revoked.
         if let Err(error) = standing::of_request(self.trash_entry(actor, At::Entry(copy), None)).await {
             tracing::info!(%error, "a copy to another drive has failed, and stays as far as it came");
         }

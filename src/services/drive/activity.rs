@@ -1,5 +1,5 @@
-//! What helps people find files again: the activity of a folder, and stars.
-//! Owns: who may see the past, and the property in which a star is stored.
+//! The activity feed of a folder, and stars, which both help people find files again. This module decides who may see
+//! past activity, and defines the property in which a star is stored.
 
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -17,7 +17,7 @@ use crate::{Error, RESOLVE_ATTEMPTS_MAX, Result};
 /// A star is the WebDAV property that Nextcloud's clients call a favourite.
 pub const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
 
-/// What last happened to an entry.
+/// The latest event of an entry.
 pub struct Happened {
     pub action: Action,
     pub time_ms: u64,
@@ -26,14 +26,15 @@ pub struct Happened {
 }
 
 pub struct ActivityPage {
-    /// `None` begins with the newest.
+    /// The position that the previous page returned. `None` begins with the newest event.
     pub before: Option<u64>,
     pub files_only: bool,
     pub limit: usize,
 }
 
 impl DriveService {
-    /// Returns the newest first, and `before` for the next page. Like revisions, it is not for viewers.
+    /// Returns a page of a folder's activity, newest first, and the `before` value for the next page. As with
+    /// revisions, viewers have no access.
     pub async fn activity(&self, actor: &Actor, at: At, page: ActivityPage) -> Result<(Vec<Happened>, Option<u64>)> {
         let ActivityPage { before, files_only, limit } = page;
         let found = self.read_within(actor, move |view, reach| {
@@ -77,7 +78,7 @@ impl DriveService {
         Err(Error::Vanished)
     }
 
-    /// Returns a page of the starred entries that are not in the trash, and `from` for the next one.
+    /// Returns a page of the starred entries that are not in the trash, and the `from` value for the next page.
     pub async fn starred(&self, actor: &Actor, from: EntryId, limit: usize) -> Result<(Vec<Entry>, Option<EntryId>)> {
         self.read(actor, move |view, space| {
             let (starred, next) = dav::entries_with(view, space, from, limit, has_star)?;

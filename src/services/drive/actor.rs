@@ -26,7 +26,7 @@ pub struct Actor {
     pub device: String,
     /// Another user, who is a member of one folder of the tree.
     pub member: Option<Member>,
-    /// A member of a team space who acts as its owner, and is the author. `member` is then `None`.
+    /// A member of a team space who acts as its owner, and is recorded as the author. `member` is then `None`.
     pub deputy: Option<Box<Member>>,
     /// The name of an admin who acts as the owner of a team space. Only the audit log shows it.
     pub admin: Option<String>,
@@ -37,14 +37,14 @@ pub struct Member {
     pub user: UserId,
     pub name: String,
     pub folder: EntryId,
-    /// The team whose member record admits the user. `None`: their own does.
+    /// The team whose member record admits the user. `None` if the user has a member record of their own.
     pub team: Option<UserId>,
-    /// Whether the user managed the space when they entered. It gives no access.
+    /// Whether the user was a manager of the space when they opened it. This flag gives no access.
     pub is_manager: bool,
 }
 
 impl Member {
-    /// Returns the number under which the tree has the member record.
+    /// Returns the id under which the tree stores the member record: the team's or the user's.
     pub fn holder(&self) -> UserId {
         self.team.unwrap_or(self.user)
     }
@@ -90,7 +90,7 @@ impl Actor {
         self.member.as_ref().or(self.deputy.as_deref())
     }
 
-    /// Tells the audit log that the request is about this path.
+    /// Records the path that the request concerns, for the audit log.
     pub(super) fn notes(&self, path: &str) {
         access::concerns(|| match &self.member {
             None => format!("drive of {}:{path}", self.principal.name),
@@ -108,7 +108,8 @@ impl Actor {
         member.or_else(|| (user == self.principal.user).then_some(&self.principal.name))
     }
 
-    /// Returns `None` for the root, which has no name.
+    /// Returns the parts from which a free name is built if the path is taken. Returns `None` for the root, which has
+    /// no name.
     pub(super) fn auto_rename(&self, path: &TreePath, renaming: Renaming, is_folder: bool) -> Option<AutoRename> {
         let rival = match renaming {
             Renaming::Numbered => None,
@@ -121,7 +122,8 @@ impl Actor {
 /// Rules for names, which also apply to drives that are replicated to other regions.
 pub const NAME_RULES: NameRules = NameRules { parse: |text| name::entry_name(text).ok(), rename: renamed };
 
-/// `rival` is the device or region that made a conflicted copy. If `None`, the name gets a number.
+/// Returns the parts of an automatic name. `rival` is the device or region that made a conflicted copy. If it is
+/// `None`, the name gets a number.
 fn renamed(name: &EntryName, is_folder: bool, rival: Option<&str>) -> AutoRename {
     let (stem, extension) = name::split(name, is_folder);
     AutoRename { stem, label: rival.map_or_else(|| name::part(""), conflict_label), extension }
@@ -138,9 +140,9 @@ fn conflict_label(device: &str) -> EntryName {
     }
 }
 
-// Reach: what an actor can access of a tree, in one snapshot. This is the whole tree, or the folder that they are a
-// member of, as if it were the root (docs/files/sharing.md).
-// Invariant: nothing is found outside, and no path shows where a shared folder is.
+// The part of a tree that an actor can access, in one snapshot: the whole tree, or the shared folder that they are a
+// member of, presented as the root (docs/files/sharing.md). Invariant: nothing outside that part is found, and no path
+// reveals where a shared folder is.
 
 pub struct Reach {
     pub tree: TreeSpace,
@@ -159,7 +161,7 @@ impl Reach {
         Ok(shared.map(|shared| Self { tree, shared: Some(shared) }))
     }
 
-    /// Returns whether the actor may make changes. Others can only see the present state, not earlier ones.
+    /// Returns whether the actor may make changes. Actors who may not can see only the current state, not earlier ones.
     pub fn is_editors(&self) -> bool {
         self.shared.as_ref().is_none_or(SharedFolder::is_editor)
     }
@@ -183,12 +185,12 @@ impl Reach {
         Ok(Some(item).filter(|_| is_held))
     }
 
-    /// Converts a path of the actor to one from the root of the tree.
+    /// Converts a path as the actor sees it to a path from the root of the tree.
     pub fn rooted(&self, path: &[EntryName]) -> TreePath {
         self.shared.as_ref().map_or_else(|| path.to_vec(), |shared| shared.rooted(path))
     }
 
-    /// Converts a path from the root of the tree to that of the actor.
+    /// Converts a path from the root of the tree to the path that the actor sees.
     pub fn shown(&self, path: String) -> String {
         match &self.shared {
             Some(shared) => shared.shown(&path),

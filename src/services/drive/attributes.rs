@@ -1,5 +1,6 @@
-//! Attributes that a file has on a client's disk and that the record of a revision has no field for.
-//! Owns: their form in the revision's user metadata, which S3 clients see, and when they alone make a new revision.
+//! File attributes from a client's disk for which the revision record has no field. They are stored in the revision's
+//! user metadata, where S3 clients see them. This module also decides when a change of attributes alone makes a new
+//! revision.
 
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::command::WriteCondition;
@@ -14,14 +15,15 @@ use crate::error::{Error, Result};
 
 const EXECUTABLE: &str = "executable";
 pub(super) const PRIVATE: &str = "private";
-/// In seconds since 1970, as rclone reads and writes it.
+/// The metadata key of the modification time, in seconds since 1970, as rclone reads and writes it.
 const MODIFIED: &str = "mtime";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     /// `None` if the client did not say.
     pub executable: Option<bool>,
-    /// Only its owner could read the file on the client's disk. `None` in a request keeps what the file has.
+    /// Whether only the owner could read the file on the client's disk. In a request, `None` keeps the file's current
+    /// value.
     pub private: Option<bool>,
     /// How long before 1970 the file was modified. Its `client_modified_ms` is then 0.
     pub before_1970_seconds: Option<u64>,
@@ -47,7 +49,8 @@ impl Attributes {
 }
 
 impl DriveService {
-    /// A program that knows nothing of permissions must not make a private file readable for all on the next machine.
+    /// Takes the `private` attribute from the existing file if the request does not set it. Otherwise a program that
+    /// knows nothing of permissions would make a private file readable for all on the next machine.
     pub(super) async fn with_privacy(&self, actor: &Actor, mut target: FileTarget) -> Result<FileTarget> {
         let is_private = match target.attributes.private {
             Some(is_private) => is_private,
@@ -61,9 +64,9 @@ impl DriveService {
         Ok(target)
     }
 
-    /// An update with the same contents changes nothing. But a client that sends `executable` keeps attributes in step,
-    /// so its update is written if the time or an attribute differs. Only another revision with the same contents can be
-    /// replaced in place of the one that it names.
+    /// Returns the write mode to use. An update with unchanged contents normally changes nothing. But a client that
+    /// sends `executable` synchronizes attributes, so its update becomes a replace if the time or an attribute differs.
+    /// That replace matches by ETag, so besides the named revision it can only replace one with the same contents.
     pub(super) async fn mode_of(&self, actor: &Actor, target: &FileTarget) -> Result<WriteMode> {
         let (WriteMode::Update { rev }, Some(_), false) =
             (&target.mode, target.attributes.executable, target.autorename)

@@ -1,8 +1,10 @@
-//! Uploads in named chunks, which arrive in any order and may be sent again (Nextcloud's).
-//! Owns: the names of chunks, their order, and how they become a file.
-//! The session is a log: each chunk is a new part, and the last part of a name counts. While the names ascend, the log is
-//! the file, and its running hash goes on. Otherwise the file is a copy. A deleted chunk has a tombstone as its last part.
-//! A part has its name in the field of its MD5, which sequential sessions do not use.
+//! Nextcloud's chunked uploads, whose named chunks arrive in any order and may be sent again. This module encodes and
+//! orders the names, and assembles the chunks into a file.
+//!
+//! The upload session is a log: each chunk is appended as a new part, and the last part with a given name wins. As long
+//! as the names ascend, the log is the file, and the running hash continues. Otherwise the file is made by copying the
+//! chunks. A deleted chunk has a tombstone as its last part. A part stores its name in its MD5 field, which sequential
+//! sessions do not use.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,36 +27,37 @@ use crate::drive::session_details::SessionDetails;
 use crate::error::{BoxError, Error, Result};
 use crate::objects::body::BodyHash;
 
-/// Records of parts hold small contents themselves, so not all are read at once.
+/// The number of parts per read. Records of small parts contain their data, so not all are read at once.
 const PARTS_PAGE: usize = 256;
-/// To store a chunk while others arrive. Each time, one of them wins.
+/// The most attempts to append a chunk while other chunks arrive. In each round, one of the concurrent appends wins.
 const ATTEMPTS_MAX: usize = 200;
 /// The first byte of a name that is stored as text. Other names begin with their number of digits.
 const TEXT: u8 = 0xff;
 const DIGITS_MAX: usize = 32;
 /// The bit of the first byte that differs between a name and its tombstone.
 const TOMBSTONE: u8 = 0x40;
-/// For all bytes at once. Clients that count from 0 continue after it, and so do those that name chunks by their offset.
+/// The name of the chunk for an upload that sends all bytes at once. Clients that count from 0, or that name chunks by
+/// their offset, continue after it.
 pub const UNNAMED: &str = "0000000000000000";
 
-/// A number, two numbers with a hyphen between them, or a text of up to 15 bytes.
+/// The name of a chunk: a number, two numbers with a hyphen between them, or a text of up to 15 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkName([u8; 16]);
 
 pub struct Chunk {
     pub name: ChunkName,
-    /// Where its bytes are in the session.
+    /// The position of the chunk's bytes in the session.
     pub range: Range<u64>,
-    /// How many parts of older releases it includes, whose own names are lost.
+    /// The number of unnamed parts that the chunk includes. Older releases stored parts without their names.
     unnamed_parts: u64,
 }
 
 impl ChunkName {
-    /// Of the parts that releases without names have stored.
+    /// The name of the parts that older releases stored without a name.
     const NONE: Self = Self([0; 16]);
 
     pub fn parse(name: &str) -> Option<Self> {
-        // The number of digits, and seven bytes of the value.
+        // A number is encoded as one byte for its count of digits, and seven bytes for its value.
         let number = |digits: &str| {
             let is_number = digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit());
             let value = digits.parse::<u64>().ok().filter(|value| is_number && *value < 1 << 56)?;
@@ -87,7 +90,7 @@ impl ChunkName {
         self.order() < other.order()
     }
 
-    /// Returns the number, or FIRST and LAST.
+    /// Returns the name's number, or both numbers of `FIRST-LAST`. Returns `None` for a text.
     fn numbers(self) -> Option<(u64, Option<u64>)> {
         let both = u128::from_be_bytes(self.0);
         let (first, last) = ((both >> 64) as u64, both as u64);
@@ -104,7 +107,8 @@ impl ChunkName {
         self
     }
 
-    /// Sorts as in Nextcloud, where digits count as numbers: 9 comes before 10, and 01 is 1.
+    /// Returns a sort key that orders names as Nextcloud does, where digits compare as numbers: 9 comes before 10, and
+    /// 01 equals 1.
     fn order(self) -> Vec<u8> {
         let (text, mut key) = (self.text(), Vec::new());
         for run in text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit()) {
@@ -170,7 +174,7 @@ impl DriveService {
         Ok(log.chunks.into_values().collect())
     }
 
-    /// Returns `false` if there is no such chunk. Its bytes are freed when the session ends.
+    /// Deletes a chunk, or returns `false` if there is no such chunk. Its bytes are freed when the session ends.
     pub async fn delete_chunk(&self, actor: &Actor, session: &Session, name: ChunkName) -> Result<bool> {
         let order = name.order();
         if session.record.finished.is_some() {
@@ -184,8 +188,9 @@ impl DriveService {
         self.put_chunk(actor, session, name.toggled(), byte).await.map(|()| true)
     }
 
-    /// Makes a file of the chunks that `from` has sent. Returns it, and the finished session of `to`. If that is another
-    /// one, the file is a copy, and the caller ends the session of the chunks.
+    /// Makes a file of the chunks that `from` has sent. Returns the file, and the id of the session that was finished
+    /// for `to`. If that is not the session of the chunks, the file is a copy, and the caller must end the session of
+    /// the chunks.
     pub async fn finish_chunks(
         &self,
         (from, session): (&Actor, &Session),
@@ -234,7 +239,8 @@ impl DriveService {
         Ok((copied?, copy))
     }
 
-    /// Refuses if a chunk has arrived since the session was read, because the copy would lack it. Later ones are refused.
+    /// Closes the session, so that later chunks are refused. Fails if a chunk has arrived since the session was read,
+    /// because the copy would lack it.
     async fn close_unchanged(&self, actor: &Actor, read: &Session) -> Result<()> {
         let mut now = self.session(actor, read.record.session).await?;
         if now.record.parts == read.record.parts && !now.record.closed {
@@ -256,7 +262,7 @@ impl DriveService {
         let mut pieces = self.read_chunks(actor, &session, vec![chunk.range]).await?;
         let mut stored = BodyHash::new(ContentHash::default());
         while let Some(piece) = pieces.next().await {
-            // The new bytes replace what cannot be read.
+            // If the stored chunk cannot be read, the new bytes replace it.
             let Ok(piece) = piece else { return Ok(false) };
             stored.update(piece).await?;
         }
@@ -290,7 +296,7 @@ impl DriveService {
 
 /// The chunks of a session, as far as its parts have been read.
 struct Log {
-    /// Whether the client counts its chunks from 1, as those do that name a destination when they begin.
+    /// Whether the client numbers its chunks from 1, as clients do that name a destination at the start.
     is_counted: bool,
     chunks: BTreeMap<Vec<u8>, Chunk>,
     parts: u16,
@@ -332,7 +338,8 @@ fn is_the_log(chunks: &[Chunk], received: u64) -> bool {
     chunks.iter().try_fold(0, |end, chunk| (chunk.range.start == end).then_some(chunk.range.end)) == Some(received)
 }
 
-/// Without the file's length, only the names can tell that bytes are missing or there twice. Numbers may have gaps.
+/// Checks the names for missing or duplicate bytes. Without the file's length, only the names can reveal them. Chunk
+/// numbers may have gaps.
 fn check_names(chunks: &[Chunk]) -> Result<(), Refusal> {
     let (mut end, mut unnamed_up_to) = (0, None::<u64>);
     for chunk in chunks {

@@ -1,6 +1,6 @@
-//! Comment service: comments on files, for their owner and the members who see them (docs/files/sharing.md).
-//! Owns: the form of a text, and the order of steps. Does not own: who may change which comment (cluster's `apply`),
-//! and who is told of one (`mentions`).
+//! The comment service manages comments on files, for their owner and the members who can see them
+//! (docs/files/sharing.md). It validates the text and orders the steps. The cluster's `apply` decides who may change
+//! which comment, and `mentions` decides who is notified.
 
 mod mentions;
 
@@ -20,7 +20,7 @@ use crate::drive::{DriveService, name};
 use crate::mail::MailService;
 use crate::{Error, Services, fresh};
 
-/// Cheap to clone.
+/// The service for comments on files. It is cheap to clone.
 #[derive(Clone)]
 pub struct CommentService {
     drive: DriveService,
@@ -36,13 +36,14 @@ pub struct Comment {
 
 pub struct CommentPage {
     pub comments: Vec<Comment>,
-    /// The last number of this page, if there are more pages.
+    /// The number of the last comment on this page, if there are more pages.
     pub next: Option<u64>,
 }
 
 pub struct Written {
     pub comment: Comment,
-    /// Mentioned names, as they were typed. It does not tell whether such a user exists.
+    /// The mentioned names that were not notified, as they were typed. The list does not reveal whether such a user
+    /// exists.
     pub not_notified: Vec<String>,
 }
 
@@ -78,7 +79,8 @@ impl CommentService {
         Ok(CommentPage { comments: records.into_iter().map(named).collect(), next })
     }
 
-    /// Repeated with the same `request` and text, it posts nothing, and only notifies those who were not notified yet.
+    /// Posts a comment. A repeated call with the same `request` and text posts nothing, and only notifies the users who
+    /// were not notified yet.
     pub async fn post(&self, actor: &Actor, at: At, text: &str, request: Option<&str>) -> Result<Written> {
         let text = checked(text)?;
         let token = token_of(request, &text);
@@ -107,7 +109,7 @@ impl CommentService {
         Ok(Written { comment: Comment { record, author }, not_notified })
     }
 
-    /// Returns the number of the comment.
+    /// Commits a change to a comment, and returns the comment's number.
     async fn change(&self, actor: &Actor, file: EntryId, change: CommentChange) -> Result<u64> {
         self.drive.metadata.require_level(Level(3)).await?;
         match self.drive.change(actor, TreeChange::Comment { file, change }).await? {
@@ -141,7 +143,7 @@ impl CommentService {
     }
 }
 
-/// Returns the text as it is stored.
+/// Validates and normalizes a comment's text, and returns it as it is stored.
 fn checked(text: &str) -> Result<String> {
     let text = text.trim().replace("\r\n", "\n");
     name::COMMENT.check(&text).map_err(Error::DriveText)?;
@@ -157,7 +159,8 @@ fn checked(text: &str) -> Result<String> {
     Ok(text)
 }
 
-/// It covers the text, so that another text is not taken for a retry and dropped.
+/// Returns the idempotency token of a post. The token covers the text, so that a different text is not mistaken for a
+/// retry and dropped.
 fn token_of(request: Option<&str>, text: &str) -> [u8; 16] {
     let mut token = [0_u8; 16];
     match request {

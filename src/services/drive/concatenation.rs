@@ -1,8 +1,8 @@
-//! Concatenation: combines complete uploads, which may have run in parallel, to one file in the requested order (tus
-//! 1.0).
-//! Owns: copying their bytes, and how long the uploads are kept after that.
-//! Does not own: which uploads may be combined, and the response to the client (the tus API).
-//! Invariant: the uploads do not change before the file exists, so a request that failed can be repeated.
+//! Concatenates complete uploads, which may have run in parallel, into one file in the requested order (tus 1.0). The
+//! bytes are copied, and the uploads are kept for a while afterwards. The tus API decides which uploads may be
+//! combined, and responds to the client.
+//!
+//! Invariant: the uploads do not change before the file exists, so a failed request can be repeated.
 
 use std::time::Duration;
 
@@ -28,13 +28,13 @@ use crate::error::{BoxError, Error, Result};
 use crate::objects::body::RunningHash;
 use crate::objects::found::StoredContent;
 
-/// The uploads are kept because the response may be lost and the client may ask again. Until they are deleted, they
-/// count towards the quota in addition to the file.
+/// How long the uploads are kept afterwards, because the response may be lost and the client may ask again. Until they
+/// are deleted, they count towards the quota in addition to the file.
 const KEPT_AFTERWARDS: Duration = Duration::from_secs(3600);
 
 impl DriveService {
-    /// Returns the finished session of the combined file. Continues if the caller is dropped, because connections that
-    /// wait for long often break.
+    /// Concatenates the uploads, and returns the finished session of the combined file. The work continues if the
+    /// caller is dropped, because connections that wait for a long time often break.
     pub async fn concatenate(
         &self,
         actor: &Actor,
@@ -94,7 +94,7 @@ impl DriveService {
         }
     }
 
-    /// Returns the content of a session like that of an object with a manifest.
+    /// Returns a session's parts as stored content with a manifest, so that they can be read like an object.
     pub(super) async fn stored_session(&self, actor: &Actor, session: &Session) -> Result<StoredContent> {
         let (owner, upload, count) = (actor.principal.owner_key(), session.record.session, session.record.parts);
         let (bucket, parts) = self

@@ -1,6 +1,7 @@
-//! Content hash: digests of a file whose bytes arrive in pieces, in several requests and on several nodes.
-//! Owns: the digests of every file (MD5, CRC32C, and Dropbox's content hash: SHA-256 over the SHA-256 of each 4 MiB),
-//! and the format in which an unfinished hash is passed from one node to the next.
+//! Computes the digests of a file whose bytes arrive in pieces, in several requests and on several nodes. Every file
+//! gets MD5, CRC32C and Dropbox's content hash (the SHA-256 over the SHA-256 of each 4 MiB). This module also defines
+//! the format in which an unfinished hash passes from one node to the next.
+//!
 //! Invariant: every byte is hashed once, when it arrives. No upload reads stored data again.
 
 use std::collections::HashMap;
@@ -42,7 +43,7 @@ pub struct ContentDigests {
     pub content_hash: [u8; 32],
 }
 
-/// Hash of the bytes so far, beginning with the first one.
+/// The running hash of a file, from its first byte up to the bytes received so far.
 #[derive(Clone)]
 pub struct ContentHash {
     bytes: u64,
@@ -131,8 +132,8 @@ pub fn hash_blocks(block: &mut Sha256, at: u64, piece: &[u8], mut completed: imp
     }
 }
 
-/// Consists of the value for earlier bytes and a digest of later ones, because only values can be combined
-/// independently of the code that computes them.
+/// A resumable CRC32C: the final value for earlier bytes, and a running digest of later ones. Only final values can be
+/// combined independently of the library that computes them.
 #[derive(Clone)]
 struct RunningCrc {
     before: u32,
@@ -188,7 +189,7 @@ impl Record for PieceDigests {
     }
 }
 
-/// Hash of such a piece while it arrives.
+/// The running hash of one piece of a concurrent upload.
 #[derive(Default)]
 pub struct PieceHash {
     bytes: u64,
@@ -245,17 +246,16 @@ impl PieceDigests {
     }
 }
 
-// Late hash: the content hash of files that were stored without one, computed from the stored data. These files came
-// through S3, in parts of any size.
-// Owns: the hashes that this node has computed, the number of concurrent computations, and how long a request waits.
-// Does not own: the hash of files that came through the drive API, which is in their records (`content_hash`).
-// Invariant: a computation continues even if nobody waits for it, so that a repeated request makes progress. Only
-// hashes are kept.
+// Late hashes: the content hash of files that were stored without one, computed from the stored data. Such files came
+// through S3, in parts of any size; files from the drive API have the hash in their records (`content_hash`). The code
+// below caches the hashes that this node has computed, and limits the concurrent computations and how long a request
+// waits. Invariant: a computation continues even if nobody waits for it, so that a repeated request makes progress.
+// Only hashes are kept.
 
-/// Clients time out after 100 s. They should be told to retry before that.
+/// The longest wait for a hash. Clients time out after 100 s, and should be told to retry before that.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// Each computation reads as fast as it can and takes half a core.
+/// The most concurrent computations. Each reads as fast as it can and takes half a core.
 const COMPUTED_AT_ONCE_MAX: usize = 2;
 
 /// Maximum number of computed and pending hashes, about 300 bytes each. It is more than a page of any listing has. When
@@ -265,10 +265,10 @@ const KNOWN_MAX: usize = 20_000;
 /// User, entry and revision. The content of a revision never changes.
 type Key = (UserId, EntryId, u64);
 
-/// `None` if the file could not be read.
+/// A hash that is being computed. The result is `None` if the file could not be read.
 type Pending = Shared<BoxFuture<'static, Option<[u8; 32]>>>;
 
-/// Cheap to clone.
+/// The cache of computed and pending hashes. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LateHashes {
     known: Arc<Mutex<HashMap<Key, Pending>>>,
@@ -320,7 +320,7 @@ impl DriveService {
         }
     }
 
-    /// Returns `HashPending` if too many hashes are pending.
+    /// Returns the cached computation of a hash, or starts it. Fails with `HashPending` if too many hashes are pending.
     fn late_hash(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<Pending> {
         let key = (actor.principal.user, entry, rev);
         let mut known = self.late_hashes.known.lock();

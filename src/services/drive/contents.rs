@@ -1,6 +1,7 @@
-//! Search in contents: finds files by the words in them (docs/internals/file-tree.md).
-//! Owns: what the indexer and the searches of a machine share.
-//! Invariant: the indexes are a cache. They only propose files, and the tree decides who finds them.
+//! Full-text search: finds files by the words in them (docs/internals/file-tree.md). This module holds the state that
+//! the indexer and the searches of one machine share.
+//!
+//! Invariant: the indexes are a cache. They only propose candidate files, and the tree decides who may find them.
 
 mod disks;
 pub mod extractor;
@@ -34,27 +35,28 @@ use crate::{Result, Services};
 
 pub use onggi_search::words::Query;
 
-/// Lookups in indexes at once, so that a disk that hangs keeps no more threads. The same for hits that are read.
+/// The most concurrent lookups in indexes, so that a disk that hangs blocks no more threads than this. The same limit
+/// applies to reading the text of hits.
 const READS_MAX: usize = 4;
 
 pub struct SearchOptions {
-    /// At least one. The first that is in use has the indexes.
+    /// The data directories, at least one. The first that is in use holds the indexes.
     pub data_dirs: Vec<PathBuf>,
     /// Nothing is indexed while the disk has less space than this.
     pub free_bytes_min: u64,
-    /// For term dictionaries and extracted texts.
+    /// The size of the cache for term dictionaries and extracted texts.
     pub cache_bytes: u64,
-    /// What a commit to an index may take, with its merges.
+    /// The memory that a commit to an index may use, including its merges.
     pub commit_bytes: u64,
-    /// The indexer takes its memory from the buffers of requests.
+    /// The memory budget for request buffers, from which the indexer also reserves its memory.
     pub shares: Arc<Shares>,
-    /// Drives that are indexed at once.
+    /// The number of drives that are indexed concurrently.
     pub jobs: NonZeroUsize,
-    /// Shared with thumbnails.
+    /// The slots for child processes, shared with thumbnails.
     pub slots: Slots,
 }
 
-/// One for all disks of a process. Cheap to clone.
+/// The full-text search service. One instance serves all disks of a process. It is cheap to clone.
 #[derive(Clone)]
 pub struct ContentSearch(Arc<Shared>);
 
@@ -66,11 +68,12 @@ struct Shared {
     shares: Arc<Shares>,
     schedule: Mutex<Schedule>,
     has_work: Notify,
-    /// Each disk of the machine has a task for indexing, because any of them may leave. One at a time does it.
+    /// Held by the task that does the indexing. Each disk of the machine runs such a task, because any disk may leave,
+    /// but only one works at a time.
     running: tokio::sync::Mutex<()>,
     searchers: Searchers,
     hit_reads: Semaphore,
-    /// Hits that hold a slot or wait for one, so that a page of them does not queue ahead of thumbnails.
+    /// Limits the hits that hold a slot or wait for one, so that a page of hits does not queue ahead of thumbnails.
     hit_processes: Semaphore,
     slots: Slots,
 }
@@ -103,7 +106,7 @@ impl ContentSearch {
                 let _running = self.0.running.lock().await;
                 loop {
                     let mut changes = self.0.disks.changes();
-                    // Turns may have ended in the middle. The watcher asks for all drives again.
+                    // Turns may have been interrupted, so reset the schedule. The watcher enqueues all drives again.
                     *self.0.schedule.lock() = Schedule::default();
                     let workers = join_all((0..self.0.jobs).map(|_| self.work(&services)));
                     tokio::select! {
@@ -119,7 +122,8 @@ impl ContentSearch {
         })
     }
 
-    /// Removes the indexes that disks had while they stood in for another, so that no words of purged files stay there.
+    /// Removes the indexes that other disks built while they replaced the first one, so that no words of purged files
+    /// remain there.
     async fn clear_other_disks(&self, services: &Services) {
         let (others, key) = (self.0.disks.others(), key(services));
         let clear = move || {
@@ -144,7 +148,8 @@ impl ContentSearch {
     }
 }
 
-/// Earlier keys are not tried, so that a new master key replaces all indexes.
+/// Returns the key that encrypts the indexes. Earlier keys are not tried, so a new master key causes all indexes to be
+/// rebuilt.
 fn key(services: &Services) -> [u8; 32] {
     services.master_keys.derived("onggi search index v1").current()
 }

@@ -1,6 +1,8 @@
-//! What only WebDAV asks of a tree: properties, locks, a move with a condition, what is shared of it.
-//! Invariant: a member sees the locks that bear on the shared folder, changes only those in it, and does not learn where
-//! it is. `apply` takes these records from the owner only, so a member's role is checked here, just before the change.
+//! The tree operations that only WebDAV needs: properties, locks, a conditional move, and lists of the shared entries.
+//!
+//! Invariant: a member sees the locks that affect the shared folder, changes only those inside it, and does not learn
+//! where the folder is. `apply` accepts these records only from the owner, so a member's role is checked here, just
+//! before the change.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -22,26 +24,28 @@ use super::{DriveService, changed};
 use crate::error::{Error, Result};
 use crate::fresh;
 
-/// Of a drive with more links or members, not all entries are marked.
+/// The most links or members that are read. In a drive with more, not all shared entries are marked as shared.
 const LINKS_MAX: usize = 10_000;
 
-/// The locks of a tree that have not expired, as one actor has read them.
+/// The unexpired locks of a tree, as one actor has read them.
 pub struct Locks {
-    /// With the actor's paths. A lock of a folder above a shared one has the path of that.
+    /// The locks with paths as the actor sees them. A lock on an ancestor of the shared folder appears with the shared
+    /// folder's path.
     pub seen: Vec<DavLock>,
     record: DavRecord,
-    /// The actor's top: from the root of the tree, and as the actor names it.
+    /// The path of the actor's top folder: first from the root of the tree, then as the actor sees it.
     top: (String, String),
-    /// Members leave half of the locks to the owner.
+    /// The limit on the tree's locks for this actor. It is halved for members, which leaves the other half to the
+    /// owner.
     total_max: usize,
 }
 
-/// Returns a path as locks have it: folded, with a slash before each name.
+/// Returns a path in the form that locks use: case-folded, with a slash before each name.
 pub fn lock_path(path: &[EntryName]) -> String {
     path.iter().flat_map(|name| ["/", &name.key]).collect()
 }
 
-/// Returns the rest of the path of a lock, if it is `outer` or below it.
+/// Returns the part of the lock path `inner` that follows `outer`, if `inner` equals `outer` or is below it.
 pub fn lock_path_below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
     inner.strip_prefix(outer).filter(|rest| rest.is_empty() || rest.starts_with('/'))
 }
@@ -66,7 +70,8 @@ impl Locks {
         self.record.locks.len() >= self.total_max
     }
 
-    /// Returns the record with `seen` in it, or `None` if that would change a lock outside of the actor's top.
+    /// Returns the record with the locks of `seen` written back, or `None` if that would change a lock outside the
+    /// actor's top folder.
     fn into_record(self) -> Option<DavRecord> {
         let (rooted, shown) = &self.top;
         let (mut seen, mut locks) = (self.seen.clone(), self.record.locks.clone());
@@ -104,7 +109,8 @@ impl DriveService {
         .await
     }
 
-    /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else was faster.
+    /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else has changed it in
+    /// the meantime.
     pub async fn set_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
         self.check_editor_of(actor, entry).await?;
         self.store_dav(actor, entry, read).await
@@ -123,7 +129,8 @@ impl DriveService {
         .await
     }
 
-    /// Stores what `locks` returned and the caller changed. Returns `false` if somebody else was faster.
+    /// Stores locks that `locks` returned and the caller changed. Returns `false` if somebody else has changed them in
+    /// the meantime.
     pub async fn set_locks(&self, actor: &Actor, read: Locks) -> Result<bool> {
         self.check_editor_of(actor, actor.member.as_ref().map_or(EntryId::ROOT, |member| member.folder)).await?;
         self.store_dav(actor, EntryId::ROOT, read.into_record().ok_or(Error::Refused(Refusal::RoleForbids))?).await
@@ -146,8 +153,9 @@ impl DriveService {
         }
     }
 
-    /// Returns `StaleRevision` if the entry itself has changed since it was `seen`. Changes below a folder do not count.
-    /// It is for the owner only: no command has both this condition and the checks of a member.
+    /// Moves an entry, or fails with `StaleRevision` if the entry itself has changed since it was `seen`. Changes below
+    /// a folder do not count. Only the owner can use this, because no command combines this condition with the checks
+    /// for a member.
     pub async fn move_unchanged(&self, actor: &Actor, seen: &Entry, to: TreePath) -> Result<Entry> {
         let bucket = self.read(actor, |_, tree| Ok(tree.0.bucket)).await?;
         let (entry, changed_seq) = (seen.record.id, seen.record.changed_seq);
@@ -164,7 +172,7 @@ impl DriveService {
         Ok(moved.into())
     }
 
-    /// Returns the first members of all folders and files, also of those in the trash.
+    /// Returns up to `LINKS_MAX` members of all folders and files, including those in the trash.
     pub async fn all_members(&self, actor: &Actor) -> Result<Vec<(EntryId, UserId)>> {
         self.read(actor, |view, tree| {
             let range = KeyRange { from: tree.members_of(EntryId(0)).from, to: tree.members_of(EntryId(u64::MAX)).to };

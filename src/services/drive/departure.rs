@@ -47,7 +47,7 @@ struct NotedSpace {
 struct Leavers {
     metadata: MetadataAccess,
     teams: Vec<UserId>,
-    /// The people, and a team that leaves a space itself.
+    /// The ids whose shares may end: the people, and the team itself if it leaves a space.
     holders: BTreeSet<UserId>,
 }
 
@@ -59,7 +59,7 @@ struct Members {
 }
 
 impl Departure {
-    /// The users leave these teams.
+    /// Prepares the departure of `users` from `teams`.
     pub async fn from_teams(metadata: &MetadataAccess, teams: Vec<UserId>, users: Vec<UserId>) -> Result<Self> {
         let asked = teams.clone();
         let read = metadata.read_system(move |view| {
@@ -81,13 +81,15 @@ impl Departure {
         Ok(Self { leavers, joined: Vec::new(), spaces })
     }
 
-    /// Lets those who move between two teams of a space keep their shares.
+    /// Sets the teams that the people join in the same change, so that those who move between two teams of a space keep
+    /// their shares.
     pub fn joining(self, joined: Vec<UserId>) -> Self {
         Self { joined, ..self }
     }
 
-    /// Ends the shares before the change, so that an interrupted departure can be repeated. Ends them again after it,
-    /// because each of two departures at once may have seen the other's team as a reason to keep them.
+    /// Runs `change`, and ends the shares both before and after it. Ending them before lets an interrupted departure be
+    /// repeated. Ending them after is needed because each of two concurrent departures may have seen the other's team
+    /// as a reason to keep them.
     pub async fn around(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
         let finished = Box::pin(self.end_or_postpone(self.spaces.iter().collect(), &self.joined)).await?;
         change.await?;

@@ -1,6 +1,5 @@
-//! Drive bucket: converts writes through S3 to the bucket of a drive into changes of its tree.
-//! Owns: which change a write becomes, and how its outcome is reported in S3.
-//! Does not own: reads (`bucket_view`), the effect of a change (cluster's `apply`).
+//! Converts S3 writes to the bucket of a drive into changes of its tree, and converts the outcome back into an S3
+//! result. `bucket_view` handles reads, and the cluster's `apply` makes the change.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -57,7 +56,8 @@ impl DriveBucket<'_> {
         written(self.change_entry(TreeChange::PutFile(put)).await?)
     }
 
-    /// A private file stays private, unless the client's own metadata says otherwise.
+    /// Adds the `private` attribute to the headers if the existing file has it, unless the client's own metadata sets
+    /// it.
     pub(crate) async fn with_privacy(&self, path: TreePath, mut headers: ObjectHeaders) -> Result<ObjectHeaders> {
         if headers.user_metadata.iter().any(|(name, _)| name == PRIVATE) {
             return Ok(headers);
@@ -142,7 +142,7 @@ impl DriveBucket<'_> {
         }
     }
 
-    /// Moves a file to the trash. The key of a folder ends with a slash. Without it, the key must not delete the folder
+    /// Moves a file to the trash. A folder's key ends with a slash, so a key without the slash must not delete a folder
     /// and its content.
     async fn trash(&self, path: TreePath) -> Result<ObjectDeleted> {
         let trashed = self.delete_entry(path, |entry| entry.file().map(|file| file.head.rev)).await?;
@@ -181,7 +181,7 @@ impl DriveBucket<'_> {
     }
 
     /// Deletes the entry at `path` if `rev_to_delete` selects it, and only if it has not changed since: a file may have
-    /// become a folder, and an empty folder may have got content.
+    /// become a folder, and an empty folder may have been filled.
     async fn delete_entry(
         &self,
         path: TreePath,
@@ -242,10 +242,10 @@ fn written(changed: EntryChanged) -> Result<ObjectWritten> {
 // from the cluster's master key, also to check signatures in S3.
 // Invariant: the secret never leaves the process. Only signatures do, each for one request and some hours.
 
-/// Contains a character that no other access key has.
+/// The prefix of a drive key. It contains a character that no other access key has.
 const PREFIX: &str = "OGD-";
 
-/// Cheap to clone.
+/// Derives each user's drive key from the master key. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct DriveKeys(MasterKeys);
 

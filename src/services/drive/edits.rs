@@ -1,5 +1,8 @@
-//! Edits: what a program saves that holds a file open for long, and cannot merge it with changes of others.
-//! Invariant: a save replaces only the revision that the program has seen. Every other save is kept as a copy.
+//! Saves from a program that holds a file open for a long time and cannot merge other people's changes, such as an
+//! office editor.
+//!
+//! Invariant: a save replaces only the revision that the program has seen. Every other save is kept as a conflicted
+//! copy.
 
 use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
 use onggi_cluster::metadata::tree::command::{At, WriteMode};
@@ -16,9 +19,9 @@ use super::session::Pieces;
 use crate::Principal;
 use crate::error::{Error, Result};
 
-/// Conflicted copies among which the program's own is sought.
+/// The number of conflicted copies that are searched for the program's own copy.
 const COPIES_MAX: u32 = 20;
-/// No file has it, so an update of it changes no file.
+/// A revision number that no file has, so an update of this revision never changes an existing file.
 const NO_REVISION: u64 = u64::MAX;
 
 impl DriveService {
@@ -26,7 +29,8 @@ impl DriveService {
         self.read_within(actor, |_, reach| Ok(reach.is_editors())).await
     }
 
-    /// Stores new contents of `file`, or of the conflicted copy that an earlier save has made. `user` is who acts.
+    /// Stores new contents of `file`, or of the conflicted copy that an earlier save made. `user` is the person who
+    /// saves.
     pub async fn save_edit(
         &self,
         (user, actor): (&Principal, &Actor),
@@ -50,7 +54,7 @@ impl DriveService {
         if was_seen(head) {
             return self.put_file(actor, target(path, head.rev, !is_alone), claims, pieces).await;
         }
-        // Members of a single file cannot make another one beside it.
+        // A member of a single shared file cannot create a file beside it, so the copy goes to their own drive.
         let actor = match is_alone {
             true => &Actor::new(user.clone(), actor.device.clone()),
             false => actor,
@@ -59,7 +63,8 @@ impl DriveService {
         self.put_file(actor, target(path, rev, true), claims, pieces).await
     }
 
-    /// Looks at `path` and the names that its conflicted copies get today.
+    /// Finds the file whose head revision the program has seen, among `path` and the names that its conflicted copies
+    /// get today.
     async fn copy_seen(
         &self,
         actor: &Actor,

@@ -19,10 +19,10 @@ use crate::drive::name::path_text;
 use crate::drive::rewind::BRAKE;
 use crate::error::{Error, Result};
 
-/// Rows of a trash item that one command removes.
+/// The number of rows of a trash item that one command removes.
 const PURGE_ROWS: u32 = 1000;
 
-/// Items of the trash, or entries of a deleted folder, that are read at once.
+/// The number of trash items, or of entries of a deleted folder, per read.
 const TRASH_PAGE: usize = 100;
 
 /// A live entry and its path: `/A/b.txt`, and `/` for the root.
@@ -73,7 +73,7 @@ impl DriveService {
         self.change_entry(actor, TreeChange::Move { from, to, rename }).await.map(Entry::from)
     }
 
-    /// `rev` selects a revision of a file other than the head.
+    /// Copies a file or folder. `rev` selects a revision of a file other than the head.
     pub async fn copy_entry(
         &self,
         actor: &Actor,
@@ -107,7 +107,8 @@ impl DriveService {
         Ok(actor.auto_rename(to, Renaming::Numbered, is_folder))
     }
 
-    /// Moves an entry to the trash. The outcome has its number there, unless it was a helper file and is gone.
+    /// Moves an entry to the trash. The outcome has the entry's number in the trash, unless it was a helper file, which
+    /// is deleted for good.
     pub async fn trash_entry(&self, actor: &Actor, at: At, expected_rev: Option<u64>) -> Result<EntryChanged> {
         self.change_entry(actor, TreeChange::Delete { at, expected_rev, brake: BRAKE }).await
     }
@@ -116,7 +117,7 @@ impl DriveService {
         self.read(actor, move |view, tree| tree::query::trash(view, tree, before, limit)).await
     }
 
-    /// Returns what is at `path` in a deleted folder, as if it had been deleted by itself.
+    /// Returns the entry at `path` inside a deleted folder, as if it were a trash item of its own.
     pub async fn inside_trashed(&self, actor: &Actor, item: TrashRecord, path: TreePath) -> Result<TrashRecord> {
         let top = Found { route: Route::root(), name: item.name.clone(), record: item.entry.clone() };
         let place = format!("{}{}", item.path, path_text(&path));
@@ -125,7 +126,7 @@ impl DriveService {
         Ok(TrashRecord { parent: route.folder(), name, path: place, entry: record, ..item })
     }
 
-    /// Returns a page of what is directly in a deleted folder. `after` is the `next` of the page before.
+    /// Returns a page of the direct children of a deleted folder. `after` is the `next` of the previous page.
     pub async fn trashed_children(&self, actor: &Actor, item: &TrashRecord, after: Option<String>) -> Result<WalkPage> {
         let (folder, prefix) = (item.entry.id, String::new());
         let walk = Walk { folder, prefix, recursive: false, after, unchanged_since: None, limit: TRASH_PAGE };
@@ -202,20 +203,20 @@ impl DriveService {
     }
 }
 
-// Copies a folder with more entries than one command can copy, step by step.
-// Owns: reading the original from one snapshot; removing a copy that cannot be finished.
-// Does not own: the effect of a step (cluster's `apply`), removing the copy if this node crashes (the tree job).
+// Copies a folder that has more entries than one command can copy, in steps. The original is read from one snapshot,
+// and a copy that cannot be finished is removed. The cluster's `apply` performs each step, and the tree job removes the
+// copy if this node crashes.
 
-/// Entries that one command copies, and rows that one command removes. Each takes some ten milliseconds, so that other
-/// commands get their turn in between.
+/// The number of entries that one command copies; `STEP_ROWS` is the number of rows that one command removes. Each
+/// command takes some ten milliseconds, so that other commands can run in between.
 const STEP_ENTRIES: usize = 1000;
 
 const STEP_ROWS: u32 = 1000;
 
-/// Copies that are looked at to report their progress.
+/// The most copies that are read to report their progress.
 const COPIES_MAX: usize = 1000;
 
-/// A copy without a step for this long was abandoned.
+/// A copy that has made no step for this long counts as abandoned.
 const STEP_MS_MAX: u64 = 60_000;
 
 /// The folder that is copied, in a snapshot.
@@ -234,7 +235,8 @@ impl DriveService {
         Ok(copies)
     }
 
-    /// Continues if the caller is dropped, because connections that wait for long often break.
+    /// Copies a large folder in steps. The copy continues if the caller is dropped, because connections that wait for a
+    /// long time often break.
     pub(crate) async fn copy_large_folder(
         &self,
         actor: &Actor,
@@ -286,7 +288,7 @@ impl DriveService {
         loop {
             match self.change(actor, TreeChange::DropCopy { copy, limit: STEP_ROWS }).await {
                 Ok(Outcome::Purged { more: true }) => {}
-                // With `NoSuchCopy`, the copy may be linked, and only the response was lost.
+                // `NoSuchCopy` may mean that the copy was linked and only the response was lost.
                 Ok(Outcome::Purged { more: false }) | Err(Error::Refused(Refusal::NoSuchCopy)) => return Ok(()),
                 Ok(outcome) => return Err(Error::unexpected(outcome)),
                 Err(error) => return Err(error),

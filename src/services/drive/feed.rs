@@ -1,7 +1,8 @@
-//! Feed: the listing of a folder, followed by the changes in it. The same position leads through both, so that no
-//! change is missed in between.
-//! Owns: the position of a client. A listing of several pages shows the state at its first page: entries that changed
-//! since are omitted from later pages, and returned with the changes after them.
+//! The feed: the listing of a folder, followed by the changes in it. One cursor (`Position`) leads through both, so
+//! that no change is missed in between.
+//!
+//! A listing of several pages shows the state at its first page. Entries that have changed since then are omitted from
+//! later pages, and are returned with the changes that follow the listing.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -34,7 +35,7 @@ const CHILDREN_PAGE: usize = 500;
 
 pub type ChildrenPages = BoxStream<'static, Result<Vec<(Entry, DavRecord)>>>;
 
-/// Position of a client.
+/// A client's cursor in the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     pub tree: BucketId,
@@ -45,9 +46,10 @@ pub struct Position {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// In the listing of the state at `seq`, after the path `after`.
+    /// The client is in the listing of the state at `seq`, after the path `after`.
     Listing { seq: u64, after: String },
-    /// In the changes after `seq` or, with `within`, in the middle of what the change `seq` caused.
+    /// The client is in the changes after `seq`. With `within`, it is in the middle of the events that the change `seq`
+    /// caused.
     Changes { seq: u64, within: Option<String> },
 }
 
@@ -71,7 +73,7 @@ pub(super) fn version_of(view: &dyn MetadataView, tree: TreeSpace) -> ClusterRes
 }
 
 impl DriveService {
-    /// Returns the first page.
+    /// Returns the first page of a folder's listing.
     pub async fn list(&self, actor: &Actor, folder: At, recursive: bool, limit: usize) -> Result<Page> {
         let begin = self.latest(actor, folder, recursive).await?;
         let Stage::Changes { seq, .. } = begin.stage else { return Err(Error::Vanished) };
@@ -79,8 +81,8 @@ impl DriveService {
         self.go_on(actor, Position { stage, ..begin }, limit).await
     }
 
-    /// Returns a folder and the pages of what is in it, all of one state. Unlike `list`,
-    /// this leaves out nothing that changes meanwhile. The records of WebDAV are empty unless `with_dav` is set.
+    /// Returns a folder and a stream of pages of its contents, all from one snapshot. Unlike `list`, this does not omit
+    /// entries that change in the meantime. The WebDAV records are empty unless `with_dav` is set.
     pub async fn children(
         &self,
         actor: &Actor,
@@ -119,7 +121,7 @@ impl DriveService {
         Ok((top, pages.boxed()))
     }
 
-    /// Returns the position after everything that is in the folder.
+    /// Returns the position after the folder's latest change.
     pub async fn latest(&self, actor: &Actor, folder: At, recursive: bool) -> Result<Position> {
         let owner = actor.principal.owner_key();
         let found = self
@@ -226,7 +228,8 @@ impl DriveService {
         Ok(found.and_then(|found| found.record.folder().map(|folder| folder.subtree_seq > seq)).unwrap_or(true))
     }
 
-    /// Like `wait`. Members who lost access to a folder do not even learn that something changes there.
+    /// Like `wait`, but checks the actor's access before and after. A member who has lost access to a folder does not
+    /// even learn that something changed there.
     pub async fn wait_within(&self, actor: &Actor, position: &Position, time: Duration) -> Result<bool> {
         self.check_reach(actor, position).await?;
         let has_changed = self.wait(actor.principal.user, position, time).await?;
@@ -279,7 +282,7 @@ impl From<TreeEvent> for Item {
 // Invariant: a page has each entry once, in its present state. A deleted entry is reported even if another one has
 // taken its path.
 
-/// Trash items that are read in one step.
+/// The number of trash items per read.
 const TRASH_STEP: usize = 100;
 
 /// Maximum number of entries that were deleted within one page of the feed. More are only possible if entries at the
@@ -305,8 +308,8 @@ pub struct FollowedPage {
 }
 
 impl DriveService {
-    /// Returns the page at a position. `CursorReset` means that too much has changed, so the client must list the
-    /// folder again.
+    /// Returns the page of changed entries at a position. `CursorReset` means that too much has changed, so the client
+    /// must list the folder again.
     pub async fn follow(&self, actor: &Actor, position: Position, limit: usize) -> Result<FollowedPage> {
         let after = changes_seq(&position)?;
         let page = self.go_on(actor, position, limit).await?;
@@ -341,8 +344,8 @@ fn changes_seq(position: &Position) -> Result<u64> {
     }
 }
 
-/// Returns what was deleted by changes after `after`, up to `until`, or `None` if that is too much. The feed is not
-/// enough, because it has one row for each path, and none for an entry that left the path earlier.
+/// Returns the entries that were deleted by the changes after `after` up to `until`, or `None` if there are too many.
+/// The feed is not enough, because it has one row for each path, and none for an entry that left the path earlier.
 fn trashed_between(
     view: &dyn MetadataView,
     tree: TreeSpace,
@@ -373,11 +376,10 @@ fn entry_state(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> Clus
     Ok(item.map_or(EntryState::Gone(entry), EntryState::Trashed))
 }
 
-// Wakes requests that wait for changes of a tree.
-// Owns: waking them at once for changes through this node. Changes through other nodes are found by polling (`feed`),
-// so a missed wake-up costs a second, but never a change.
+// Wakes requests that wait for changes of a tree, at once for changes through this node. Changes through other nodes
+// are found by polling (`feed`), so a missed wake-up costs a second, but never loses a change.
 
-/// Cheap to clone; all clones share their state.
+/// Wakes the requests that wait for changes of a tree. It is cheap to clone, and all clones share their state.
 #[derive(Clone, Default)]
 pub(crate) struct ChangeNotifier {
     waiting: Arc<Mutex<HashMap<OwnerKey, Arc<Notify>>>>,
@@ -390,7 +392,7 @@ impl ChangeNotifier {
         }
     }
 
-    /// Call `notified` on the result before reading the tree.
+    /// Returns the notifier for an owner's tree. Call `notified` on it before reading the tree.
     pub fn of(&self, owner: OwnerKey) -> Arc<Notify> {
         let mut waiting = self.waiting.lock();
         // Remove the trees that nobody waits for.

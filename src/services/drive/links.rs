@@ -15,7 +15,7 @@ use crate::drive::entries::Entry;
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
 
-/// Links that are read in one scan.
+/// The number of links per scan.
 const SCAN: usize = 1000;
 
 /// A link, and the entry that it leads to.
@@ -45,7 +45,7 @@ impl DriveService {
         self.change_link(actor, TreeChange::RemoveLink { link }).await
     }
 
-    /// Returns `LinkExpired` if no downloads are left.
+    /// Counts one download through a link. Fails with `LinkExpired` if no downloads are left.
     pub(crate) async fn count_download(&self, actor: &Actor, link: LinkId) -> Result<()> {
         self.change_link(actor, TreeChange::CountDownload { link }).await
     }
@@ -65,7 +65,7 @@ impl DriveService {
         .await
     }
 
-    /// Returns links in the order of their ids. With `of`, only those of one entry.
+    /// Returns a page of links in the order of their ids. If `of` is set, returns only the links to that entry.
     pub(crate) async fn links(
         &self,
         actor: &Actor,
@@ -120,7 +120,7 @@ fn with_entry(view: &dyn MetadataView, tree: TreeSpace, link: LinkRecord) -> ong
 
 // Records of the members of shared folders. `shares` handles how they find the folders.
 
-/// State of a shared folder for a user who was informed of it.
+/// The state of a user's membership in a shared folder that they were notified of.
 pub(crate) enum Membership {
     /// The user is not a member.
     Gone,
@@ -129,7 +129,7 @@ pub(crate) enum Membership {
     Stands {
         name: String,
         member: MemberRecord,
-        /// The team that has this record. `None`: the user has it.
+        /// The team that holds the member record. `None` if the user holds it.
         team: Option<UserId>,
         /// The shared folder or file, with its path for members.
         top: Box<Entry>,
@@ -183,7 +183,8 @@ impl DriveService {
         self.best_membership(actor, actor.member.iter().filter_map(|member| member.team).collect()).await
     }
 
-    /// Returns the best role among the actor's own record and those of `teams`. Of equal ones, it is the first.
+    /// Returns the membership with the highest role among the actor's own record and the records of `teams`. Among
+    /// equal roles, the first wins.
     pub(crate) async fn best_membership(&self, actor: &Actor, teams: Vec<UserId>) -> Result<Membership> {
         let member = actor.member.clone().ok_or(Error::Refused(Refusal::NotAMember))?;
         let found = self
@@ -209,7 +210,7 @@ impl DriveService {
     }
 }
 
-/// A role with a higher rank may do all that one with a lower rank may.
+/// Returns a role's rank. A role may do everything that a role with a lower rank may.
 pub(super) fn rank(role: MemberRole) -> u8 {
     match role {
         MemberRole::Viewer => 0,

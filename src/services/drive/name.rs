@@ -1,5 +1,6 @@
-//! Names of files and folders: converts texts to the form that the tree stores, for all protocols.
-//! Owns: which names are allowed, how they are stored, and when two of them are the same.
+//! Converts the names of files and folders to the form that the tree stores, for all protocols. This module decides
+//! which names are allowed, and when two names are the same.
+//!
 //! Invariant: names that differ only in case or in the composition of accents have the same key. Names are stored as
 //! given, in NFC.
 
@@ -81,8 +82,8 @@ pub fn entry_name(text: &str) -> Result<EntryName, NameRule> {
     Ok(name)
 }
 
-/// Converts a part of a name, which need not be a valid name itself. Names with equal keys are the same. The key is
-/// NFC(full case folding(NFD(text))).
+/// Normalizes a name or a part of one, without validating it. Names with equal keys are the same. The key is NFC(full
+/// case folding(NFD(text))).
 pub(super) fn part(text: &str) -> EntryName {
     let (composing, decomposing) = (ComposingNormalizer::new_nfc(), DecomposingNormalizer::new_nfd());
     let decomposed = decomposing.normalize(text);
@@ -118,9 +119,9 @@ pub fn labelled(name: &EntryName, is_folder: bool, label: &str) -> EntryName {
     part(&format!("{} ({label}){}", stem.name, extension.name))
 }
 
-/// Checks the rules for all trees. Every system must support a name, because otherwise it would not sync the file.
-/// Colons are the exception: programs that are written for Dropbox put times into names, and cannot be told otherwise.
-/// Sync clients on Windows skip such a file, and say so.
+/// Validates a name. Every operating system must support the name, because otherwise it could not sync the file. Colons
+/// are the exception: programs that were written for Dropbox put times into names, and cannot be configured otherwise.
+/// Sync clients on Windows skip such a file, and report it.
 fn check(name: &str) -> Result<(), NameRule> {
     if name.is_empty() {
         return Err(NameRule::Empty);
@@ -188,9 +189,8 @@ pub fn path_text(path: &[EntryName]) -> String {
     path.iter().flat_map(|name| ["/", &name.name]).collect()
 }
 
-// Texts that clients send to the drive, and their maximum lengths: one table for all protocols, which docs/files/api.md
-// repeats.
-// Does not own: other rules for names (`name`), the limits of all stored texts (`metadata::limits`).
+// The maximum lengths of the texts that clients send to the drive: one table for all protocols, which docs/files/api.md
+// repeats. The limits of all stored texts are in `metadata::limits`.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextLimit {
@@ -212,13 +212,13 @@ enum Unit {
 #[error("{} has at most {} {}", .0.what, .0.max, .0.unit)]
 pub struct TextTooLong(TextLimit);
 
-/// Limit of the file systems that people sync to.
+/// The limit for a name, which is that of the file systems that people sync to.
 pub const NAME: TextLimit = TextLimit::new("a name", limits::ENTRY_NAME_BYTES, Unit::Bytes);
 
-/// Linux's PATH_MAX.
+/// The limit for a path, which is Linux's PATH_MAX.
 pub const PATH: TextLimit = TextLimit::new("a path", limits::ENTRY_PATH_BYTES, Unit::Bytes);
 
-/// Sent as a header of every download. RFC 6838 allows 127 bytes for each half.
+/// The limit for a media type, which is sent as a header of every download. RFC 6838 allows 127 bytes for each half.
 pub const MEDIA_TYPE: TextLimit = TextLimit::new("a media type", 255, Unit::Bytes);
 
 pub const REVISION_LABEL: TextLimit =
@@ -226,22 +226,22 @@ pub const REVISION_LABEL: TextLimit =
 
 pub const COMMENT: TextLimit = TextLimit::new("a comment", limits::COMMENT_CHARACTERS, Unit::Characters);
 
-/// Shown with each revision. A longer name is cut.
+/// The limit for a device's name, which is shown with each revision. A longer name is truncated.
 pub const DEVICE: TextLimit = TextLimit::new("the name of a device", limits::CLIENT_NAME_CHARACTERS, Unit::Characters);
 
-/// The password is hashed at every visit.
+/// The limit for a link's password, which is hashed at every visit.
 pub const LINK_PASSWORD: TextLimit = TextLimit::new("the password of a link", 1024, Unit::Bytes);
 
-/// The gateway does not accept longer ones by default.
+/// The limit for a list of partial uploads. By default, the gateway does not accept a longer one.
 pub const PARTIAL_UPLOADS: TextLimit = TextLimit::new("a list of partial uploads", 32 << 10, Unit::Bytes);
 
-/// Stored with the upload, and returned to the client.
+/// The limit for an upload's metadata, which is stored with the upload and returned to the client.
 pub const UPLOAD_METADATA: TextLimit = TextLimit::new("the metadata of an upload", 16 << 10, Unit::Bytes);
 
-/// Limit of Dropbox. Cursors contain the search.
+/// The limit for a search, as in Dropbox. Cursors contain the search.
 pub const QUERY: TextLimit = TextLimit::new("a search", 1000, Unit::Characters);
 
-/// Every name is searched for each word.
+/// The limit for the words of a search, because every name is searched for each word.
 pub const QUERY_WORDS: TextLimit = TextLimit::new("a search", 32, Unit::Words);
 
 impl TextLimit {

@@ -1,5 +1,5 @@
-//! New file: its destination, the client's claims about its bytes, and what is known after they arrived.
-//! Owns: which claims are checked, so that nothing is committed that does not match them.
+//! Writes a new file. This module defines its destination and the client's claims about its bytes, and checks the
+//! claims, so that nothing is committed that does not match them.
 
 use futures::StreamExt;
 use onggi_cluster::id::EntryId;
@@ -52,7 +52,7 @@ impl FileTarget {
         self.autorename.then(|| actor.auto_rename(&self.path, renaming, false)).flatten()
     }
 
-    /// `etag` is used if the MD5 is unknown.
+    /// Returns the record of the new file. `etag` is used if the MD5 is unknown.
     pub(super) fn file(&self, digests: &ContentDigests, etag: ETag) -> NewFile {
         let checksum = Checksum {
             algorithm: ChecksumAlgorithm::Crc32c,
@@ -75,8 +75,8 @@ impl FileTarget {
 }
 
 impl DriveService {
-    /// With `autorename`, updating a deleted file creates it again, so that an edit is not lost if somebody else
-    /// deletes the file.
+    /// Commits a file to its target. With `autorename`, updating a deleted file creates it again, so that an edit is
+    /// not lost if somebody else deletes the file.
     pub(super) async fn write_file(
         &self,
         actor: &Actor,
@@ -94,8 +94,9 @@ impl DriveService {
         }
     }
 
-    /// If the file was deleted in the meantime, creates it where the client saw it. A file from there in the trash is
-    /// restored with its history. An entry that has taken the name is not changed.
+    /// Writes a new revision of the file `revised`. If that file was deleted in the meantime, creates it at the path
+    /// where the client saw it; a file from that path in the trash is restored with its history. An entry that has
+    /// taken the name is not changed.
     async fn revise_file(
         &self,
         actor: &Actor,
@@ -145,7 +146,7 @@ impl DriveService {
         fits.await?.map_err(Error::Refused)
     }
 
-    /// Does not poll `pieces` before it has found the tree and checked the quota.
+    /// Stores a file from a stream. It does not poll `pieces` before it has found the tree and checked the quota.
     pub async fn put_file(
         &self,
         actor: &Actor,

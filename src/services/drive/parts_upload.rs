@@ -1,6 +1,5 @@
-//! Parts upload: a file whose parts are sent to S3 with presigned URLs, possibly in parallel, and become a revision
-//! here.
-//! Owns: the underlying S3 multipart upload. Does not own: the signatures (`s3::presign`).
+//! Uploads whose parts are sent to S3 with presigned URLs, possibly in parallel, and then become a revision in the
+//! drive. This module manages the underlying S3 multipart upload; `s3::presign` makes the signatures.
 
 use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::bucket;
@@ -17,7 +16,7 @@ use super::{DriveService, name};
 use crate::error::{Error, Result};
 use crate::fresh;
 
-/// The limit of Amazon S3.
+/// The most parts of an upload, as in Amazon S3.
 pub const PARTS_MAX: u16 = 10_000;
 
 /// Destination of the parts.
@@ -29,7 +28,7 @@ pub struct PartsUpload {
 }
 
 impl DriveService {
-    /// Reserves `bytes` of the quota until the upload is completed or aborted.
+    /// Begins an upload in parts, and reserves `bytes` of the quota until it is completed or aborted.
     pub async fn begin_parts(&self, actor: &Actor, target: &FileTarget, bytes: u64) -> Result<PartsUpload> {
         target.check_texts()?;
         let owner = actor.principal.owner_key();

@@ -19,7 +19,7 @@ use crate::drive::name::{self, REVISION_LABEL};
 use crate::error::{Error, Result};
 use crate::objects::found::{ObjectBytes, StoredContent};
 
-/// Trash items that are searched for a path.
+/// The number of recent trash items that are searched for a path.
 const TRASH_ITEMS: usize = 1000;
 
 /// Revisions of a file, newest first.
@@ -64,7 +64,8 @@ impl DriveService {
         found.map_err(Error::Refused)
     }
 
-    /// Returns the path of a trash item that was deleted from `path`, if it is among the last ones.
+    /// Returns the stored path of a trash item that was deleted from `path`, if it is among the newest `TRASH_ITEMS`
+    /// items.
     pub async fn thrown_away_from(&self, actor: &Actor, path: TreePath) -> Result<Option<String>> {
         let sought = name::folded(&name::path_text(&path));
         let found = self.read(actor, |view, tree| tree::query::trash(view, tree, None, TRASH_ITEMS)).await?;
@@ -79,7 +80,7 @@ impl DriveService {
                     Ok(file) => file,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
-                // Checked before anything is restored.
+                // The revision is checked before anything is restored.
                 let is_there = tree::query::revision(view, reach.tree, &file.entry.record, rev)?.is_some();
                 Ok(if is_there { Ok(file) } else { Err(Refusal::NoSuchRevision) })
             })
@@ -145,7 +146,7 @@ pub(super) fn known_file(
     })
 }
 
-// Stored file: a revision of a file that can be read.
+// Reading a stored revision of a file.
 
 /// A revision that an actor may read.
 #[derive(Clone, Debug)]
@@ -182,7 +183,8 @@ impl DriveService {
         found.map_err(Error::Refused)
     }
 
-    /// Returns a file of the actor's own tree, also in the trash or in a deleted folder. Its path has only its name.
+    /// Returns a file of the actor's own tree, even if it is in the trash or in a deleted folder. The returned path
+    /// consists only of the file's name.
     pub async fn file_wherever(&self, actor: &Actor, entry: EntryId) -> Result<StoredFile> {
         let owner = actor.principal.owner_key();
         let found = self
@@ -203,8 +205,8 @@ impl DriveService {
         found.ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
-    /// Reads the first piece before it returns, so that errors are known before response headers are sent. Returns
-    /// `Vanished` if the revision was removed in the meantime.
+    /// Reads a range of a file. The first piece is read before the function returns, so that errors are known before
+    /// response headers are sent. Fails with `Vanished` if the revision was removed in the meantime.
     pub async fn read_file(&self, file: &StoredFile, range: Range<u64>) -> Result<ObjectBytes> {
         self.content.read(&file.content, range).await
     }

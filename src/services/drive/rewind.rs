@@ -1,7 +1,7 @@
-//! Rewind: restores the state of a folder at a given time, step by step, for as long as a request may take
-//! (docs/files/sharing.md).
-//! Owns: the loop over all steps. Does not own: the effect of a step (cluster's `apply`).
-//! Invariant: it may stop after any step. Continuing and starting again lead to the same result.
+//! Rewind restores a folder to its state at a given time, in steps, for as long as one request may take
+//! (docs/files/sharing.md). This module runs the loop over the steps, and the cluster's `apply` performs each step.
+//!
+//! Invariant: a rewind may stop after any step. Continuing it and starting it again lead to the same result.
 
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use crate::drive::DriveService;
 use crate::drive::actor::Actor;
 use crate::error::{Error, Result};
 
-/// Entries that one step examines, which takes some tens of milliseconds.
+/// The number of entries that one step examines, which takes some tens of milliseconds.
 const STEP_ENTRIES: u32 = 200;
 
-/// An entry that was moved aside to make room gets its place in the next pass. A third pass was never needed.
+/// The most passes over the folder. An entry that was moved aside to make room gets its place in the next pass. A third
+/// pass has never been needed.
 const PASSES_MAX: u32 = 4;
 
-/// How long one call works before it returns where to continue.
+/// How long one call works before it returns a position from which to continue.
 const CALL_TIME: Duration = Duration::from_secs(20);
 
 /// Where a rewind continues.
@@ -39,7 +40,7 @@ pub struct RewindPosition {
 }
 
 impl RewindPosition {
-    /// Returns what a step from here adds to the counts, and where the rewind continues.
+    /// Returns the counts that `step` adds, and the position from which the rewind continues.
     fn after(self, step: Rewound, overlong: u64) -> Rewinding {
         // Entries that are lost permanently are only counted once.
         let mut counts = if self.passes == 0 { step.counts } else { RewindCounts { lost: 0, ..step.counts } };
@@ -49,7 +50,8 @@ impl RewindPosition {
             Some(cursor) => Some(Self { has_changed, cursor: Some(cursor), leaving, ..self }),
             None if has_changed && passes < PASSES_MAX => Some(Self { passes, ..Self::default() }),
             None => {
-                // Only the last pass knows which entries stay. The number has been through the client's cursor.
+                // Only the last pass knows which entries stay. The number is capped, because it has passed through the
+                // client's cursor.
                 counts.lost += leaving.min(u64::from(u32::MAX));
                 None
             }
@@ -118,17 +120,16 @@ impl DriveService {
     }
 }
 
-// Mass deletion: devices that are held because they deleted most of a drive, and the owner's decision about them
-// (docs/files/sharing.md).
-// Does not own: deciding what is too much (cluster's `apply`; the limits are here).
+// Mass deletion: devices that are blocked because they deleted most of a drive, and the owner's decision about them
+// (docs/files/sharing.md). The limits are defined here, and the cluster's `apply` enforces them.
 
-/// A device is held if it deletes more than both within a minute, not counting the largest deletion.
+/// A device is blocked if its deletions within a minute exceed both limits, not counting its largest deletion.
 pub const BRAKE: Brake = Brake { entries: 1_000, percent: 50 };
 
 /// How long the deletions of a device are not counted after the owner allowed them.
 const ALLOWED_MS: u64 = 3_600_000;
 
-/// Trash items that are read at once.
+/// The number of trash items per read.
 const TRASH_PAGE: usize = 500;
 
 /// Maximum duration of one call.
@@ -153,7 +154,8 @@ impl DriveService {
         self.release(actor, device, self.metadata.latest_time().unix_ms + ALLOWED_MS).await
     }
 
-    /// Restores what the device deleted since its minute began, and then releases the device.
+    /// Restores what the device deleted since the start of the minute in which it was blocked, and then releases the
+    /// device.
     pub async fn undo_deletes(&self, actor: &Actor, device: String) -> Result<Undone> {
         let since_seq = self.held_device(actor, &device).await?.since_seq;
         let (deadline, mut entries, mut before) = (Instant::now() + UNDO_TIME, 0, None);

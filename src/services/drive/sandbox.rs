@@ -1,6 +1,8 @@
-//! Sandbox: a child process that turns one file, its standard input, into a thumbnail or text on its standard output.
-//! Invariant: it gives up its rights and limits its resources before it looks at the first byte, because anybody who
-//! can upload chooses the bytes. Neither input nor output is written to a disk.
+//! The sandbox is a child process that reads one file from its standard input and writes a thumbnail or text to its
+//! standard output.
+//!
+//! Invariant: the process drops its privileges and limits its resources before it reads the first byte, because anybody
+//! who can upload chooses the bytes. Neither input nor output is written to a disk.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -24,12 +26,12 @@ use tokio::time::sleep;
 pub(super) const NOT_CONFINED: u8 = 77;
 pub(super) const OUTPUT_BYTES_MAX: u64 = 20 << 20;
 
-/// The variable of the environment that lowers the limit on memory, in bytes.
+/// The environment variable that lowers the memory limit, in bytes.
 const MEMORY_VARIABLE: &str = "SANDBOX_MEMORY_BYTES";
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 const PROCESSOR_SECONDS_MAX: u64 = 20;
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// What programs may read: their libraries and fonts.
+/// The paths that sandboxed programs may read: their libraries and fonts.
 const SYSTEM: [&str; 14] = [
     "/bin",
     "/lib",
@@ -58,7 +60,8 @@ pub(super) fn file_in_memory() -> io::Result<File> {
     Ok(memfd_create("sandbox", MemfdFlags::CLOEXEC)?.into())
 }
 
-/// Runs this binary with the arguments, and returns how it ended and its output. Dropping the future kills it.
+/// Runs this binary as a child with the given arguments, and returns its exit status and output. Dropping the future
+/// kills the child.
 pub(super) async fn run(arguments: Vec<OsString>, input: File, memory: u64) -> io::Result<(ExitStatus, File)> {
     let output = file_in_memory()?;
     // This path leads to the running binary even after an upgrade has replaced it.
@@ -72,7 +75,7 @@ pub(super) async fn run(arguments: Vec<OsString>, input: File, memory: u64) -> i
     Ok((status, output))
 }
 
-/// Killed when it is dropped.
+/// A child process that is killed when this value is dropped.
 struct Process(Child);
 
 impl Process {
@@ -89,15 +92,17 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if self.0.kill().is_ok() {
-            // The wait takes as long as the kernel needs to free its memory.
+            // The wait takes as long as the kernel needs to free the child's memory.
             let _ = self.0.wait();
         }
     }
 }
 
-// In the child. No thread may have been started, because Landlock confines only the calling one.
+// The following functions run in the child. No thread may have been started, because Landlock confines only the calling
+// thread.
 
-/// For decoders that are written in Rust and open nothing, so that they also run on kernels without Landlock.
+/// Confines this process as far as the kernel allows, and reads the standard input. It is for decoders that are written
+/// in Rust and open no files, which therefore also run on kernels without Landlock.
 pub(super) fn confined_input() -> io::Result<Vec<u8>> {
     limit_resources()?;
     let _ = confine(&[]);
@@ -106,7 +111,8 @@ pub(super) fn confined_input() -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns only if the program was not run. The arguments are separated by spaces.
+/// Confines this process and replaces it with `program`. It returns only if the program was not run. The arguments are
+/// separated by spaces.
 pub(super) fn become_program(program: &Path, arguments: &str) -> Result<ExitCode> {
     limit_resources()?;
     let readable: Vec<&Path> = SYSTEM.iter().map(Path::new).chain([program]).collect();
@@ -121,7 +127,7 @@ fn limit_resources() -> io::Result<()> {
     let memory = given.unwrap_or(u64::MAX).min(MEMORY_BYTES_MAX);
     for (resource, soft, hard) in [
         (Resource::Data, memory, memory),
-        // At the first limit comes a signal that tells it from a lack of memory.
+        // The soft limit sends a signal that distinguishes a timeout from a lack of memory.
         (Resource::Cpu, PROCESSOR_SECONDS_MAX, PROCESSOR_SECONDS_MAX + 1),
         (Resource::Fsize, OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX),
         // A core dump would put the file on a disk.
@@ -130,13 +136,15 @@ fn limit_resources() -> io::Result<()> {
         let allowed = getrlimit(resource).maximum.unwrap_or(u64::MAX);
         setrlimit(resource, Rlimit { current: Some(soft.min(allowed)), maximum: Some(hard.min(allowed)) })?;
     }
-    // The server goes first for the processor, and last when memory runs out. Both are only wishes.
+    // The server gets priority for the processor, and is killed last when memory runs out. Both settings are best
+    // effort.
     let _ = nice(3);
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     Ok(())
 }
 
-/// Forbids all other files and, on newer kernels, TCP and signals. Returns whether the kernel enforces the first.
+/// Forbids access to all files except `readable` and, on newer kernels, TCP and signals. Returns whether the kernel
+/// enforces the file rules.
 fn confine(readable: &[&Path]) -> Result<bool> {
     let abi = ABI::V6;
     let status = Ruleset::default()

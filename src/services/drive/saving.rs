@@ -1,6 +1,6 @@
-//! Saving through another name: moves and copies over a file, dates that are set afterwards, and the steps of the
-//! editor of a single shared file (docs/internals/file-tree.md).
-//! Does not own: what counts as a save (cluster's `apply`).
+//! Supports programs that save through a temporary name: moves and copies over a file, modification times that are set
+//! afterwards, and the steps that the editor of a single shared file takes (docs/internals/file-tree.md). The cluster's
+//! `apply` decides what counts as a save.
 
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -21,15 +21,16 @@ use crate::fresh;
 
 /// The longest pause between two steps of a save.
 const PAUSE_MS_MAX: u64 = 60_000;
-/// The last changes among which a temporary file is sought.
+/// The number of recent changes that are searched for a temporary file.
 const RECENT: usize = 8;
-/// Hidden files are properties of the editor's root, with this name. Clients can neither set nor see it.
+/// The name of the property, on the editor's root folder, that marks a shared file as hidden. Clients can neither set
+/// nor see it.
 const HIDDEN: (&str, &str) = ("DAV:", "hidden-share");
 const HIDDEN_MAX: usize = 8;
 const ATTEMPTS_MAX: usize = 20;
 
 impl DriveService {
-    /// Returns `None` if it is not a save. Nothing has changed then.
+    /// Tries to commit a move or copy as a save. Returns `None` if it does not count as one; nothing has changed then.
     pub async fn save_file(&self, actor: &Actor, save: SaveFile) -> Result<Option<Entry>> {
         if self.metadata.level() < Level(3) {
             return Ok(None);
@@ -40,7 +41,7 @@ impl DriveService {
         }
     }
 
-    /// False until all nodes have a release that can.
+    /// Returns whether all nodes run a release that can set a file's modification time.
     pub fn can_set_modified(&self) -> bool {
         self.metadata.level() >= Level(3)
     }
@@ -63,7 +64,8 @@ impl DriveService {
         }
     }
 
-    /// Returns whether the device has just written the next contents of a file to the user's own drive.
+    /// Returns whether the device has just written a temporary file with the next contents of `file` to the user's own
+    /// drive.
     pub async fn has_draft_of(&self, user: &Actor, file: &str) -> Result<bool> {
         let page = ActivityPage { before: None, files_only: true, limit: RECENT };
         let (recent, _) = self.activity(user, At::Entry(EntryId::ROOT), page).await?;
@@ -71,7 +73,7 @@ impl DriveService {
             let Item::Entry(entry) = &happened.item else { return false };
             let mut names = entry.path.rsplit('/');
             let (name, folder) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
-            // These lie beside a file whenever it is open.
+            // These files exist beside a file whenever it is open, so they are not drafts.
             let is_bystander = ["._", ".DS_Store", "~$", ".~lock."].iter().any(|begin| name.starts_with(begin));
             let is_in_helper = is_helper(folder) && !folder.starts_with(SAVING_FOLDER);
             (is_draft_of(name, file) || is_in_helper || folder.starts_with(SAVING_FOLDER) && is_random(name, file))
@@ -109,7 +111,8 @@ impl DriveService {
         Ok(shares.iter().map(|shared| hidden.contains(&state_of(user, shared).as_str())).collect())
     }
 
-    /// Deletes a folder of temporary files if it is empty. Otherwise, or if this fails, the next save does.
+    /// Deletes a folder of temporary files if it is empty. If it is not, or if the deletion fails, the next save
+    /// deletes it.
     pub async fn tidy_drafts(&self, user: &Actor, folder: &EntryName) {
         let Ok(entry) = self.entry(user, At::Path(vec![folder.clone()])).await else { return };
         if let Some(empty) = entry.record.folder().filter(|folder| folder.totals.files + folder.totals.folders == 0)

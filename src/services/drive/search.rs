@@ -1,5 +1,5 @@
-//! Search: finds entries by words in their names, page by page.
-//! Owns: where a search continues, and how much of a tree one request examines.
+//! Finds entries by words in their names, page by page. Each request examines a limited part of the tree and returns
+//! where to continue.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ use super::{DriveService, name};
 use crate::drive::name::{QUERY, QUERY_WORDS};
 use crate::error::Result;
 
-/// Entries that are read at once.
+/// The number of entries per read.
 const PAGE: usize = 1000;
-/// Pages that one request examines before it returns the matches.
+/// The most pages that one request examines before it returns the matches.
 const PAGES_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl DriveService {
         self.search_where(actor, folder, search, |_, _| true).await
     }
 
-    /// `fits` is a further condition, on the name and the record.
+    /// Like `search`, with `fits` as an additional filter on the name and the record.
     pub async fn search_where(
         &self,
         actor: &Actor,
@@ -79,7 +79,7 @@ impl DriveService {
                 limit: PAGE,
             };
             let is_named = is_named.clone();
-            // Only matches get a path: those of all entries would be quadratic in the depth.
+            // Paths are built only for matches, because building them for all entries would be quadratic in the depth.
             let page = self
                 .read_within(actor, move |view, reach| match reach.holds(view, walk.folder)? {
                     true => tree::query::walk_where(view, reach.tree, &walk, &*is_named),

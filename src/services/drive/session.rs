@@ -1,6 +1,7 @@
-//! Upload sessions: a file that arrives in pieces, over any number of requests, connections and nodes.
-//! Owns: splitting the data into parts, and keeping every byte that arrived, even of an interrupted request.
-//! Does not own: protocols (each API maps its own), what a finished session becomes (cluster's `apply`).
+//! Upload sessions: a file that arrives in pieces, over any number of requests, connections and nodes. This module
+//! splits the data into parts, and keeps every byte that arrived, even from an interrupted request. Each API maps its
+//! own protocol to sessions, and the cluster's `apply` turns a finished session into a file.
+//!
 //! Invariant: acknowledged data is stored together with its hashes, so that any node can continue.
 
 use std::ops::Range;
@@ -95,7 +96,8 @@ impl DriveService {
         self.create_session_as(actor, fresh::upload_id(), new).await
     }
 
-    /// For protocols in which the client names the session. One that exists stays as it is.
+    /// Creates a session with a given id, for protocols in which the client names the session. An existing session
+    /// stays unchanged.
     pub async fn create_session_as(&self, actor: &Actor, session: UploadId, new: NewSession) -> Result<UploadId> {
         check_media_type(new.details.media_type.as_deref())?;
         self.data.check_space(actor.principal.owner_key())?;
@@ -304,7 +306,7 @@ impl DriveService {
         self.write_file(actor, target, finish).await
     }
 
-    /// Returns the stored ranges in order. None is empty, and adjacent ones are merged.
+    /// Returns the stored byte ranges in order. No range is empty, and adjacent ranges are merged.
     pub async fn stored_ranges(&self, actor: &Actor, session: &Session) -> Result<Vec<Range<u64>>> {
         let record = &session.record;
         if record.kind == SessionKind::Sequential || record.finished.is_some() {
@@ -341,7 +343,7 @@ impl DriveService {
     }
 }
 
-/// Unused, because the MD5 of the file is known.
+/// A placeholder for the ETag argument when the file's MD5 is known.
 const NO_ETAG: ETag = ETag { md5: [0; 16], parts: None };
 
 pub(super) fn append_of(
@@ -384,21 +386,21 @@ struct LimitedBody {
 
 #[derive(Debug)]
 enum Next {
-    /// Never empty.
+    /// The next bytes, which are never empty.
     Piece(Bytes),
     BrokenOff(Error),
     End,
 }
 
 impl LimitedBody {
-    /// `declared` is the length of the whole file.
+    /// Limits the body of `piece`. `declared` is the length of the whole file.
     fn new(piece: Piece, declared: Option<u64>) -> Self {
         let missing = declared.map_or(u64::MAX, |bytes| bytes.saturating_sub(piece.offset));
         let room = piece.bytes.unwrap_or(u64::MAX).min(missing);
         Self { pieces: piece.pieces, rest: Bytes::new(), taken: 0, room }
     }
 
-    /// Returns `SizeMismatch` if the body continues after its expected end.
+    /// Returns up to `bytes_max` bytes. Fails with `SizeMismatch` if the body continues after its expected end.
     async fn next(&mut self, bytes_max: u64) -> Result<Next> {
         while self.rest.is_empty() {
             match self.pieces.next().await {

@@ -13,7 +13,7 @@ use crate::Result;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionDetails {
-    /// Stored as text, which was checked and is parsed again when it is used.
+    /// The target path. It is stored as validated text, and parsed again when it is used.
     pub path: Option<String>,
     pub mode: SessionMode,
     pub autorename: bool,
@@ -22,11 +22,13 @@ pub struct SessionDetails {
     /// Content hash that the whole file must have.
     pub content_hash: Option<[u8; 32]>,
     pub concatenation: Option<Concatenation>,
-    /// Destination of a visitor's upload. This has no `path`, so that the owner's own APIs cannot finish it.
+    /// The destination of a visitor's upload through a link. Such a session has no `path`, so that the owner's own APIs
+    /// cannot finish it.
     pub visitor: Option<LinkDestination>,
-    /// The file to revise. It is moved to `path` after that, if there is one.
+    /// The file that gets a new revision. Afterwards it is moved to `path`, if that is set.
     pub revises: Option<Revised>,
-    /// Folder of the member who began the upload. `path` is relative to it. Nobody else can continue the upload.
+    /// The member who began the upload, and their shared folder. `path` is relative to that folder. Nobody else can
+    /// continue the upload.
     pub begun_in: Option<SharedPlace>,
     /// Metadata that tus clients get back unchanged.
     pub upload_metadata: Option<String>,
@@ -65,9 +67,9 @@ pub struct LinkDestination {
 /// Role of an upload in a concatenation of tus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Concatenation {
-    /// Will be combined with others, and never becomes a file itself.
+    /// An upload that will be combined with others, and never becomes a file itself.
     Partial,
-    /// Was combined from the uploads that `text` lists, as the client sent it.
+    /// An upload that was combined from the uploads listed in `text`, which is kept as the client sent it.
     Final { text: String },
 }
 
@@ -82,7 +84,7 @@ pub enum SessionMode {
 }
 
 impl SessionDetails {
-    /// Returns `None` if the client sends the target when it finishes the upload.
+    /// Returns the target of the upload, or `None` if the client sends it only when it finishes the upload.
     pub fn target(&self) -> Result<Option<FileTarget>> {
         let revised = self.revises.as_ref();
         let Some(path) = revised.map(|revised| &revised.path).or(self.path.as_ref()) else { return Ok(None) };

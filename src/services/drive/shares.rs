@@ -1,8 +1,8 @@
-//! Share service: links for people without an account, and users who are members of folders of others
-//! (docs/files/sharing.md).
-//! Owns: creating, changing and ending both, and who is admitted.
-//! Does not own: the tree (`drive`), the decisions in `apply`, the formats on the wire.
-//! Invariant: a visitor can only access what is below the entry of the link at that moment.
+//! The share service manages links for people without an account, and users who are members of other users' folders
+//! (docs/files/sharing.md). It creates, changes and ends both, and decides who is admitted. `drive` manages the tree,
+//! `apply` makes the final decisions, and the APIs define the wire formats.
+//!
+//! Invariant: a visitor can access only what is below the link's entry at that moment.
 
 mod link_access;
 mod link_token;
@@ -35,7 +35,7 @@ pub(crate) use link_token::ShareKey;
 pub use links::{LinkTerms, Shared, SharedPage};
 pub use members::{FolderMember, SharedRoot, SharedWithMe};
 
-/// Cheap to clone.
+/// The service for share links and members. It is cheap to clone.
 #[derive(Clone)]
 pub struct ShareService {
     drive: DriveService,
@@ -44,7 +44,7 @@ pub struct ShareService {
     key: ShareKey,
     mail: MailService,
     mail_tasks: MailTasks,
-    /// Whether the store has a team space.
+    /// Caches whether the cluster has any team space.
     has_spaces: Arc<ShortCache<(), bool>>,
 }
 
@@ -81,14 +81,14 @@ pub enum ShareError {
     Service(#[from] crate::Error),
 }
 
-// Unlock: a visitor enters the password of a link.
-// Invariant: wrong passwords are limited like those of users (`accounts`), for each link separately.
+// Unlocking: a visitor enters the password of a link. Invariant: wrong passwords are rate-limited like those of users
+// (`accounts`), for each link separately.
 
 /// After this time, the visitor must enter the password again.
 pub const UNLOCKED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl ShareService {
-    /// Returns the proof that the password was entered, or `None` if the link has no password.
+    /// Checks a link's password. Returns a proof that it was entered, or `None` if the link has no password.
     pub async fn unlock(&self, token: &str, password: Secret, address: IpAddr) -> Result<Option<String>> {
         let OpenedLink { stored, .. } = self.open(token).await?;
         let Some(phc) = stored.link.password else { return Ok(None) };

@@ -1,25 +1,28 @@
-//! Slots: the child processes that a machine runs at once, for thumbnails and for text together.
-//! Invariant: slots are given in the order of asking, and indexing neither holds nor waits for all of several.
+//! Slots limit the child processes that a machine runs concurrently, for thumbnails and text extraction together.
+//!
+//! Invariant: slots are granted in the order of the requests. If there are several slots, indexing never holds or waits
+//! for all of them.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// What a process is charged from the buffers, with its input. Few take more, and none more than its limit.
+/// The most buffer memory that is reserved for a process and its input. Few processes use more, and none exceeds its
+/// own limit.
 const CHARGED_BYTES_MAX: u64 = 128 << 20;
 
-/// One for all disks of a process. Cheap to clone.
+/// The slots for child processes. One instance serves all disks of a server process. It is cheap to clone.
 #[derive(Clone)]
 pub struct Slots {
     pub(super) count: NonZeroUsize,
-    /// The memory of one process and its input.
+    /// The memory limit for one process and its input.
     pub(super) job_bytes: u64,
     free: Arc<Semaphore>,
     for_indexing: Arc<Semaphore>,
 }
 
-/// Free again when it is dropped.
+/// A slot, which is released when it is dropped.
 pub(super) struct Slot<'a> {
     _free: Option<SemaphorePermit<'a>>,
     _for_indexing: Option<SemaphorePermit<'a>>,
@@ -31,7 +34,7 @@ impl Slots {
         Self { count, job_bytes, free: Arc::new(Semaphore::new(count.get())), for_indexing }
     }
 
-    /// Returns what one process takes from the buffers.
+    /// Returns how much buffer memory is reserved for one process.
     pub(super) fn charged_bytes(&self) -> u64 {
         self.job_bytes.min(CHARGED_BYTES_MAX)
     }

@@ -1,5 +1,6 @@
-//! Roles in team spaces, and members who act in the name of a space (docs/internals/authorization.md).
-//! Does not own: the spaces and their members (`shares::spaces`), what a role allows in S3 (`access`).
+//! Roles in team spaces, and members who act in the name of a space (docs/internals/authorization.md). `shares::spaces`
+//! manages the spaces and their members, and `access` decides what a role allows in S3.
+//!
 //! Invariant: a member changes something in the name of a space only while they have the role for it (`standing`).
 
 use onggi_cluster::id::{EntryId, UserId};
@@ -16,8 +17,8 @@ use crate::accounts::teams::TeamService;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
-/// Returns the best role of a user and their teams in the drive whose bucket has one of these names. The drive of a
-/// person has no members.
+/// Returns the highest role that a user or their teams have on the whole drive whose bucket has one of these names. A
+/// person's drive has no such members.
 pub(crate) async fn role_in(
     metadata: &MetadataAccess,
     (owner, names): (UserId, Vec<String>),
@@ -41,7 +42,8 @@ pub(crate) async fn role_in(
 }
 
 impl DriveService {
-    /// Lets a member of a space act as its owner, if they have at least this role. An owner stays as they are.
+    /// Lets a member of a space act as its owner, if they have at least the role `least`. An actor who is the owner is
+    /// returned unchanged.
     pub async fn as_owner(&self, actor: Actor, least: MemberRole) -> Result<Actor> {
         let Actor { principal, device, member, deputy, admin } = actor;
         let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy, admin }) };

@@ -1,7 +1,8 @@
-//! Thumbnails: small pictures of stored files (docs/internals/file-tree.md).
-//! Owns: which of them are kept, whose turn it is, and the processes that make them. Does not own: who may see one. The
-//! caller proves that with the `StoredFile`.
-//! Invariant: the bytes that a thumbnail is made of are not written to a disk, and the thumbnail only encrypted.
+//! Thumbnails of stored files (docs/internals/file-tree.md). This module caches them, queues the requests, and runs the
+//! processes that make them. The caller decides who may see a thumbnail, and proves it by passing the `StoredFile`.
+//!
+//! Invariant: the source bytes of a thumbnail are never written to a disk, and the thumbnail is written only in
+//! encrypted form.
 
 mod colours;
 pub mod maker;
@@ -38,28 +39,29 @@ use crate::drive::slots::Slots;
 use crate::drive::thumbnails::maker::Source;
 use crate::drive::thumbnails::on_disk::OnDisk;
 
-/// Rises when the same file gets a better thumbnail, so that disks and browsers drop those that they keep.
+/// The version of the thumbnails. It is raised when the same file gets a better thumbnail, so that disks and browsers
+/// drop their cached ones.
 pub const EDITION: u32 = 2;
 /// Limit for pictures and PDFs, which are held in memory whole.
 const SOURCE_BYTES_MAX: u64 = 128 << 20;
-/// Of a video only the beginning is read, and the end, where many have their index.
+/// Only this many bytes are read from the beginning of a video, and from its end, where many videos have their index.
 const VIDEO_END_BYTES: u64 = 16 << 20;
 const HEIF_EDGE_MIN: u32 = 1440;
-/// Requests that wait or are at work, for the files of one owner and of all.
+/// The most requests that wait or run for the files of one owner. `WAITING_MAX` is the limit for all owners.
 const WAITING_OF_OWNER_MAX: usize = 32;
 const WAITING_MAX: usize = 128;
-/// For waiting, reading and making together.
+/// The time limit for waiting, reading the file and making the thumbnail together.
 const TIME_MAX: Duration = Duration::from_secs(60);
-/// What the cache needs for an item besides its picture.
+/// The cache's overhead for an item, besides its picture.
 const ITEM_BYTES: u64 = 256;
 const USUAL_BYTES: u64 = 30_000;
 
-/// A JPEG or a PNG, or why the file has none.
+/// A cached result: a JPEG or a PNG, or the reason why the file has no thumbnail.
 type Kept = Result<Bytes, &'static str>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ThumbnailError {
-    /// Asking again does not help.
+    /// No thumbnail can be made of this file. Retrying does not help.
     #[error("the file has no thumbnail: {0}")]
     Impossible(&'static str),
     #[error("too many thumbnails are being made: try again")]
@@ -75,7 +77,7 @@ impl From<io::Error> for ThumbnailError {
     }
 }
 
-/// One for all disks of a process. Cheap to clone.
+/// The thumbnail service. One instance serves all disks of a process. It is cheap to clone.
 #[derive(Clone)]
 pub struct Thumbnails {
     shared: Arc<Shared>,
@@ -85,8 +87,9 @@ pub struct Thumbnails {
 struct Shared {
     kept: Cache<Key, Kept, BySize>,
     slots: Slots,
-    /// Only as many requests of an owner queue for slots as there are slots, so that a gallery does not hold up other
-    /// users. Each request holds a reference, which counts it.
+    /// A queue for each owner. Only as many of an owner's requests wait for slots as there are slots, so that one
+    /// gallery does not hold up other users. Each request holds a reference to the queue, so the reference count is the
+    /// number of requests.
     owners: Mutex<HashMap<UserId, Weak<Semaphore>>>,
 }
 
@@ -95,7 +98,7 @@ struct Key {
     owner: UserId,
     entry: EntryId,
     rev: u64,
-    /// A tree that is deleted and made again repeats its numbers.
+    /// The MD5 is needed because a tree that is deleted and created again reuses its numbers.
     md5: [u8; 16],
     source: Source,
     edge: u32,
@@ -110,16 +113,16 @@ impl Weighter<Key, Kept> for BySize {
     }
 }
 
-/// What a thumbnail is asked of.
+/// A request for a thumbnail.
 pub struct Wanted<'a> {
     pub owner: UserId,
     pub file: &'a StoredFile,
     pub media_type: &'a str,
-    /// The length of its longer side, at most.
+    /// The maximum length of the thumbnail's longer side.
     pub edge: u32,
 }
 
-/// Which files get a thumbnail, unless they are damaged. The default is none.
+/// The kinds of files that get a thumbnail, unless they are damaged. The default is none.
 #[derive(Clone, Copy, Default)]
 pub struct Offer([Option<Source>; 4]);
 
@@ -136,19 +139,20 @@ impl Offer {
 }
 
 impl Thumbnails {
-    /// Files that are too large for a slot get no thumbnail.
+    /// Creates the service with a memory cache of `kept_bytes`. Files that are too large for a slot get no thumbnail.
     pub fn new(slots: Slots, kept_bytes: u64) -> Self {
         let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);
         let kept = Cache::with_weighter(items, kept_bytes, BySize);
         Self { shared: Arc::new(Shared { kept, slots, owners: Mutex::default() }), on_disk: None }
     }
 
-    /// Keeps them across restarts, too.
+    /// Adds a disk cache, which keeps thumbnails across restarts.
     pub fn and_on_disk(self, on_disk: OnDisk) -> Self {
         Self { on_disk: Some(on_disk), ..self }
     }
 
-    /// Removes the thumbnails of files that are gone from the disk, until the result is dropped.
+    /// Starts the job that removes the thumbnails of deleted files from the disk cache. It runs until the result is
+    /// dropped.
     pub fn keep_tidy(&self, drive: &DriveService) -> Option<Jobs> {
         let state = (self.on_disk.clone()?, drive.clone());
         let jobs = Jobs::default();
@@ -156,7 +160,8 @@ impl Thumbnails {
         Some(jobs)
     }
 
-    /// Requests for the same thumbnail wait for one process, which ends when the request that began it does.
+    /// Returns a thumbnail from the cache, or makes it. Concurrent requests for the same thumbnail wait for one
+    /// process, which ends if the request that started it ends.
     pub async fn get(&self, drive: &DriveService, wanted: Wanted<'_>) -> Result<Bytes, ThumbnailError> {
         let Wanted { owner, file, media_type, edge } = wanted;
         let source = Source::of(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
@@ -183,7 +188,7 @@ impl Thumbnails {
         let memory = job_bytes - input_bytes;
         let making = async {
             let _of_owner = of_owner.acquire().await;
-            // Before the turn, so that an owner who waits for memory holds up no other.
+            // Memory is reserved before the slot, so that an owner who waits for memory holds up no other owner.
             let _memory = ticket::reserve(self.shared.slots.charged_bytes()).await.map_err(|_| ThumbnailError::Busy)?;
             let _turn = self.shared.slots.for_request().await;
             let input = copy_in_memory(drive, file, source).await?;
@@ -191,7 +196,7 @@ impl Thumbnails {
                 return of_heif(input, edge, program, memory).await;
             }
             let made = make(input.try_clone()?, source, edge, program, memory).await?;
-            // The crate does not know all colour models of TIFF, such as YCbCr.
+            // The `image` crate does not know all colour models of TIFF, such as YCbCr.
             let is_other_tiff = made.is_err() && media_type == "image/tiff";
             match Source::Video.program().filter(|_| is_other_tiff).and_then(installed) {
                 Some(program) => make(input, Source::Video, edge, Some(program), memory).await,
@@ -223,7 +228,7 @@ impl Thumbnails {
     }
 }
 
-/// What is left out of a video is a hole, which takes no memory.
+/// Copies a file into an in-memory file. The skipped middle of a video is a hole, which takes no memory.
 async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source) -> Result<File, ThumbnailError> {
     let bytes = file.revision.bytes;
     let first = if source == Source::Video { bytes.min(VIDEO_END_BYTES) } else { bytes };
@@ -233,7 +238,7 @@ async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source)
         let mut at = range.start;
         let mut pieces = drive.read_file(file, range).await?.into_pieces();
         while let Some(piece) = pieces.next().await {
-            // The file was removed meanwhile, or its disks are away.
+            // The file was removed in the meantime, or its disks are unavailable.
             let piece = piece.map_err(|_| Error::Vanished)?;
             copy.write_all_at(&piece, at)?;
             at += piece.len() as u64;
@@ -242,7 +247,8 @@ async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source)
     Ok(copy)
 }
 
-/// The program writes a PNG, which is heavy for a photo, and drops pixels to shrink it. So that is done again.
+/// Makes a thumbnail of a HEIF file in two steps. The external program writes a PNG, which is large for a photo, and
+/// shrinks it by dropping pixels. So it makes a large picture, which is then shrunk and encoded again.
 async fn of_heif(input: File, edge: u32, program: Option<PathBuf>, memory: u64) -> Result<Kept, ThumbnailError> {
     let png = match make(input, Source::Heif, edge.max(HEIF_EDGE_MIN), program, memory).await? {
         Ok(png) => png,

@@ -1,5 +1,6 @@
-//! Transfer service: gives a folder to another owner, with its history, links and members (docs/files/sharing.md).
-//! Owns: who may give, accept and cancel. Does not own: the order of the steps (`job`).
+//! The transfer service gives a folder to another owner, with its history, links and members (docs/files/sharing.md).
+//! It decides who may give, accept and cancel; `job` runs the steps.
+//!
 //! Invariant: nothing is stored in a drive before its owner has accepted, unless `needs_no_offer` allows it.
 
 mod job;
@@ -27,14 +28,14 @@ use crate::{Principal, fresh};
 
 /// Name of the device in the trash.
 const DEVICE: &str = "transfer";
-/// An offer also covers what is written meanwhile: a tenth more, and at least this much.
+/// An offer also covers data that is written in the meantime: a tenth more, and at least this many bytes.
 const GROWTH_BYTES: u64 = 100 << 20;
-/// How often a cancel is repeated if the job changes the record at the same moment.
+/// The most attempts at a cancel, which conflicts if the job changes the record at the same moment.
 const CANCELS_MAX: u32 = 5;
 /// How long an offer stays open, and how long a transfer that has ended is listed.
 const KEPT_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 
-/// Cheap to clone.
+/// The service that transfers folders between owners. It is cheap to clone.
 #[derive(Clone)]
 pub struct TransferService {
     drive: DriveService,
@@ -50,13 +51,13 @@ pub struct Transfer {
     pub copied: Totals,
 }
 
-/// Returns whether the giver may put a folder into the drive of `to` without asking. Nobody answers for a space, so
-/// only admins and its editors can give to it at all.
+/// Returns whether the giver may put a folder into the drive of `to` without an offer. Nobody can accept for a space,
+/// so only admins and its editors can give to it at all.
 fn needs_no_offer(giver: &Principal, to: &UserRecord, is_space: bool) -> bool {
     giver.admin || giver.user == to.id || is_space
 }
 
-/// Returns what contents take of a quota.
+/// Returns how much of a quota the contents use, including old revisions.
 pub fn bytes_with_history(totals: Totals) -> u64 {
     totals.bytes + totals.revision_bytes
 }
@@ -123,7 +124,8 @@ impl TransferService {
             state: if is_offer { TransferState::Offered } else { TransferState::Copying },
             run: 0,
             copy: None,
-            // A drive that is younger than the transfer counts as another one, and clocks differ.
+            // A drive that is younger than the transfer counts as a different drive. Clocks differ, so the transfer
+            // must not be dated before the drive.
             created_ms: now_ms.max(drive.created_ms),
             changed_ms: now_ms,
         };
@@ -143,10 +145,10 @@ impl TransferService {
         Ok(shown)
     }
 
-    /// An offer that does not fit into the quota stays open.
+    /// Accepts an offer. An offer that does not fit into the quota stays open.
     pub async fn accept(&self, who: &Actor, id: u64) -> Result<Transfer> {
         let offer = self.offer_to(&who.principal, id).await?;
-        // The job deletes an offer only when it has expired for certain.
+        // Check the expiry here, because the job deletes an offer only when it has expired for certain.
         if self.drive.metadata.latest_time().has_reached(offer.created_ms.saturating_add(KEPT_MS)) {
             return Err(Error::Refused(Refusal::StaleTransfer));
         }
@@ -155,7 +157,8 @@ impl TransferService {
         self.answer(&who.principal, "accept a folder", offer, TransferState::Copying).await
     }
 
-    /// An offer or a transfer out of a space holds only while its giver manages the space.
+    /// Checks that the giver is still enabled and manages the source space. An offer or a transfer out of a space is
+    /// valid only as long as that holds.
     async fn check_giver(&self, offer: &TransferRecord) -> Result<()> {
         let (giver, from) = (offer.giver, offer.from);
         if giver == from {
@@ -172,7 +175,8 @@ impl TransferService {
         }
     }
 
-    /// Returns whether links and members go along. In a space, only those who may share there bring them.
+    /// Returns whether links and members are transferred too. If the target is a space, they are only if the giver may
+    /// share there.
     async fn keeps_shares(&self, giver: UserId, to: &Principal) -> Result<bool> {
         let owner = to.user;
         let read = self.drive.metadata.read_system(move |view| {
@@ -194,7 +198,7 @@ impl TransferService {
         self.answer(who, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await
     }
 
-    /// Either side may cancel, until the source is sealed.
+    /// Cancels a transfer. Either side may do so until the source is sealed.
     pub async fn cancel(&self, who: &Principal, id: u64) -> Result<Transfer> {
         let mut attempts = 1;
         loop {
@@ -249,7 +253,7 @@ impl TransferService {
         self.drive.metadata.commit_system(SystemChange::Transfer(change)).await.map(drop)
     }
 
-    /// Returns those of the two owners that still exist.
+    /// Returns the users of the source and the target, as far as they still exist.
     async fn owners(&self, job: &TransferRecord) -> Result<BTreeMap<UserId, UserRecord>> {
         let users = [job.from, job.to];
         let owners = self.drive.metadata.read_system(move |view| {
@@ -279,7 +283,8 @@ impl TransferService {
         Ok(Transfer { record: job, from: name_of(from), to: name_of(to), copied })
     }
 
-    /// Returns `None` also if the target's group does not answer, so that the transfer can still be seen and cancelled.
+    /// Returns the totals of what has been copied. Returns `None` if the target's group does not answer, so that the
+    /// transfer can still be seen and cancelled.
     async fn copied(&self, to: UserRecord, copy: EntryId) -> Option<Totals> {
         let actor = actor_of(to);
         let found = self.drive.read_existing(&actor, move |view, tree| record::<CopyRecord>(view, &tree.copy(copy)));

@@ -1,7 +1,7 @@
-//! Whole folder: everything below a folder in one snapshot, to be read file by file after that.
-//! Owns: reading every file as it was in the snapshot, whatever happened to it since; how many folders are read at
-//! once.
-//! Does not own: the format in which the folder is sent (the drive API).
+//! Lists everything below a folder in one snapshot, so that it can then be read file by file. Every file is read as it
+//! was in the snapshot, whatever has happened to it since. This module also limits how many folders are read
+//! concurrently. The drive API defines the format in which the folder is sent.
+//!
 //! Invariant: a file that cannot be read as it was is an error. It is never omitted.
 
 use std::collections::{HashMap, HashSet};
@@ -31,24 +31,24 @@ use crate::objects::found::RESOLVE_ATTEMPTS_MAX;
 const MEMBERS_MAX: u64 = 100_000;
 /// Maximum length of all paths together, because names can be long.
 const PATH_BYTES_MAX: usize = 32 << 20;
-/// Charged while the members are listed: enough for `MEMBERS_MAX` with paths of usual length.
+/// The memory that is reserved while the members are listed: enough for `MEMBERS_MAX` with paths of usual length.
 const LISTING_BYTES: u64 = 24 << 20;
-/// What a member takes besides its path, here and in the directory of an archive.
+/// The memory that a member takes besides its path, here and in the directory of an archive.
 const MEMBER_BYTES: u64 = 200;
-/// Records that are read at once. They include the content of small files, so not all are read at once.
+/// The number of records per read. Records include the content of small files, so not all are read at once.
 const PAGE: usize = 1000;
-/// Folders that are read concurrently. Each needs some hundred KiB in addition to the names.
+/// The most folders that are read concurrently. Each needs some hundred KiB in addition to the names.
 const FOLDERS_MAX: usize = 64;
-/// Folders of one tree that are read concurrently, whoever reads them, so that one tree cannot use the whole limit.
+/// The most folders of one tree that are read concurrently, by anybody, so that one tree cannot use the whole limit.
 const FOLDERS_OF_TREE_MAX: usize = 16;
-/// Members of all folders that are read concurrently, some 100 MB of names.
+/// The most members of all folders that are being read, which is some 100 MB of names.
 const MEMBERS_OF_ALL_MAX: usize = 500_000;
 
 pub struct WholeFolder {
     pub entry: Entry,
     /// Members at any depth. A folder precedes its content.
     pub members: Vec<Member>,
-    /// Must be held while the folder is read.
+    /// The permit, which must be held while the folder is read.
     pub place: FolderPermit,
 }
 
@@ -93,7 +93,7 @@ impl Members {
         Ok(())
     }
 
-    /// Adds everything below a folder. `above` is put before each path.
+    /// Adds everything below a folder. `above` is prepended to each path.
     fn add_below(
         &mut self,
         view: &dyn MetadataView,
@@ -140,8 +140,9 @@ fn outermost(mut paths: Vec<TreePath>) -> Vec<TreePath> {
 }
 
 impl DriveService {
-    /// `only` chooses entries by their paths below the folder. If it is empty, everything is taken. Returns
-    /// `TooManyEntries` if that is too much, or `TooManyArchives` if too many other folders are being read.
+    /// Lists a folder for download. `only` selects entries by their paths below the folder; if it is empty, everything
+    /// is listed. Fails with `TooManyEntries` if the listing is too large, or with `TooManyArchives` if too many other
+    /// folders are being read.
     pub async fn whole_folder(&self, actor: &Actor, at: At, only: Vec<TreePath>) -> Result<WholeFolder> {
         let mut place = self.places.take(actor.principal.owner_key())?;
         ticket::buffer_listing(LISTING_BYTES).await?;

@@ -1,6 +1,7 @@
-//! Tells admins when an alarm is raised, and when it is over.
-//! Owns: comparing what fires with what was announced. Does not own: the alarms, and which host compares (node).
-//! Invariant: an alarm of a host that does not answer is not over.
+//! Notifies admins when an alarm is raised and when it is resolved, by comparing the firing alarms with those that were
+//! announced. The `node` crate defines the alarms and decides which host compares them.
+//!
+//! Invariant: an alarm of a host that does not answer is not resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,12 +17,12 @@ use tokio::time::timeout;
 use crate::mail::{FILE_CHARS_MAX, MailService, TEXT_CHARS_MAX, commit};
 use crate::{Result, fresh};
 
-/// The others follow at the next look.
+/// The most changes that one check announces. The rest follow at the next check.
 const CHANGES_PER_LOOK: usize = 50;
-/// A disk may hang.
+/// The timeout for reading the announced alarms, because a disk may hang.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A host, and a name that is the same for as long as the alarm fires.
+/// An alarm's identity: a host, and a name that stays the same for as long as the alarm fires.
 type Alarm = (u64, String);
 
 /// The alarms of all hosts at one time.
@@ -43,22 +44,24 @@ impl Sighting {
 
 pub struct AlarmWatch {
     delay: Duration,
-    /// Since when each alarm differs from what was announced.
+    /// For each alarm whose state differs from what was announced, the time since when it differs.
     differing: BTreeMap<Alarm, Instant>,
-    /// Mailed past the outbox, and not on record yet.
+    /// The alarms that were mailed directly, bypassing the outbox, and are not recorded yet.
     told: BTreeSet<Alarm>,
-    /// The alarms on record and who gets them, as last read: a disk that has failed cannot say whom to tell of it.
+    /// The recorded alarms, as last read. They and their recipients (`admins`) are cached, because they cannot be read
+    /// from a disk that has failed.
     recorded: Vec<Alarm>,
     admins: Vec<Recipient>,
 }
 
 impl AlarmWatch {
-    /// A change is announced when it has lasted for `delay`.
+    /// Creates a watch that announces a change once it has lasted for `delay`.
     pub fn new(delay: Duration) -> Self {
         Self { delay, differing: BTreeMap::new(), told: BTreeSet::new(), recorded: Vec::new(), admins: Vec::new() }
     }
 
-    /// `seen` is `None` while another host watches.
+    /// Compares the firing alarms with the announced ones, and announces lasting changes. `seen` is `None` while
+    /// another host does this.
     pub async fn look(&mut self, mail: &MailService, seen: Option<Sighting>, disk_works: bool) -> Result<()> {
         self.record_told(mail).await;
         if disk_works {
@@ -88,14 +91,14 @@ impl AlarmWatch {
             return Ok(());
         }
         let stored = commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await;
-        // The worst alarms are those during which nothing can be stored.
+        // The worst alarms are those during which nothing can be stored, so mail them directly.
         if stored.is_err() && !notes.is_empty() && tell_at_once(mail, &self.admins, &notes).await {
             self.told.extend(raised);
         }
         stored
     }
 
-    /// Keeps what it knows if the read fails.
+    /// Reads the recorded alarms and their recipients. If the read fails, the cached values stay.
     async fn read(&mut self, mail: &MailService) {
         let read = mail
             .metadata
@@ -106,7 +109,7 @@ impl AlarmWatch {
         }
     }
 
-    /// Puts the alarms on record, so that their end is announced.
+    /// Records the alarms that were mailed directly, so that their end is announced.
     async fn record_told(&mut self, mail: &MailService) {
         let mut news = Vec::new();
         for (host, name) in self.told.clone() {
@@ -129,8 +132,8 @@ impl AlarmWatch {
     }
 }
 
-/// Mails the admins past the outbox. Returns whether one of them was told: until then it is tried again, and no longer,
-/// because that one would get the mail at each look.
+/// Mails the admins directly, bypassing the outbox. Returns whether at least one mail was sent. The caller retries only
+/// until then, because otherwise that admin would get the mail at each check.
 async fn tell_at_once(mail: &MailService, admins: &[Recipient], notes: &[Note]) -> bool {
     let Some(smtp) = &mail.options.smtp else { return false };
     let mut is_told = false;

@@ -1,7 +1,7 @@
-//! Secret links: invitations, forgotten passwords and new addresses.
-//! Owns: their tokens, which are base64url of 32 random bytes and the user's name. Does not own: how long a link is
-//! valid (`apply`).
-//! Invariant: a link signs nobody in. Who asks for a forgotten password learns nothing about the user.
+//! Secret links for invitations, forgotten passwords and new addresses. A link's token is the base64url of 32 random
+//! bytes and the user's name. `apply` decides how long a link is valid.
+//!
+//! Invariants: a link signs nobody in. A request for a forgotten password reveals nothing about the user.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -70,8 +70,8 @@ fn of_refusal(error: Error) -> AccountError {
 }
 
 impl MailService {
-    /// Returns the user's name and, without a server, the link to pass on. That is only a path if `mail.web_origin` is
-    /// not set either.
+    /// Invites a user. Returns the user's name and, if there is no mail server, the link to pass on. That link is only
+    /// a path if `mail.web_origin` is not set either.
     pub async fn invite(&self, invitation: Invitation) -> crate::Result<(String, Option<Secret>)> {
         let Invitation { user: NewUser { name, admin, quota_bytes }, address, language } = invitation;
         let typed = name.clone();
@@ -94,7 +94,8 @@ impl MailService {
         Ok((name, passed_on))
     }
 
-    /// Returns before it has looked for the user, so that neither the answer nor its time tells whether there is one.
+    /// Mails a link for setting a new password. It returns before looking up the user, so that neither the response nor
+    /// its timing reveals whether the user exists.
     pub fn forgot_password(&self, name: String, from: IpAddr) -> Result<()> {
         if !self.has_server() {
             return Err(AccountError::Invalid(NO_SERVER));
@@ -131,9 +132,9 @@ impl MailService {
         commit(&self.metadata, MailChange::SendMailLink { user, kind, address, sign_ins, token, sealed }).await
     }
 
-    /// Mails a link to the new address, or removes the present one. Where an address leads to a new password, this
-    /// needs the password and a second factor, if there is one: otherwise a stolen session would be enough to take the
-    /// account.
+    /// Mails a confirmation link to the new address, or removes the current address. If the address can be used to
+    /// reset the password, this needs the password and the second factor, if any. Otherwise a stolen session would be
+    /// enough to take over the account.
     pub async fn change_own_address(
         &self,
         caller: &Caller,
@@ -162,7 +163,7 @@ impl MailService {
         self.mail_link(&own, MailKind::Address, address.text()).await.map_err(of_refusal)
     }
 
-    /// Does not use the link up, because mail scanners open links, too.
+    /// Validates a link without using it up, because mail scanners open links too.
     pub async fn open_link(&self, token: &Secret, from: IpAddr) -> Result<OpenedMailLink> {
         let (name, token) = (name_in(token.expose()).unwrap_or_default(), hash(token.expose()));
         let now = self.metadata.latest_time();
@@ -178,7 +179,7 @@ impl MailService {
         }
     }
 
-    /// Sets the password, or confirms the address, for which `password` is not needed.
+    /// Uses a link to set the password or to confirm the address. `password` is not needed for an address.
     pub async fn use_link(&self, token: &Secret, password: Secret, from: IpAddr) -> Result<()> {
         let OpenedMailLink { kind, name, user, address } = self.open_link(token, from).await?;
         access::add_detail("address", address);

@@ -1,5 +1,6 @@
-//! Sends the outbox, on the node that leads the system group, and tells operators how that goes.
-//! Invariant: a mail leaves the outbox only after the server has answered for it, so a crash may send it twice.
+//! Sends the mail in the outbox, on the node that leads the system group, and reports the status to operators.
+//!
+//! Invariant: a mail leaves the outbox only after the mail server has responded to it, so a crash may send it twice.
 
 use std::time::Duration;
 
@@ -20,14 +21,14 @@ use tokio_util::sync::CancellationToken;
 use crate::mail::{MailService, commit};
 use crate::{Result, fresh};
 
-/// Time between two looks at the outbox. It doubles while nothing can be sent.
+/// The shortest time between two polls of the outbox. It doubles while nothing can be sent.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const MAILS_PER_LOOK: usize = 100;
-/// Less than clients of the admin API wait.
+/// The timeout for a test mail, which is shorter than that of the admin API's clients.
 const TEST_TIME_MAX: Duration = Duration::from_secs(25);
 
-/// All are 0 on a node that does not send.
+/// The gauges of the outbox. All are 0 on a node that does not send.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MailGauges {
     pub waiting: u64,
@@ -45,7 +46,7 @@ pub struct MailStatus {
     pub state: MailStateRecord,
 }
 
-/// A mail, with its user and address unless it is obsolete.
+/// A queued mail, with its recipient and address unless the mail is obsolete.
 type Addressed = (QueuedMailRecord, Option<(Recipient, String)>);
 
 impl MailService {
@@ -67,7 +68,7 @@ impl MailService {
         })
     }
 
-    /// Sends a mail from this node at once, past the outbox. The error says why it was not taken.
+    /// Sends a test mail from this node at once, bypassing the outbox. The error says why it was not accepted.
     pub async fn send_test(&self, to: &MailAddress) -> Result<(), String> {
         let smtp = self.options.smtp.as_ref().ok_or("there is no mail server: set `mail.server`")?;
         let reader = Reader { user: "", language: MailLanguage::English, origin: &self.options.origin };
@@ -99,7 +100,7 @@ impl MailService {
         }
     }
 
-    /// Sends what is due. Returns false if the server takes no mail.
+    /// Sends the mail that is due. Returns false if the mail server accepts no mail.
     async fn look(&self, smtp: &Smtp, cluster: &MetadataClient, unsettled: &mut Option<MailChange>) -> Result<bool> {
         self.settle(unsettled).await?;
         if !cluster.leads_system() {
@@ -151,7 +152,8 @@ impl MailService {
         Ok(true)
     }
 
-    /// Nothing is sent until the last result is stored: on a full disk, the same mail would go out again and again.
+    /// Commits the pending result of the last mail. Nothing else is sent until it is stored, because on a full disk the
+    /// same mail would otherwise go out again and again.
     async fn settle(&self, unsettled: &mut Option<MailChange>) -> Result<()> {
         if let Some(change) = unsettled.clone() {
             commit(&self.metadata, change).await?;
@@ -183,7 +185,8 @@ impl MailService {
     }
 }
 
-/// Whether the user gets the mail is decided again, because it may have waited for days.
+/// Reads a queued mail and its recipient. Whether the user gets the mail is decided again, because it may have waited
+/// for days.
 fn addressed(view: &dyn MetadataView, to: UserId, kind: MailKind) -> onggi_cluster::Result<Option<Addressed>> {
     let Some(mail) = query::queued_mail(view, to, kind)? else { return Ok(None) };
     let Some(recipient) = query::recipient(view, to)? else { return Ok(Some((mail, None))) };

@@ -1,5 +1,5 @@
-//! Body of an upload, as a front end passes it on, and what the client claims about it.
-//! Does not own: the framing on the wire, which each front end decodes.
+//! The body of an upload, as an API passes it to the services, and the client's claims about it. Each API decodes its
+//! own framing on the wire.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,9 +43,9 @@ pub enum ChecksumClaim {
     #[default]
     None,
     Value(Checksum),
-    /// The value comes after the bytes.
+    /// The checksum follows the data, in a trailer.
     Trailer(ChecksumAlgorithm),
-    /// No value is known, as in a copy: it is only computed.
+    /// Only the algorithm is known, as in a copy. The checksum is computed but not verified.
     Algorithm(ChecksumAlgorithm),
 }
 
@@ -59,12 +59,12 @@ impl ChecksumClaim {
     }
 }
 
-// Hashes a body while it streams in.
-// Owns: which thread hashes. A small body is hashed in place, a large one in batches on a blocking thread, so that
-// hashing overlaps with receiving and with writing to disk. No thread waits for a slow client.
-// Invariant: at most one batch is being hashed, one waits and one is being filled, so memory is bounded.
+// Hashes a body while it streams in. A small body is hashed in place, and a large one in batches on a blocking thread,
+// so that hashing overlaps with receiving and with writing to disk. No thread waits for a slow client. Invariant: at
+// most one batch is being hashed, one waits and one is being filled, so memory is bounded.
 
-/// SHA-256 needs about 0.3 ms for a batch, several times the cost of handing it to another thread.
+/// The size of a batch. SHA-256 needs about 0.3 ms for it, which is several times the cost of handing it to another
+/// thread.
 const BATCH_BYTES: usize = 512 * 1024;
 
 /// One batch waits while another is hashed, so that the hashing thread can continue with it. If batches were handed
@@ -110,7 +110,7 @@ struct Shared<H> {
 }
 
 struct Work<H> {
-    /// `None` while a thread has it.
+    /// The hash state. It is `None` while a thread is hashing.
     hash: Option<Box<H>>,
     waiting: VecDeque<Vec<Bytes>>,
 }
@@ -122,7 +122,7 @@ impl<H: RunningHash> BodyHash<H> {
         Self { shared: Arc::new(shared), job: None, batch: Vec::new(), batch_bytes: 0 }
     }
 
-    /// Waits only while a whole batch is ready and two others are not hashed yet.
+    /// Adds a piece. It waits only if a whole batch is ready and two others are not hashed yet.
     pub async fn update(&mut self, piece: Bytes) -> Result<()> {
         self.batch_bytes += piece.len();
         self.batch.push(piece);
@@ -162,16 +162,17 @@ impl<H: RunningHash> BodyHash<H> {
 }
 
 impl<H: RunningHash> Shared<H> {
-    /// Returns the hash if no thread is hashing this body. The caller must start one then.
+    /// Queues a batch. If no thread is hashing this body, returns the hash state, and the caller must start a thread
+    /// with it.
     fn enqueue(&self, batch: Vec<Bytes>) -> Option<Box<H>> {
         let mut work = self.work.lock();
         work.waiting.push_back(batch);
         work.hash.take()
     }
 
-    /// Hashes the waiting batches, and leaves the hash for the next thread. Blocks.
+    /// Hashes the waiting batches, and then puts the hash state back for the next thread. This function blocks.
     fn hash_all(&self, mut hash: Box<H>) {
-        // A panic must not leave `update` waiting for room.
+        // A panic must not leave `update` waiting for a permit.
         let _guard = CloseOnPanic(&self.room);
         loop {
             let batch = {
@@ -209,7 +210,8 @@ struct ObjectHash {
 enum RunningChecksum {
     /// The checksum is the MD5 itself.
     Md5,
-    /// Fast enough for the task of the connection, where the bytes are still in the cache of the processor.
+    /// A checksum that is fast enough to run in the connection's task, where the bytes are still in the processor's
+    /// cache.
     InPlace(Box<ChecksumHasher>),
     Apart(BodyHash<ChecksumHasher>),
 }
@@ -263,7 +265,8 @@ pub(crate) struct TakenBody {
 /// The checksum that S3 stores if the client sends none.
 const CHECKSUM_DEFAULT: ChecksumAlgorithm = ChecksumAlgorithm::Crc64Nvme;
 
-/// Computes the checksum that the client claims, or else the `bound` one, or else the default.
+/// Receives a body into `writer`, and verifies the client's claims. The checksum uses the algorithm that the client
+/// claims, or else `bound`, or else the default.
 pub(crate) async fn take(
     mut body: Body,
     mut writer: BlobWriter,

@@ -1,5 +1,5 @@
-//! Common view of the keys of a bucket, whether it has objects or is the bucket of a drive.
-//! Owns: which of the two is read. In a drive's bucket, a key is a path, and a key that ends with a slash is a folder.
+//! A common view of a bucket's keys, whether it holds objects or is the bucket of a drive. In a drive's bucket, a key
+//! is a path, and a key that ends with a slash is a folder.
 
 use onggi_cluster::id::{BucketId, OwnerKey, VersionId};
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
@@ -48,7 +48,8 @@ pub(crate) fn tree_of(owner: OwnerKey, bucket: &BucketRecord) -> TreeSpace {
     TreeSpace(BucketSpace::new(owner, bucket.id))
 }
 
-/// For an id from a record that has no alias. `None`: the version has none, or is gone.
+/// Looks up the alias of a version, for records that store only its id. Returns `None` if the version has no alias or
+/// no longer exists.
 pub(crate) fn alias_of(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -60,7 +61,7 @@ pub(crate) fn alias_of(
     Ok(found.and_then(|(record, _)| record.options.alias()))
 }
 
-/// The selected version of a key, and whether it is the latest.
+/// Returns the selected version of a key, and whether it is the latest.
 pub(crate) fn version(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -85,7 +86,7 @@ pub(crate) fn version(
     }
 }
 
-/// S3 clients write and read folders as empty objects.
+/// Returns the version record of a folder, which S3 clients write and read as an empty object.
 fn folder_version(created_ms: u64) -> VersionRecord {
     let object = ObjectRecord {
         bytes: 0,

@@ -1,5 +1,4 @@
-//! Copies of objects.
-//! Owns: when a copy shares the bytes of its source, and how it is encrypted.
+//! Copies objects. This module decides when a copy shares the bytes of its source, and how the copy is encrypted.
 
 use futures::StreamExt;
 use onggi_cluster::metadata::acl::Acl;
@@ -26,18 +25,18 @@ use crate::{FoundObject, ObjectKey, ObjectTarget, Principal, fresh};
 #[derive(Clone, Debug, Default)]
 pub struct CopyOptions {
     pub headers: Option<ObjectHeaders>,
-    /// Never copied from the source.
+    /// The website redirect, which is never copied from the source.
     pub redirect: Option<String>,
     pub tags: Option<Pairs>,
     pub condition: WriteCondition,
-    /// Computed from the bytes if the source does not have it.
+    /// The checksum algorithm. The checksum is computed from the bytes if the source does not have it.
     pub checksum: Option<ChecksumAlgorithm>,
-    /// Never copied from the source; the same for the ACL.
+    /// The lock. Like the ACL, it is never copied from the source.
     pub lock: ObjectLock,
     pub acl: Option<Acl>,
-    /// An encrypted source stays encrypted in any case.
+    /// The requested encryption. The copy of an encrypted source is encrypted in any case.
     pub encryption: Encryption,
-    /// Never copied from the source.
+    /// The storage class, which is never copied from the source.
     pub storage_class: StorageClass,
 }
 
@@ -61,7 +60,7 @@ impl ObjectService {
         let keeps_key = source.is_of(principal) && !is_drive;
         let may_share = admitted.owner == source.owner && !is_drive;
         let asked = std::mem::take(&mut options.encryption).in_bucket(&admitted.bucket);
-        // Without the client's key, as when the page restores a version, the bytes can only be shared as they are.
+        // Without the client's key, as when the web page restores a version, the bytes can only be shared as they are.
         let customer_key = source.customer_key_check.filter(|_| source.customer_key.is_none());
         let (encryption, shares) = match customer_key {
             Some(_) => (Encryption::Cluster, may_share),
@@ -70,7 +69,7 @@ impl ObjectService {
                 (encryption, may_share && is_alike)
             }
         };
-        // This is how a body gets away from a master key that was replaced.
+        // Copying an object onto itself re-encrypts it, which is how it moves off a master key that was replaced.
         let is_renewed = encryption == Encryption::Cluster
             && customer_key.is_none()
             && (admitted.bucket.id, &target.key) == (source.bucket.id, &source.key)
@@ -114,7 +113,8 @@ impl ObjectService {
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
 
-    /// Returns the encryption of a copy, and whether the bytes of its source fit it. `keeps_key`: a named key may be kept.
+    /// Returns the encryption of a copy, and whether the source's bytes can be shared under it. `keeps_key` says
+    /// whether the source's named key may be kept.
     fn encryption_of_copy(&self, source: &FoundObject, asked: Encryption, keeps_key: bool) -> (Encryption, bool) {
         let old = source.encryption();
         let new = match (asked, &old) {
@@ -127,8 +127,8 @@ impl ObjectService {
         (new, is_alike)
     }
 
-    /// Copies the data of an object. This is required between two owner keys, between a drive and a bucket of objects, and
-    /// between two drives, because they have no records in common, and if they are encrypted in different ways.
+    /// Copies the data of an object. This is required if source and target have no records in common (two owner keys, a
+    /// drive and a bucket of objects, or two drives), or if they are encrypted in different ways.
     async fn copy_bytes(
         &self,
         principal: &Principal,

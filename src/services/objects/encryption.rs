@@ -1,7 +1,7 @@
-//! Encryption of objects: with the key of the cluster, under a named key, or with one that the client sends each time and
-//! that is stored nowhere (docs/s3/encryption.md).
-//! Owns: which of them a new object gets, which buckets take it, and the named keys of operators.
-//! Does not own: the cryptography (the cluster's `data` and `key_ring`), who may use a named key (each API).
+//! Encryption of objects: with the cluster's key, under a named key, or with a key that the client sends with each
+//! request and that is stored nowhere (docs/s3/encryption.md). This module decides which encryption a new object gets
+//! and which buckets accept it, and manages the operators' named keys. The cryptography is in the cluster's `data` and
+//! `key_ring`, and each API decides who may use a named key.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -29,7 +29,7 @@ use crate::objects::bucket_view;
 /// How an object is encrypted, or how a request wants it to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Encryption {
-    /// In a request: as the bucket or the node says.
+    /// No encryption. In a request, it means the default of the bucket or the node.
     #[default]
     None,
     Cluster,
@@ -38,7 +38,8 @@ pub enum Encryption {
 }
 
 impl Encryption {
-    /// `is_encrypted`: whether the stored bytes are. `sent` is the right key of the client, if one is needed.
+    /// Returns the encryption of stored data. `is_encrypted` says whether the stored bytes are encrypted. `sent` is the
+    /// client's verified key, if one is needed.
     pub(crate) fn of_stored(is_encrypted: bool, sealed: Option<&SealedKey>, sent: Option<&CustomerKey>) -> Self {
         match (sealed, sent) {
             (Some(sealed), _) => Self::Named(KeyChoice::of(sealed)),
@@ -48,12 +49,12 @@ impl Encryption {
         }
     }
 
-    /// Says nothing of a key of the client.
+    /// Returns the encryption of an upload. A customer key is not reported.
     pub fn of_upload(upload: &UploadRecord) -> Self {
         Self::of_stored(upload.is_encrypted, upload.options.sealed_key.as_ref(), None)
     }
 
-    /// Returns what a request with this wish gets in a bucket.
+    /// Returns the encryption that this request gets in a bucket, after applying the bucket's default.
     pub(crate) fn in_bucket(self, bucket: &BucketRecord) -> Self {
         match (self, &bucket.encryption.default_key) {
             (Self::None, DefaultKey::Cluster) => Self::Cluster,
@@ -104,7 +105,7 @@ impl CustomerKey {
         self.key.check_with(salt)
     }
 
-    /// Returns whether the request contains the key that was sent when the object or upload was made.
+    /// Checks that the request contains the key that was sent when the object or upload was created.
     pub fn check(sent: Option<&Self>, stored: Option<&CustomerKeyCheck>) -> Result<(), CustomerKeyFault> {
         match (sent, stored) {
             (None, None) => Ok(()),
@@ -122,7 +123,7 @@ pub struct EncryptionService {
     pub(super) keys: KeyRing,
 }
 
-/// A bucket that gets a new object.
+/// The bucket that gets a new object, and its user.
 #[derive(Clone, Copy)]
 pub(crate) struct Place<'a> {
     pub user: UserId,
@@ -138,7 +139,8 @@ impl EncryptionService {
         self.keys.clone()
     }
 
-    /// Returns the key for the bytes of a new object, unless it is the cluster's, and notes it in the `options`.
+    /// Returns the data key for a new object, or `None` if it needs no key of its own, and records the key in
+    /// `options`.
     pub(crate) async fn begin(
         &self,
         encryption: &Encryption,
@@ -175,7 +177,8 @@ impl EncryptionService {
         Ok(())
     }
 
-    /// Returns the key for stored bytes, unless it is the cluster's. `sent` was checked.
+    /// Returns the data key for stored bytes, or `None` if they have no key of their own. `sent` must have been
+    /// checked.
     pub(crate) async fn open(&self, sealed: Option<&SealedKey>, sent: Option<&CustomerKey>) -> Result<Option<DataKey>> {
         match sealed {
             Some(sealed) => Ok(Some(Box::pin(self.keys.open(sealed)).await?)),
@@ -183,7 +186,8 @@ impl EncryptionService {
         }
     }
 
-    /// Drives have no place for a key. Replication reads objects without a request of the client.
+    /// Checks that the bucket accepts this encryption. Drives cannot store an object's own key. Buckets with
+    /// replication refuse customer keys, because replication reads objects without a request from the client.
     async fn require_place(&self, encryption: &Encryption, Place { user, bucket }: Place<'_>) -> Result<()> {
         if matches!(encryption, Encryption::None | Encryption::Cluster) {
             return Ok(());
@@ -223,7 +227,8 @@ impl EncryptionService {
         key.ok_or(Error::Refused(Refusal::NoSuchNamedKey))
     }
 
-    /// `user`: the only one whose buckets may use it. `outside`: the key of the outside service that wraps it.
+    /// Creates a named key. If `user` is set, only that user's buckets may use it. `outside` is the key in the external
+    /// key service that wraps it.
     pub async fn create_key(&self, name: &str, user: Option<UserId>, outside: Option<String>) -> Result<()> {
         self.change_key(name, self.keys.creation(name, user, outside).await?).await
     }

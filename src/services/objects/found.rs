@@ -1,4 +1,4 @@
-//! Found object: a version of a key that was resolved, and its bytes once they are opened.
+//! A resolved version of a key (`FoundObject`), and the reader for its bytes.
 
 use std::ops::Range;
 
@@ -25,8 +25,9 @@ use crate::name::ObjectKey;
 use crate::objects::body::{Body, BodyClaims, BodyPiece};
 use crate::objects::encryption::{CustomerKey, CustomerKeyFault, Encryption};
 
-/// How often an object may be replaced between being found and being opened or copied (`Error::Vanished`). After that,
-/// the caller is asked to try again. Each time, another write succeeded.
+/// The most attempts to resolve an object that is replaced between being found and being opened or copied
+/// (`Error::Vanished`). After that, the caller is asked to try again. Each failed attempt means that another write
+/// succeeded.
 pub const RESOLVE_ATTEMPTS_MAX: usize = 8;
 
 /// An object that a principal may read.
@@ -42,7 +43,7 @@ pub struct FoundObject {
     pub modified_ms: u64,
     pub replication: ReplicationState,
     pub lock: ObjectLock,
-    /// `None`: private, and of the owner of the bucket.
+    /// `None` means that the object is private and belongs to the bucket's owner.
     pub acl: Option<Acl>,
     /// Only set if the latest version was requested.
     pub expiry: Option<Expiry>,
@@ -50,7 +51,7 @@ pub struct FoundObject {
     pub(crate) is_encrypted: bool,
     pub(crate) sealed_key: Option<SealedKey>,
     pub customer_key_check: Option<CustomerKeyCheck>,
-    /// The client's key, once `unlock` has found it to be right.
+    /// The client's key, once `unlock` has verified it.
     pub(crate) customer_key: Option<CustomerKey>,
     pub storage_class: StorageClass,
     pub object: ObjectRecord,
@@ -69,19 +70,20 @@ impl FoundObject {
         self.alias.map_or(VersionSelector::Id(self.version), VersionSelector::Alias)
     }
 
-    /// Returns whether it is in a bucket of this user.
+    /// Returns whether the object is in a bucket of this user.
     pub fn is_of(&self, principal: &Principal) -> bool {
         self.owner == principal.user.key_of(self.bucket.id)
     }
 
-    /// Required before the bytes are read, and before anything is told about them.
+    /// Verifies the client's encryption key. This is required before the bytes are read, and before anything about them
+    /// is revealed.
     pub fn unlock(&mut self, sent: Option<CustomerKey>) -> Result<(), CustomerKeyFault> {
         CustomerKey::check(sent.as_ref(), self.customer_key_check.as_ref())?;
         self.customer_key = sent;
         Ok(())
     }
 
-    /// Call `unlock` first.
+    /// Returns the object's encryption. Call `unlock` first.
     pub fn encryption(&self) -> Encryption {
         Encryption::of_stored(self.is_encrypted, self.sealed_key.as_ref(), self.customer_key.as_ref())
     }
@@ -143,9 +145,8 @@ impl ObjectBytes {
     }
 }
 
-// Object reader: reads a range of an object as one stream of verified bytes, however its content is stored.
-// Owns: which part has which offset.
-// Does not own: chunks, read-ahead, verification (cluster's data client).
+// Object reader: reads a range of an object as one stream of verified bytes, however its content is stored. It maps
+// offsets to parts. The cluster's data client handles chunks, read-ahead and verification.
 
 /// Content that a record refers to, and the manifest that was read with it.
 #[derive(Clone, Debug)]
@@ -168,8 +169,8 @@ impl ContentReader {
         Self { metadata, data }
     }
 
-    /// Reads the first piece before it returns, so that errors are known before response headers are sent. Returns
-    /// `Vanished` if the content was replaced since its record was read.
+    /// Reads a range. The first piece is read before the function returns, so that errors are known before response
+    /// headers are sent. Fails with `Vanished` if the content was replaced since its record was read.
     pub async fn read(&self, stored: &StoredContent, range: Range<u64>) -> Result<ObjectBytes> {
         self.read_with(None, stored, range).await
     }

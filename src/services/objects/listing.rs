@@ -1,5 +1,5 @@
-//! Listing service: pages of keys, versions and uploads. Each page is a consistent snapshot of the bucket.
-//! Owns: who may list. Does not own: the order, common prefixes, where a page ends (cluster's queries).
+//! The listing service returns pages of keys, versions and uploads, each a consistent snapshot of the bucket. It checks
+//! who may list. The cluster's queries decide the order, the common prefixes, and where a page ends.
 
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::command::VersionSelector;
@@ -53,7 +53,7 @@ impl ListingService {
                         let null = bucket_view::version(view, owner, bucket, key, VersionSelector::Null)?;
                         null.map(|(record, _)| record.version)
                     }
-                    // The place of an alias that was deleted is unknown. Rather repeat versions than skip some.
+                    // The position of a deleted alias is unknown. It is better to repeat versions than to skip some.
                     Some((key, alias @ VersionSelector::Alias(_))) => {
                         let found = bucket_view::version(view, owner, bucket, key, *alias)?;
                         Some(found.map_or(VersionId([0xff; 16]), |(record, _)| record.version))

@@ -1,5 +1,5 @@
-//! Object Lock service: protects versions from deletion (docs/s3/lifecycle.md).
-//! Owns: resolving the version. Does not own: how a lock may change, and its effect (cluster's `apply`).
+//! The Object Lock service protects versions from deletion (docs/s3/lifecycle.md). It resolves the version; the
+//! cluster's `apply` decides how a lock may change, and enforces it.
 
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::{ObjectLock, Retention};
@@ -34,7 +34,7 @@ impl ObjectLockService {
         Ok(self.find(principal, target, version).await?.lock)
     }
 
-    /// `None` removes the retention.
+    /// Sets the retention of a version. `None` removes it.
     pub async fn set_retention(
         &self,
         principal: &Principal,

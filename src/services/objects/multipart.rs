@@ -1,6 +1,5 @@
-//! Multipart service: uploads in parts.
-//! Owns: what is checked before the data of a part is accepted.
-//! Does not own: when an upload is complete, and the object that it becomes (cluster's `apply`).
+//! The multipart service handles uploads in parts, and makes the checks before a part's data is accepted. The cluster's
+//! `apply` decides when an upload is complete, and creates the object.
 
 use std::ops::Range;
 
@@ -58,9 +57,9 @@ pub struct CreateOptions {
     pub lock: ObjectLock,
     /// The user who began the upload, if it is not the principal.
     pub initiator: Option<UserId>,
-    /// ACL of the object. `None`: private, and of the owner of the bucket.
+    /// The object's ACL. `None` means that it is private and belongs to the bucket's owner.
     pub acl: Option<Acl>,
-    /// A key of the client must come with each part, too.
+    /// The encryption. A customer key must also be sent with each part.
     pub encryption: Encryption,
     pub storage_class: StorageClass,
     /// Set if the object is imported. It then has no lock.
@@ -76,8 +75,8 @@ pub struct Begun {
 
 pub struct StoredPart {
     pub md5: [u8; 16],
-    /// `None` if the client did not request one. The part still has the default one of S3, from which that of the
-    /// object is computed.
+    /// The part's checksum, or `None` if the client did not request one. The part is still stored with S3's default
+    /// checksum, from which the object's checksum is computed.
     pub checksum: Option<Checksum>,
     pub modified_ms: u64,
     pub encryption: Encryption,
@@ -85,7 +84,7 @@ pub struct StoredPart {
 
 #[derive(Clone, Debug)]
 pub struct CompleteOptions {
-    /// Not needed, but if the client sends it, it must be that of the parts.
+    /// The customer key is optional here, but if the client sends one, it must be the key of the parts.
     pub customer_key: Option<CustomerKey>,
     pub parts: Vec<PartReference>,
     pub checksum: Option<Checksum>,
@@ -189,7 +188,7 @@ impl MultipartService {
         }
     }
 
-    /// Does not poll `body` before it has found the upload and authorized the principal.
+    /// Stores a part. It does not poll `body` before it has found the upload and authorized the principal.
     pub async fn put_part(
         &self,
         principal: &Principal,
@@ -299,7 +298,8 @@ impl MultipartService {
         Ok(Written { object, expiry, encryption, alias: upload.options.alias() })
     }
 
-    /// Takes what the first response had from the upload out of its version, unless that is gone, too.
+    /// Builds the response to a repeated completion. The first response took its fields from the upload record; this
+    /// one takes them from the version, unless that is gone too.
     async fn repeated_completion(
         &self,
         principal: &Principal,
@@ -325,13 +325,13 @@ impl MultipartService {
         if let Some(sealed_key) = &found.sealed_key {
             self.encryption.keys.claim(sealed_key).await?;
         }
-        // A completion says nothing of a key of the client.
+        // The response to a completion does not report a customer key.
         let encryption = if found.customer_key_check.is_some() { Encryption::None } else { found.encryption() };
         let expiry = of_written(rules, target.key.as_str(), &found.object.tags)(&object);
         Ok(Written { object, expiry, encryption, alias: found.alias })
     }
 
-    /// With `initiated_s`, only aborts an upload that was begun at this time.
+    /// Aborts an upload. If `initiated_s` is set, the upload must have been begun at that time.
     pub async fn abort(&self, principal: &Principal, target: UploadTarget, initiated_s: Option<u64>) -> Result<()> {
         let open = self.open(principal, &target, None).await?;
         if initiated_s.is_some_and(|initiated_s| initiated_s != open.upload.initiated_ms / 1000) {
@@ -381,7 +381,8 @@ impl MultipartService {
         Ok(PartPage { upload, parts, is_truncated, expiry })
     }
 
-    /// `coming` is the number and the size of a new part, which is refused early if it exceeds the quota.
+    /// Finds an upload in progress. `coming` is the number and the size of a new part, which is refused early if it
+    /// exceeds the quota.
     async fn open(
         &self,
         principal: &Principal,

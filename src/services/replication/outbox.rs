@@ -1,6 +1,6 @@
-//! Outbox service: reports which changes of buckets and drives are not at their destinations yet, and sends them again.
-//! Owns: what "behind" means for a destination. Does not own: rules (`replication`), sending (cluster's
-//! `region`).
+//! The outbox service reports which changes of buckets and drives have not reached their destinations yet, and queues
+//! them again. It defines how far a destination lags. `replication` manages the rules, and the cluster's `region` does
+//! the sending.
 
 use std::collections::HashSet;
 
@@ -23,7 +23,8 @@ use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
 use crate::objects::bucket_view;
 
-/// Dead letters that are shown for a destination, and that one command sends again.
+/// The most dead letters that are shown for a destination. `LETTERS_AT_ONCE` is the number that one command queues
+/// again.
 const LETTERS_SHOWN_MAX: usize = 100;
 const LETTERS_AT_ONCE: u32 = 1_000;
 
@@ -86,7 +87,7 @@ impl OutboxService {
         self.metadata.read_owner(owner, move |view| statuses(view, user, bucket, &name)).await
     }
 
-    /// Returns the drives that are kept in other regions, with the names of their users, and once for each region.
+    /// Returns the drives that are replicated to other regions, once for each region, with the names of their users.
     pub async fn drives(&self) -> Result<Vec<(String, DriveInRegion)>> {
         let (regions, users) = self.metadata.read_system(followed).await?;
         let mut drives = Vec::new();
@@ -123,7 +124,7 @@ impl OutboxService {
         Ok(destinations.len())
     }
 
-    /// Returns what is to be compared for a bucket and one of its destinations.
+    /// Returns the bucket and the destination to compare with each other.
     pub async fn compared(&self, name: &BucketName, destination: &Destination) -> Result<Compared> {
         let replicated = self.replicated(name, Some(&destination.region)).await?;
         let named = replicated.destinations.into_iter().find(|known| known.destination == *destination);

@@ -1,5 +1,5 @@
-//! Region service: the other clusters on record, and how they are added.
-//! Does not own: connections to them (`region_api`), what is sent to them (the sender of versions).
+//! The region service manages the records of other clusters, and how they are added. `region_api` handles the
+//! connections to them, and the sender of versions decides what is sent.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct Regions {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegionAccounts {
     pub record: RegionAccountsRecord,
-    /// Whether the region was told of every change.
+    /// Whether the region has received every change.
     pub is_in_step: bool,
 }
 

@@ -12,8 +12,8 @@ use crate::env::OpenMode;
 use crate::error::{Context, Error, ErrorKind, Result};
 
 impl Store {
-    /// Takes the chunks of removed extents for missing. Their handles stay open, so they can be read until they are
-    /// repaired. Blocks.
+    /// Marks the chunks of extents whose files were removed as missing. The file handles stay open, so the chunks can
+    /// be read until they are repaired. Blocks.
     pub fn find_removed_extents(&self) -> Result<()> {
         let mut expected: BTreeSet<ExtentId> = self.open_extents().into_iter().collect();
         expected.extend(self.index.records().into_iter().map(|(extent, _)| extent));
@@ -27,7 +27,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the live chunks of a missing extent. An extent that the garbage collector has removed had none.
+    /// Records that an extent is missing, and returns the number of its live chunks. That is 0 for an extent that the
+    /// garbage collector removed.
     pub fn note_missing(&self, extent: ExtentId) -> u64 {
         let chunks = self.index.record(extent).map_or(0, |record| record.live_chunks);
         if chunks > 0 && !self.index.is_lost(extent) {

@@ -1,6 +1,6 @@
-//! Background work of the chunk store: garbage collection, scrubs, audits, and checkpoints of the index.
-//! Owns: when a step runs, and how fast. The steps themselves are in their own modules.
-//! Each kind of work handles its own errors, so that a scrub that fails does not stop the garbage collector.
+//! Background work of the chunk store: garbage collection, scrubs, audits, and checkpoints of the index. This module
+//! decides when each step runs and how fast; the steps are in their own modules. Each kind of work handles its own
+//! errors, so that a failing scrub does not stop the garbage collector.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ const CHECKPOINT_TICK: Duration = Duration::from_secs(5);
 /// After this time, the index is flushed even if little was appended.
 const CHECKPOINT_AGE_MAX: Duration = Duration::from_secs(300);
 
-/// A listing of the directory comes from the kernel's cache.
+/// How often the audit lists the extent directory. That is cheap, because the listing comes from the kernel's cache.
 const AUDIT_TICK: Duration = Duration::from_secs(5);
 
 /// Pause after a failed step.
@@ -33,34 +33,34 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 const GARBAGE_PAUSE: Duration = Duration::from_millis(100);
 const GARBAGE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Each round of holes flushes the index. It takes one part in this many of the time at most, so a slow disk has fewer.
+/// Hole punching takes at most 1/N of the time. Each round flushes the index, so a slow disk does fewer rounds.
 const PUNCH_PART: u32 = 5;
 
-/// The same for looks at all extents that find nothing to do.
+/// Scans of all extent records that find nothing to do take at most 1/N of the time.
 const LOOK_PART: u32 = 100;
 
-/// Dead frames get their holes after this time, however few they are.
+/// Holes are punched for dead frames after this time, however few there are.
 const PUNCH_AFTER: Duration = Duration::from_secs(30);
 
-/// Pause after a step that found no space. Others may free some at any time.
+/// Pause after a step that failed for lack of space. Space may be freed at any time.
 const RETRY_WHEN_FULL: Duration = Duration::from_secs(5);
 
-/// Compaction is so many times faster while it is behind.
+/// The factor by which compaction speeds up while it is behind.
 const CATCH_UP: u64 = 4;
 
 /// How often the scrubber checks whether a scrub is due.
 const SCRUB_TICK: Duration = Duration::from_secs(60);
 
-/// A scrub is so many times slower while repairs read from the disk: they are more urgent, and clients would wait for both.
-/// It does not stop, because moves can take weeks. The same holds while calls wait for a hard disk, of which a scrub at full
-/// rate can take half the time.
+/// The factor by which a scrub slows down while repairs read from the disk: repairs are more urgent, and clients would
+/// wait for both. The scrub does not stop, because moves can take weeks. It also slows down while calls wait for a hard
+/// disk, since a scrub at full rate can take half of such a disk's time.
 const SCRUB_SLOWDOWN: u64 = 8;
 
 #[derive(Clone)]
 pub struct Background {
     pub(super) store: Arc<Store>,
     pub(super) wake: Arc<Wake>,
-    /// Scrubbed with the extents.
+    /// The database, which is scrubbed together with the extents.
     pub(super) rocks: Rocks,
 }
 
@@ -69,7 +69,7 @@ pub struct Background {
 pub struct Wake {
     pub garbage: Notify,
     pub scrub: Notify,
-    /// Since the last step of a scrub.
+    /// Whether a repair has read from the disk since the last step of the scrub.
     pub was_read_by_repair: AtomicBool,
 }
 
@@ -246,7 +246,7 @@ impl RateLimit {
         Self { bytes_per_second, free_at: now }
     }
 
-    /// Applies to work that is charged from now on.
+    /// Sets the rate for work that is charged from now on.
     pub fn set_rate(&mut self, bytes_per_second: u64) {
         *self = Self::new(bytes_per_second, self.free_at);
     }
@@ -259,8 +259,8 @@ impl RateLimit {
         self.free_at
     }
 
-    /// Like `charge`, for work that waits until `latest` at most. Time that it does not wait is not charged, so that
-    /// later work does not have to wait for it, either.
+    /// Like `charge`, but the work waits no longer than until `latest`. The time that it does not wait is forgiven, so
+    /// that later work does not have to wait for it either.
     pub fn charge_until(&mut self, bytes: u64, now: Instant, latest: Instant) -> Instant {
         let before = self.free_at;
         let free_at = self.charge(bytes, now).min(latest.max(now));

@@ -1,6 +1,6 @@
-//! Extent: an open, append-only file, and how much of it is durable.
-//! Owns: which bytes are written, which are synced, and the frames in between.
-//! Does not own: the position of the next frame (`lane`), index entries (`index`).
+//! Extent: an open, append-only file. This module tracks which bytes are written, which are synced, and the frames in
+//! between. `lane` chooses the position of the next frame, and `index` keeps the index entries.
+//!
 //! Invariant: `synced` only grows after an fdatasync that began after the bytes were written, and after the frames
 //! before it were indexed. Nothing counts as synced once the disk is poisoned.
 
@@ -31,9 +31,9 @@ pub struct Extent {
     progress: Mutex<Progress>,
     synced: AtomicU64,
     last_sync_bytes: AtomicU64,
-    /// Only on a hard disk.
+    /// The write-back state that all extents of a hard disk share. `None` on other disks.
     runs: Option<Arc<Runs>>,
-    /// End of the last run.
+    /// The offset at which the last write-back run ended.
     written_back: AtomicU64,
     /// Held during an fdatasync and the commit that follows. Only one sync runs at a time, so that frames are committed
     /// in file order. Also held during a run, whose error a concurrent sync would not see.
@@ -47,11 +47,13 @@ struct Progress {
     frames: VecDeque<DurableFrame>,
 }
 
-/// A hard disk gets long bodies in runs, without a sync. That keeps it busy from a body's start, needs no commit of the
-/// file system's journal, and lets a sync of the log pass after each run.
+/// Write-back for hard disks: long bodies are written in large sequential runs, without a sync. That keeps the disk
+/// busy from the start of a body, needs no commit of the file system's journal, and lets a sync of the log proceed
+/// after each run.
 pub struct Runs {
     bytes: u64,
-    /// One run at a time on the whole disk, or the kernel would mix them, with a seek for each piece.
+    /// Allows one run at a time on the whole disk. Otherwise the kernel would interleave runs, with a seek for each
+    /// piece.
     turn: Mutex<()>,
 }
 
@@ -112,12 +114,12 @@ impl Extent {
         self.written_back.load(Ordering::Relaxed).max(self.synced())
     }
 
-    /// Returns whether the bytes before `end` that the disk lacks are enough for a run.
+    /// Returns whether the bytes before `end` that are only in the page cache are enough for a run.
     pub fn has_run_before(&self, end: u64) -> bool {
         self.runs.as_ref().is_some_and(|runs| self.handed_over() + runs.bytes <= end)
     }
 
-    /// Hands the runs before `end` to the disk.
+    /// Writes all complete runs before `end` from the page cache to the disk.
     pub fn write_back(&self, end: u64, poison: &Poison) -> Result<()> {
         let _turn = lock(&self.sync_turn);
         self.write_runs(end, poison)
@@ -126,7 +128,7 @@ impl Extent {
     fn write_runs(&self, end: u64, poison: &Poison) -> Result<()> {
         let Some(runs) = &self.runs else { return Ok(()) };
         while self.has_run_before(end) {
-            // Runs end at round offsets, so that no page is written twice.
+            // Runs end at aligned offsets, so that no page is written twice.
             let start = self.handed_over();
             let run_end = (start + 1).next_multiple_of(runs.bytes);
             let _turn = lock(&runs.turn);
@@ -173,10 +175,9 @@ impl Extent {
     }
 }
 
-// Frame scan: finds the frames of an extent in file order, and continues after damage.
-// Owns: finding frames. Recovery, the garbage collector and the scrubber decide what to do with them. After a damaged
-// header, it looks for the next intact one wherever a frame may begin. The checksum of a header covers its position, so
-// a payload that imitates a frame is not taken for one.
+// Frame scan: finds the frames of an extent in file order. Recovery, the garbage collector and the scrubber decide what
+// to do with them. After a damaged header, the scan looks for the next intact header at every offset where a frame may
+// begin. The checksum of a header covers its position, so a payload that imitates a frame is not mistaken for one.
 
 /// Bytes to read at a time while looking for a header.
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -208,7 +209,7 @@ impl FrameScan {
         self.position
     }
 
-    /// Returns the first position that could not be read. There may be a frame after all.
+    /// Returns the first position that could not be read. A frame may exist there although the scan did not find it.
     pub fn unreadable_from(&self) -> Option<u64> {
         self.unreadable_from
     }

@@ -25,10 +25,10 @@ use crate::id::ChunkId;
 /// Bytes to process between two syncs. Enough to be worth a sync, and few enough to keep the rate limit smooth.
 const STEP_BYTES_MAX: u64 = 8 << 20;
 
-/// An extent is not compacted for less than one part in this many of its live bytes, however full the disk is.
+/// An extent is not compacted to free less than 1/N of its live bytes, however full the disk is.
 const GAIN_PART_MIN: u64 = 100;
 
-/// An extent is compacted if no more than one part in this many is live, so that files of holes do not pile up.
+/// An extent is compacted if at most 1/N of it is live, so that sparse files do not pile up.
 const SPARSE_PART: u64 = 8;
 
 pub struct GarbageCollector {
@@ -36,9 +36,10 @@ pub struct GarbageCollector {
     work: Option<Work>,
     /// Extents with chunks that cannot be copied. They are tried again after a restart.
     damaged: BTreeSet<ExtentId>,
-    /// Dead frames get their holes now, however few they are. After a start, nobody has counted them.
+    /// Whether to punch holes for dead frames now, however few there are. Set at startup, when they have not been
+    /// counted.
     is_punching: bool,
-    /// In the last step.
+    /// Whether the last step punched holes.
     has_punched: bool,
 }
 
@@ -48,13 +49,13 @@ struct Work {
     start: u64,
     scan: FrameScan,
     file: Arc<dyn DiskFile>,
-    /// Of the dead frames so far.
+    /// Bytes of holes in the dead frames that were scanned so far.
     hole_bytes: u64,
     has_damage: bool,
     pace: Pace,
 }
 
-/// How fast compaction should go on.
+/// How fast compaction should run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pace {
     Usual,
@@ -88,7 +89,7 @@ struct Totals {
     waste_bytes: u64,
     /// Free space beyond the reserve.
     available_bytes: u64,
-    /// Garbage that is not worth any work.
+    /// The amount of garbage that is not worth collecting.
     tolerated_bytes: u64,
 }
 
@@ -107,7 +108,8 @@ impl GarbageCollector {
         Self { store, work: None, damaged: BTreeSet::new(), is_punching: true, has_punched: false }
     }
 
-    /// Lets dead frames get their holes even if they are few. Otherwise they wait for more, to share a flush.
+    /// Makes the next steps punch holes even for few dead frames. Otherwise punching waits for more of them, so that
+    /// they share a flush.
     pub fn punch_all(&mut self) {
         self.is_punching |= self.store.index.records().iter().any(|(_, record)| record.noted_bytes > 0);
     }
@@ -156,11 +158,11 @@ impl GarbageCollector {
         if dead.is_empty() {
             return Ok(0);
         }
-        // A crash may bring back an older state of the index that was not flushed since, and that still needs these
-        // files.
+        // Without this flush, a crash could bring back an older state of the index that still needs these files.
         self.store.flush_index()?;
         for extent in &dead {
-            // A removed file keeps its space while it is open, as for a body whose writer has gone silent.
+            // Truncate first: a removed file keeps its space while it is open, for example for an upload whose client
+            // has stalled.
             if let Ok(file) = self.store.environment.fs.open(&self.store.files.path(*extent), OpenMode::ReadWrite) {
                 file.truncate(EXTENT_HEADER_BYTES).context("cut a dead extent")?;
             }
@@ -205,7 +207,8 @@ impl GarbageCollector {
         Ok(Some(extent))
     }
 
-    /// Takes the whole extent if the disk has plenty of space for its live chunks, and else as much of its tail as fits.
+    /// Starts compacting the whole extent if the disk has plenty of space for its live chunks, and otherwise as much of
+    /// its tail as fits.
     fn begin(&self, extent: ExtentId, record: ExtentRecord, file: Arc<dyn DiskFile>, totals: &Totals) -> Result<Work> {
         let (options, end) = (&self.store.options, record.indexed_through);
         let usable_bytes = self.store.free_bytes()?.saturating_sub(options.reserve_bytes / 2);
@@ -219,7 +222,7 @@ impl GarbageCollector {
             }
             match scan_from(from).next() {
                 Some(frame) => break frame.place.offset,
-                // The last frame is longer.
+                // No frame begins in this tail, because the last frame is longer.
                 None => tail_bytes *= 2,
             }
         };
@@ -273,7 +276,7 @@ impl GarbageCollector {
             let path = self.store.files.path(work.extent);
             let file = self.store.environment.fs.open(&path, OpenMode::ReadWrite).context("open extent")?;
             file.truncate(work.start).context("cut the tail of an extent")?;
-            // If the record were first, a crash could leave a tail that nothing counts.
+            // Sync before updating the record. Otherwise a crash could leave a tail that no record counts.
             self.store.sync_size(&*file)?;
             self.store.index.shorten(work.extent, work.start, work.hole_bytes)?;
         }
@@ -294,7 +297,7 @@ impl GarbageCollector {
         Ok(())
     }
 
-    /// Returns whether the chunk was intact.
+    /// Appends a copy of the chunk, or quarantines the chunk if it is damaged. Returns whether it was intact.
     fn copy(
         &self,
         chunk: ChunkId,

@@ -1,7 +1,8 @@
-//! Holes: gives the pages of dead frames back to the file system, without copying anything.
-//! Owns: which pages of a frame may go, and the steps from a note in the index to a hole.
-//! Invariants: a frame keeps its header, so that scans find the frames after it. It gets a hole only after an index that
-//! does not point at it was flushed. A note is only a hint: the header and the index decide.
+//! Hole punching: returns the pages of dead frames to the file system, without copying anything. The index keeps a note
+//! for each large dead frame, and this module turns the notes into holes.
+//!
+//! Invariants: a frame keeps its header, so that scans find the frames after it. A hole is punched only after an index
+//! that does not point at the frame was flushed. A note is only a hint: the header and the index decide.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,10 +16,10 @@ use crate::error::{Error, ErrorKind, Result};
 
 const PAGE_BYTES: u64 = 4096;
 
-/// Smaller holes would scatter the free space of the file system, and later extents with it.
+/// The smallest hole. Smaller holes would fragment the free space of the file system, and with it later extents.
 const HOLE_BYTES_MIN: u64 = 32 << 10;
 
-/// Notes in one step, which share a flush of the index.
+/// The most dead-frame notes that one step handles. They share one flush of the index.
 const STEP_NOTES_MAX: usize = 4096;
 
 /// Returns the part of a dead frame that can become a hole. It is empty for a small frame.
@@ -34,7 +35,8 @@ pub fn hole_bytes(place: Place) -> u64 {
 }
 
 impl Store {
-    /// Punches holes for some of the notes. Returns how many notes it took, and whether there may be more. Blocks.
+    /// Punches holes for a batch of the frames that were noted as dead. Returns how many notes it handled, and whether
+    /// there may be more. Blocks.
     pub fn punch_some(&self) -> Result<(usize, bool)> {
         let notes = self.index.dead_frames(STEP_NOTES_MAX)?;
         if notes.is_empty() {
@@ -54,7 +56,8 @@ impl Store {
         Ok((notes.len(), notes.len() == STEP_NOTES_MAX))
     }
 
-    /// A note may be older than its extent, because the number of the last extent is used again after a restart.
+    /// Verifies that a noted frame exists and is dead. A note may be older than its extent, because the number of the
+    /// last extent is reused after a restart.
     fn is_dead(&self, place: Place) -> Result<bool> {
         if self.index.record(place.extent).is_none_or(|record| place.end() > record.indexed_through) {
             return Ok(false);
@@ -68,7 +71,7 @@ impl Store {
         }
     }
 
-    /// Returns the bytes of the new holes. Frames that get none are left to compaction.
+    /// Punches holes for dead frames, and returns the bytes freed. Frames that get no hole are left to compaction.
     fn punch(&self, extent: ExtentId, dead: &[Place]) -> Result<u64> {
         if dead.is_empty() {
             return Ok(0);
@@ -92,7 +95,7 @@ impl Store {
         Ok(punched_bytes)
     }
 
-    /// Makes holes and cuts durable.
+    /// Makes punched holes and truncations durable.
     pub fn sync_size(&self, file: &dyn DiskFile) -> Result<()> {
         let failed = |source| Error::new(ErrorKind::DiskFailed, "sync an extent that shrank").with_source(source);
         file.sync_data().map_err(|source| self.poison.set(failed(source)))

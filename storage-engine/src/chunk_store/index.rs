@@ -1,7 +1,7 @@
-//! Index: the position of each chunk, and the number of live bytes in each extent.
-//! Owns: entries and extent records, which change together in one batch, and chunks that are appended but not durable
-//! yet.
-//! Does not own: files. What callers report as durable must be durable.
+//! Index: the position of each chunk, and the number of live bytes in each extent. Entries and extent records change
+//! together in one batch. The index also tracks chunks that are appended but not durable yet. It does not touch files,
+//! so what callers report as durable must be durable.
+//!
 //! Invariant: an entry is written only after the bytes that it points at are durable. A crash leaves a prefix of the
 //! batches, so the index never points past the durable end of an extent.
 
@@ -147,7 +147,7 @@ impl Index {
             if alive {
                 change.replace(frame.chunk, current, Some(frame.place));
             }
-            // An extent that is being compacted goes as a whole, and needs no holes.
+            // A frame that compaction moved needs no hole, because its extent is removed as a whole.
             let replaced = current.filter(|_| matches!(frame.origin, Origin::Appended));
             if let Some(dead) = if alive { replaced } else { Some(frame.place) } {
                 change.note_dead(dead);
@@ -197,7 +197,7 @@ impl Index {
         Ok(places)
     }
 
-    /// Removes the notes of dead frames of an extent, and counts the holes that they got.
+    /// Removes the dead-frame notes of an extent, and adds the punched bytes to its record.
     pub fn punched(&self, extent: ExtentId, noted: impl Iterator<Item = Place>, punched_bytes: u64) -> Result<()> {
         let _turn = lock(&self.changing);
         let (mut change, mut noted_bytes) = (Change::new(&self.extents), 0);
@@ -213,7 +213,7 @@ impl Index {
         change.write(&*self.store)
     }
 
-    /// Notes that a sealed extent now ends at `end`, and has lost so many bytes of holes with its tail.
+    /// Records that a sealed extent now ends at `end`, and that the removed tail contained `hole_bytes` of holes.
     pub fn shorten(&self, extent: ExtentId, end: u64, hole_bytes: u64) -> Result<()> {
         let _turn = lock(&self.changing);
         let mut change = Change::new(&self.extents);
@@ -282,7 +282,8 @@ impl Index {
         Ok(chunks)
     }
 
-    /// Returns the chunks that the index has in a range of an extent. Reads the whole index, so it is for damage only.
+    /// Returns the chunks that the index has in a range of an extent. Reads the whole index, so use it only after
+    /// damage.
     pub fn chunks_within(&self, extent: ExtentId, range: Range<u64>) -> Result<Vec<(ChunkId, Place)>> {
         let mut found = Vec::new();
         self.visit(chunk_keys(), &mut |chunk, place| {
@@ -456,9 +457,10 @@ pub struct ExtentRecord {
     /// Frames that the index points at, and their bytes.
     pub live_chunks: u64,
     pub live_bytes: u64,
-    /// Bytes of dead frames that the file system has back. Stored under a key of its own, which older releases ignore.
+    /// Bytes of dead frames that were returned to the file system. Stored under a separate key, which older releases
+    /// ignore.
     pub hole_bytes: u64,
-    /// Bytes of dead frames that wait for their holes, since the start. Not stored.
+    /// Bytes of dead frames that wait for hole punching, counted since startup. Not stored.
     pub noted_bytes: u64,
 }
 

@@ -20,10 +20,10 @@ pub enum IndexWrite {
 /// Called with each key and value. Returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// All calls but `get_in_memory` may wait for the disk.
+/// The storage behind the chunk index. All calls except `get_in_memory` may wait for the disk.
 pub trait IndexStore: Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
-    /// Also returns `None` if the value would have to be read from the disk.
+    /// Like `get`, but also returns `None` if the value would have to be read from the disk.
     fn get_in_memory(&self, _key: &[u8]) -> Option<Bytes> {
         None
     }

@@ -1,6 +1,6 @@
-//! Lane: a writer with one open extent at a time, which appends frames in file order.
-//! Owns: the end of its extent, preallocation, changing to a new extent, sealing.
-//! Does not own: durability (`extent`), index entries (`index`).
+//! Lane: a writer with one open extent at a time, which appends frames in file order. It preallocates space, seals its
+//! extent and begins the next one. `extent` tracks durability, and `index` keeps the index entries.
+//!
 //! Invariant: after an error that may have left bytes after the last frame, nothing more is appended to that extent.
 
 use std::io;
@@ -16,14 +16,15 @@ use crate::env::OpenMode;
 use crate::error::{Context, Error, ErrorKind, Result};
 use crate::id::ChunkId;
 
-/// A lane preallocates at most one part in this many of what is stored, and of the free space. What it holds is of no
-/// use to the other lanes, so a disk would refuse bodies while it has space.
+/// A lane preallocates at most 1/N of the stored bytes and of the free space. Other lanes cannot use that space, so
+/// with more a disk would refuse bodies although it has space.
 const AHEAD_PART: u64 = 64;
 
-/// Zeros that are written at a time ahead of short syncs.
+/// How many bytes of zeros are written at a time ahead of the frames while syncs are short.
 const ZEROS_BYTES: u64 = 4 << 20;
 
-/// With longer syncs, a hard disk needs about as long for the zeros as for the seeks that they save.
+/// The largest sync for which zeros are written ahead. With longer syncs, a hard disk needs about as long for the zeros
+/// as for the seeks that they save.
 const SHORT_SYNC_BYTES_MAX: u64 = 1 << 20;
 
 pub struct Lane {
@@ -61,7 +62,7 @@ impl Appended {
         self.chunk
     }
 
-    /// Chunks of one extent become durable with one fdatasync.
+    /// Returns the extent of the chunk. Chunks of one extent become durable with one fdatasync.
     pub fn extent(&self) -> ExtentId {
         self.extent.id
     }
@@ -161,10 +162,10 @@ impl OpenExtent {
             return Ok(());
         }
         let (most, available) = (store.options.preallocation_bytes, store.free_bytes()?.saturating_sub(reserve_bytes));
-        // On a hard disk, each step may begin with a seek, also for the readers.
+        // On a hard disk, each preallocated range may begin with a seek, for readers too.
         let least = if store.options.rotates { most } else { most / 8 };
         let ahead = (store.index.live_bytes() / AHEAD_PART).clamp(least, most).min(available / AHEAD_PART);
-        // A page more lets a large frame be written directly to its end.
+        // One extra page lets a large frame be written with direct I/O up to its end.
         let step = (self.allocated + ahead).max(needed + ahead.min(4096));
         let end = step.min(store.options.extent_bytes_max).min(self.allocated.saturating_add(available)).max(needed);
         store.check_space(end - self.allocated, reserve_bytes)?;
@@ -191,8 +192,9 @@ impl OpenExtent {
         Ok(Appended { extent: self.extent.clone(), end: place.end(), chunk })
     }
 
-    /// The first write to preallocated space makes a sync commit the file system's journal, too. Zeros pay that once for
-    /// many short syncs. They lie beyond all frames, where the file reads as zeros anyway, so a crash leaves nothing new.
+    /// Writes zeros ahead of `end` while syncs are short. The first write to preallocated space makes a sync also
+    /// commit the file system's journal, and the zeros pay that cost once for many syncs. They lie beyond all frames,
+    /// where the file reads as zeros anyway, so a crash leaves nothing new.
     fn write_zeros_after(&mut self, end: u64) -> io::Result<()> {
         let sync_bytes = self.extent.last_sync_bytes().max(end - self.extent.synced());
         if self.zeroed.is_none_or(|zeroed| end <= zeroed) || sync_bytes > SHORT_SYNC_BYTES_MAX {

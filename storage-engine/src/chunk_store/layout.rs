@@ -1,8 +1,10 @@
-//! Layout: the format of an extent (docs/internals/data-layout.md, "Extents").
-//! Owns: the extent header, the frame header, block checksums, and the calculation of block positions.
-//! Does not own: which chunk is where (`index`), when bytes are durable (`extent`).
-//! Invariant: a checksum covers the position as well as the bytes. That of a frame header includes disk, extent and
-//! offset, and that of a block includes chunk and number. So intact bytes in the wrong place are refused.
+//! The on-disk format of an extent (docs/internals/data-layout.md, "Extents"): the extent header, the frame header,
+//! block checksums, and the positions of blocks. `index` knows which chunk is where, and `extent` knows when bytes are
+//! durable.
+//!
+//! Invariant: a checksum covers the position as well as the bytes. The checksum of a frame header includes disk, extent
+//! and offset, and the checksum of a block includes chunk and block number. So intact bytes in the wrong place are
+//! refused.
 
 use crate::id::ChunkId;
 
@@ -13,7 +15,7 @@ pub const BLOCK_BYTES: u64 = 65_536;
 pub const CHECKSUM_BYTES: u64 = 4;
 /// Frames begin at multiples of this. After damage, a scan looks for the next frame there.
 pub const FRAME_ALIGNMENT: u64 = 8;
-/// Limits how much a reader allocates because of a damaged length.
+/// The largest payload of a frame. It limits how much a reader allocates because of a damaged length.
 pub const PAYLOAD_BYTES_MAX: u32 = 64 << 20;
 
 const EXTENT_MAGIC: [u8; 8] = *b"ONGGIEXT";
@@ -144,7 +146,7 @@ impl BlockHasher {
         Self(hasher)
     }
 
-    /// Returns a hasher that takes the payload of block `number`, and then gives its checksum.
+    /// Returns a hasher for the payload of block `number`, seeded with the chunk id and the block number.
     pub fn block(&self, number: u32) -> crc32fast::Hasher {
         let mut hasher = self.0.clone();
         hasher.update(&number.to_le_bytes());

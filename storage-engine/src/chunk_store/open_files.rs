@@ -85,7 +85,7 @@ impl OpenFiles {
         self.directory.join(format!("{:016x}.extent", extent.0))
     }
 
-    /// Returns the extent that a file name stands for, or `None` if the file is not an extent.
+    /// Returns the id in the name of an extent file, or `None` if the file is not an extent.
     pub fn extent_of_path(path: &Path) -> Option<ExtentId> {
         let id = path.file_name()?.to_str()?.strip_suffix(".extent")?;
         if id.len() != 16 { None } else { u64::from_str_radix(id, 16).ok().map(ExtentId) }
@@ -100,7 +100,8 @@ impl Cache {
         Some(cached.file.clone())
     }
 
-    /// Checks all files. There are a few hundred, and this happens once per opened file.
+    /// Evicts the least recently used file. A linear search is fine: there are a few hundred files, and this happens
+    /// once per opened file.
     fn evict_oldest(&mut self) {
         let oldest = self.files.iter().min_by_key(|(_, cached)| cached.last_use).map(|(extent, _)| *extent);
         if let Some(oldest) = oldest {

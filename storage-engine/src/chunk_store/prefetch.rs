@@ -1,7 +1,8 @@
-//! Prefetch: reads a run of chunks from a hard disk into the page cache, with one seek.
-//! Owns: the order of the runs, and how many may wait.
-//! Does not own: verification and errors. The reads that follow find whatever is wrong.
-//! Invariant: the disk has one run at a time, so runs do not cut into each other, and other calls wait for only one.
+//! Prefetch: reads a run of consecutive chunks from a hard disk into the page cache, with one seek. This module orders
+//! the runs and limits how many may wait. It verifies nothing and ignores errors, because the reads that follow find
+//! whatever is wrong.
+//!
+//! Invariant: a disk reads one run at a time, so runs do not interleave, and other calls wait for one run at most.
 
 use std::io::IoSliceMut;
 use std::ops::Range;
@@ -14,17 +15,19 @@ use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::env::DiskFile;
 use crate::id::{BlobId, ChunkId};
 
-/// Bodies that were written at the same time may alternate on the disk, and each chunk then costs a seek.
+/// The most chunks in one run. Bodies that were written at the same time may be interleaved on the disk, and each chunk
+/// then costs a seek.
 pub const PREFETCH_CHUNKS_MAX: u32 = 8;
 
-/// Runs that wait or are being read. A disk needs about half a second for them.
+/// The most runs that may be queued or in progress. A disk needs about half a second for this many.
 const RUNS_MAX: usize = 8;
 
-/// The kernel cuts each hint to the largest request of the device, which is usually between these sizes.
+/// Bounds for the size of a read-ahead hint. The kernel truncates each hint to the largest request of the device, which
+/// is usually between these sizes.
 const HINT_BYTES_MAX: u64 = 1 << 20;
 const HINT_BYTES_MIN: usize = 128 << 10;
 
-/// Cheap to clone; all clones are one queue.
+/// The prefetch queue of one disk. Clones are cheap and share the queue.
 #[derive(Clone)]
 pub struct PrefetchQueue {
     runs: Arc<Semaphore>,
@@ -38,7 +41,8 @@ impl Default for PrefetchQueue {
 }
 
 impl ChunkStore {
-    /// Returns when these chunks are in the page cache, or at once if this is no hard disk or too many runs wait.
+    /// Reads chunks into the page cache, and returns when they are there. Returns at once if this is not a hard disk or
+    /// too many runs are queued.
     pub async fn prefetch(&self, blob: BlobId, chunks: Range<u32>) {
         if !self.rotates() {
             return;
@@ -51,7 +55,7 @@ impl ChunkStore {
         let Ok(run) = self.prefetches.runs.clone().try_acquire_owned() else { return };
         let turn = self.prefetches.turn.clone().lock_owned().await;
         let store = self.store.clone();
-        // The thread keeps the turn, so that a disk that hangs holds only one thread.
+        // The thread holds the lock until it ends, so that a hung disk ties up only one thread.
         on_blocking_thread(move || {
             store.prefetch(&uncached);
             drop((turn, run));
@@ -61,7 +65,8 @@ impl ChunkStore {
 }
 
 impl Store {
-    /// Does not block. Tries a byte in the middle, because neighbours share the first and the last page.
+    /// Returns whether a chunk is probably in the page cache, without blocking. Probes a byte in the middle, because
+    /// neighbouring chunks share the first and the last page.
     pub fn seems_cached(&self, chunk: ChunkId) -> bool {
         let Some(place) = self.index.find_in_memory(chunk) else { return false };
         let Some(file) = self.files.get_if_open(place.extent) else { return false };
@@ -71,12 +76,13 @@ impl Store {
 
     fn prefetch(&self, chunks: &[ChunkId]) {
         let asking = self.poison.reading();
-        // A lookup may seek, so all of them come first.
+        // An index lookup may seek, so all lookups come before the reads.
         let places = chunks.iter().filter_map(|chunk| self.index.find(*chunk).ok().flatten());
         let frames: Vec<(Arc<dyn DiskFile>, Range<u64>)> =
             places.filter_map(|place| Some((self.files.get(place.extent).ok()?, place.offset..place.end()))).collect();
         for (file, frame) in &frames {
-            // Requests are as large as the device allows. A hint for bytes that are on their way does nothing.
+            // Overlapping hints make requests as large as the device allows. A hint for bytes that are already being
+            // read does nothing.
             for start in frame.clone().step_by(HINT_BYTES_MIN) {
                 let end = frame.start + (start - frame.start + 1).next_multiple_of(HINT_BYTES_MAX);
                 file.prefetch(start, (end.min(frame.end) - start) as usize);

@@ -1,5 +1,5 @@
-//! Reader: reads verified ranges of chunks, each with one disk read.
-//! Owns: which bytes go through the page cache.
+//! Reader: reads verified ranges of chunks, each with one disk read, and decides which bytes go through the page cache.
+//!
 //! Invariant: no byte is returned unless the checksum of its block matched.
 
 use std::collections::BTreeMap;
@@ -17,53 +17,58 @@ use crate::env::{Buffer, DIRECT_READ_BYTES_MIN, DiskFile};
 use crate::error::{Error, ErrorKind, Result, is_shortage};
 use crate::id::{BlobId, ChunkId, mix64};
 
-/// The garbage collector may move a chunk between the lookup and the opening of the file, but not this often in a row.
+/// The most attempts to find and read a chunk. The garbage collector may move a chunk between the lookup and the
+/// opening of the file, but not this often in a row.
 const LOOKUPS_MAX: usize = 4;
 
 /// How a read uses the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caching {
-    /// The bytes are probably there. The read fails if they are not, and so never waits.
+    /// Reads only from the page cache, where the bytes probably are. The read fails if they are not, and so never
+    /// waits.
     Only,
-    /// The bytes are likely to be read again soon.
+    /// Reads through the page cache, because the bytes are likely to be read again soon.
     Keep,
     /// Like `Keep`, but the kernel does not read ahead.
     KeepExactly,
-    /// The disk is asked even if the bytes are there, and nothing is pushed out of the cache.
+    /// Reads from the disk even if the bytes are cached, and evicts nothing from the cache.
     Bypass,
 }
 
-/// Ranges that are remembered. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
+/// How many ranges are remembered. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
 const RECENT_READS_MAX: usize = 16 * 1024;
 
-/// Direct reads of up to 1 MiB take longer on average only on a disk that seeks, or that has more to do than it can.
+/// The average time of direct reads (up to 1 MiB) from which a disk counts as slow. Only a disk that seeks or is
+/// overloaded takes longer.
 const SLOW_READ: Duration = Duration::from_millis(5);
 
-/// Such a disk should deliver no byte twice, so its reads go through the page cache for so long. Then it is timed again.
+/// How long the reads of a slow disk go through the page cache, so that it reads no byte twice. After that it is timed
+/// again.
 const SLOW_FOR_MS: u64 = 60_000;
 
-/// Large reads that take so long on average queue at the disk. It has no time to read ahead, because what follows may be
-/// another body, or a shard for which parity is read instead. Where the disk has time, reading ahead saves processor time.
+/// The average time of large reads from which a disk counts as busy. A busy disk has no time to read ahead, because
+/// what follows may be another body, or a shard for which parity is read instead. On other disks, read-ahead saves
+/// processor time.
 const BUSY_READ: Duration = Duration::from_millis(20);
 
-/// From a fast disk, a range is cached after so many reads. The cache saves a quarter of a read's processor time, but to
-/// fill it takes that of one to five reads, and pushes other bytes out.
+/// On a fast disk, a range is cached after this many direct reads. The cache saves a quarter of a read's processor
+/// time, but filling it costs as much as one to five reads, and evicts other bytes.
 const DIRECT_READS_MAX: u8 = 16;
 
-/// What decides whether a read of this disk goes through the page cache.
+/// Statistics of recent reads, which decide whether a read of this disk goes through the page cache.
 pub struct RecentReads(Mutex<Reads>);
 
 struct Reads {
-    /// Counts the reads of recent ranges, by a hash. A range takes the slot of an earlier one. First chunks have slots of
-    /// their own, so that many small bodies do not push out the large ones.
+    /// Read counts of recent ranges, in a hash table where a new range overwrites the slot of an earlier one. First
+    /// chunks have their own slots, so that many small bodies do not evict the large ones.
     counts: Vec<(u32, u8)>,
     /// Moving average of the time of direct reads, so that a single late one does not make the disk slow.
     direct_time: Duration,
-    /// The same of large reads into the page cache.
+    /// Moving average of the time of large reads through the page cache.
     kept_time: Duration,
     /// When the disk was last found slow, by the wall clock, which may be set back.
     slow_at_ms: Option<u64>,
-    /// A hard disk is always slow, and a direct read would miss what was prefetched.
+    /// Whether this is a hard disk. It always counts as slow, and a direct read would miss what was prefetched.
     rotates: bool,
 }
 
@@ -73,8 +78,8 @@ impl RecentReads {
         Self(Mutex::new(Reads { counts, direct_time, kept_time, slow_at_ms: None, rotates }))
     }
 
-    /// Small ranges, the first chunk of a body, and everything from a slow disk are cached at once. Any other range is cached
-    /// when it is read often.
+    /// Counts a read and returns how it should use the page cache. Small ranges, the first chunk of a body, and
+    /// everything from a slow disk are cached at once. Any other range is cached when it is read often.
     pub fn note(&self, chunk: ChunkId, range: &Range<u32>, now_ms: u64) -> Caching {
         let (slot, tag) = slot_of(chunk, range.start);
         let mut reads = lock(&self.0);
@@ -115,7 +120,7 @@ fn slot_of(chunk: ChunkId, start: u32) -> (usize, u32) {
 }
 
 impl Store {
-    /// `caching` is not `Only`.
+    /// Reads a verified range of a chunk, and records how long it took. `caching` must not be `Only`.
     pub fn read_with(&self, chunk: ChunkId, range: Range<u32>, caching: Caching) -> Result<Bytes> {
         let clock = &self.environment.clock;
         let begun = clock.now();
@@ -135,7 +140,8 @@ impl Store {
         self.read_with(chunk, range, Caching::Keep)
     }
 
-    /// Does not block. Returns `None` if anything is not in memory, or is wrong: `read` then reports the fault.
+    /// Reads a range from memory, without blocking. Returns `None` if anything is not in memory or is damaged; the
+    /// blocking read then reports the fault.
     pub fn read_cached(&self, chunk: ChunkId, range: Range<u32>) -> Option<Bytes> {
         let place =
             self.index.find_in_memory(chunk).filter(|place| !range.is_empty() && range.end <= place.payload_bytes)?;
@@ -169,7 +175,8 @@ impl Store {
         Err(missing.into_iter().fold(error, Error::with_source))
     }
 
-    /// Returns `None` if the chunk left its place during the read, and the garbage collector took the bytes.
+    /// Reads a range of the chunk at `place`. Returns `None` if the chunk was moved or freed during the read, and the
+    /// garbage collector reclaimed its bytes.
     fn read_place(
         &self,
         file: &dyn DiskFile,
@@ -238,17 +245,18 @@ pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Rang
     Ok(Bytes::from_owner(payload).slice(skip..skip + range.len()))
 }
 
-/// Blocks of a chunk that follow each other. On the disk, each is followed by its checksum.
+/// Consecutive blocks of a chunk. On the disk, each is followed by its checksum.
 struct Blocks {
     hasher: BlockHasher,
     first: u32,
     count: usize,
-    /// Without the checksums.
+    /// Payload bytes of all blocks, without the checksums.
     bytes: usize,
 }
 
 impl Blocks {
-    /// The kernel puts payload and checksums into two buffers, so that the payload is contiguous without another copy.
+    /// Reads and verifies the blocks. A vectored read puts payload and checksums into two buffers, so that the payload
+    /// is contiguous without another copy.
     fn read(&self, file: &dyn DiskFile, offset: u64, caching: Caching) -> std::result::Result<Buffer, ReadFault> {
         let (mut payload, mut checksums) = (Buffer::new(self.bytes), vec![[0; 4]; self.count]);
         let blocks = payload.chunks_mut(BLOCK_BYTES as usize).zip(&mut checksums);
@@ -265,7 +273,8 @@ impl Blocks {
         Ok(payload)
     }
 
-    /// Moves each block over the checksums before it, while it is in the processor's cache from being verified.
+    /// Verifies blocks that were read with their checksums, and removes the checksums in place. Each block is moved
+    /// right after it is verified, while it is in the processor's cache.
     fn join(&self, mut stored: Buffer) -> std::result::Result<Buffer, ReadFault> {
         for (at, number) in (0..self.count).zip(self.first..) {
             let to = at * BLOCK_BYTES as usize;

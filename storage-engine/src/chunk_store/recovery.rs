@@ -1,7 +1,8 @@
-//! Recovery: brings the index up to date with the extents when a store is opened.
-//! Owns: the order of the steps. Sealed extents are skipped. The others are read from where the index ends. Their
-//! intact frames are indexed, a torn end is cut, and the extent is sealed, so that nothing more is appended to it.
-//! Invariant: afterwards, every chunk that was durable and not freed is in the index. A freed chunk may be there, too,
+//! Recovery: brings the index up to date with the extents when a store is opened. Sealed extents are skipped. The
+//! others are read from where the index ends: their intact frames are indexed, a torn end is truncated, and the extent
+//! is sealed, so that nothing more is appended to it.
+//!
+//! Invariant: afterwards, every chunk that was durable and not freed is in the index. A freed chunk may be there too,
 //! unreferenced. The sweep frees it again.
 
 use std::collections::BTreeSet;
@@ -163,8 +164,9 @@ impl Store {
         Ok(Scanned { end, unreadable_from: scan.unreadable_from() })
     }
 
-    /// Keeps the indexed copy of a chunk, because after a failed sync nobody can tell whether the copy that was found
-    /// is on disk. If the indexed copy is damaged, the copy that was found is its repair.
+    /// Decides whether a copy that the scan found replaces the indexed copy. The indexed copy is kept, because after a
+    /// failed sync it is unknown whether the found copy is on disk. Only if the indexed copy is damaged does the found
+    /// copy repair it.
     fn origin_of_found(&self, chunk: ChunkId) -> Result<Origin> {
         Ok(match self.index.find(chunk)? {
             Some(known) if !self.is_intact(chunk, known) => Origin::Moved { from: known },

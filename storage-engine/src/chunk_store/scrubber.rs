@@ -1,6 +1,6 @@
 //! Scrubber: reads and verifies the database, and then every frame of every extent, in limited steps. After a restart,
-//! it continues at the extent where it was.
-//! Owns: position and progress. Damaged chunks go to the quarantine list, and the caller repairs them.
+//! it continues at the extent where it stopped. Damaged chunks are put on the quarantine list, and the caller repairs
+//! them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,11 +28,12 @@ pub struct Scrubber {
     verification: Option<Verification>,
 }
 
-/// Stored in the index after every step, so that a scrub continues there after a restart.
+/// The progress of a scrub. It is stored in the index after every step, so that a scrub continues there after a
+/// restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubPosition {
     pub running: bool,
-    /// Before the first scrub of a hard disk: when it was new.
+    /// When the scrub started. Before the first scrub of a hard disk, this is when the disk was new.
     pub started_ms: u64,
     pub finished_ms: u64,
     extent: u64,
@@ -59,7 +60,7 @@ pub enum ScrubStep {
 }
 
 impl Scrubber {
-    /// Continues where the last scrub stopped.
+    /// Loads the stored position, so that an interrupted scrub continues.
     pub fn open(store: Arc<Store>) -> Result<Self> {
         let noted = store.index.noted(&scrub_key())?;
         let is_new = noted.is_none() && store.index.records().is_empty();
@@ -128,8 +129,8 @@ impl Scrubber {
         Ok(ScrubStep::Read { bytes })
     }
 
-    /// Returns the bytes that it has read, or `None` when the database is done. The first damage ends this part, because
-    /// the database is replaced as a whole.
+    /// Verifies the next part of the database. Returns the bytes read, or `None` when the database is done. The first
+    /// damage ends the verification, because the database is replaced as a whole.
     fn scrub_database(&mut self) -> Result<Option<u64>> {
         let Some(verification) = &mut self.verification else { return Ok(None) };
         match verification.step(STEP_BYTES_MAX) {

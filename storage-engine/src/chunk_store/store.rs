@@ -1,6 +1,5 @@
-//! Store: the chunk store without async. Every call blocks. `ChunkStore` runs them on threads, and tests call them
-//! directly.
-//! Owns: the lanes, and what they share.
+//! Store: the synchronous core of the chunk store, with the lanes and the state that they share. Every call blocks.
+//! `ChunkStore` runs the calls on threads, and tests call them directly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,7 +18,7 @@ use crate::env::{Environment, spawn_blocking};
 use crate::error::{Context, Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
 
-/// A first chunk of up to this size is taken for a whole body. If it is not, the body needs one more sync.
+/// A first chunk of up to this size is assumed to be a whole body. If it is not, the body needs one more sync.
 const SHORT_BODY_BYTES_MAX: u32 = 1 << 20;
 
 pub struct Store {
@@ -31,11 +30,11 @@ pub struct Store {
     pub counters: Counters,
     pub quarantine: Quarantine,
     pub recent_reads: RecentReads,
-    /// Only on a hard disk.
+    /// The write-back state of a hard disk. `None` on other disks.
     pub runs: Option<Arc<Runs>>,
     scrub: Mutex<ScrubStatus>,
     lanes: Vec<Mutex<Lane>>,
-    /// Chunks that survive garbage collection are likely to live long, so they are kept apart from new ones.
+    /// The lane for chunks that compaction moves. They are likely to live long, so they are kept apart from new chunks.
     garbage_lane: Mutex<Lane>,
     next_extent: AtomicU64,
 }
@@ -87,7 +86,7 @@ impl Store {
         self.acknowledge(appended)
     }
 
-    /// The last check before durable chunks are acknowledged. None is, once any write to the disk has failed.
+    /// Makes the last check before durable chunks are acknowledged. Fails once any write to the disk has failed.
     pub fn acknowledge(&self, appended: &[Appended]) -> Result<()> {
         assert!(appended.iter().all(Appended::is_synced), "acknowledged without a sync");
         // A new copy replaces a damaged one.
@@ -122,7 +121,7 @@ impl Store {
         self.lanes.iter().chain([&self.garbage_lane]).filter_map(|lane| lock(lane).extent()).collect()
     }
 
-    /// Seals the open extents that are `wanted`. They can be compacted only after that.
+    /// Seals the open extents for which `wanted` is true. An extent can be compacted only after it is sealed.
     pub fn seal_lanes(&self, wanted: impl Fn(ExtentId) -> bool) -> Result<()> {
         for lane in self.lanes.iter().chain([&self.garbage_lane]) {
             let mut lane = lock(lane);
@@ -195,9 +194,9 @@ impl Store {
         }
     }
 
-    /// All chunks of a blob go to one lane, so that the sync at the end covers one extent, or two if a new one was
-    /// begun. A hard disk syncs one file at a time, so short bodies share its first lane. Long ones are kept apart in the
-    /// others, so that they are read with few seeks.
+    /// Chooses the lane for a frame. All chunks of a blob use one lane, so that the sync at the end covers one extent,
+    /// or two if a new one was begun. A hard disk syncs one file at a time, so short bodies share its first lane. Long
+    /// bodies are spread over the other lanes, so that they are read with few seeks.
     fn lane_of(&self, frame: &Frame) -> &Mutex<Lane> {
         let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
         let lanes = match &self.lanes[..] {
@@ -228,9 +227,8 @@ pub async fn on_blocking_thread<T: Send + 'static>(work: impl FnOnce() -> T + Se
     }
 }
 
-// Lock: takes a mutex, and panics if another holder has panicked.
-
-/// A thread that panicked while holding the lock may have left a change half done. Going on would spread the damage.
+/// Locks a mutex, and panics if another holder has panicked. That thread may have left a change half done, and
+/// continuing would spread the damage.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     match mutex.lock() {
         Ok(guard) => guard,

@@ -1,6 +1,6 @@
-//! The calls that a disk has not ended yet, and how long its calls take.
-//! Does not own: what follows from that: a failed disk (`health`), or a slow one (the cluster).
-//! Ages are counted by whoever looks, and not measured, because time also passes while the process is suspended.
+//! Tracks the I/O calls that are in flight on a disk, and how long they take. From that, `health` detects a failed disk
+//! and the cluster a slow one. The age of a call is counted in samples instead of measured, because time also passes
+//! while the process is suspended.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,12 +14,12 @@ const ON_DISK_MIN: Duration = Duration::from_millis(2);
 /// What the disk did since the last sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// In how many samples the oldest write or sync has been pending, including this one.
+    /// The number of samples for which the oldest write or sync has been pending, including this one.
     pub write_age: u32,
     pub read_age: u32,
-    /// The longest write or sync that ended.
+    /// The duration of the longest write or sync that completed.
     pub longest_write: Duration,
-    /// Calls that ended, without those that memory answered.
+    /// The number of calls that completed, except those that were answered from memory.
     pub served: u32,
 }
 
@@ -39,7 +39,7 @@ struct Call {
     samples: u32,
 }
 
-/// A call to the disk, until this is dropped.
+/// A guard that counts an I/O call as in flight until it is dropped.
 pub struct Pending<'a> {
     calls: &'a Calls,
     number: u64,
@@ -69,7 +69,7 @@ impl Calls {
         !self.0.lock().pending.is_empty()
     }
 
-    /// Returns for how many intervals the oldest write has been pending, including this one.
+    /// Ages all pending writes by one interval, and returns the age of the oldest.
     pub fn count_interval(&self) -> u32 {
         let mut oldest = 0;
         for call in self.0.lock().pending.values_mut().filter(|call| call.is_write) {

@@ -1,8 +1,9 @@
-//! Health: whether a disk can be written to. A failed disk stays so until it is opened again (`Poison`), and a full one recovers
+//! Health: whether a disk can be written to. This module keeps the last known free space, and how much of it is
+//! reserved for which writes. A failed disk stays failed until it is opened again (`Poison`), and a full disk recovers
 //! by itself.
-//! Owns: the last known free space, and how much of it is reserved for which writes.
+//!
 //! Invariant: because of the reserves, the store's own data never fills the disk in the middle of a write. If another
-//! program does, the disk is poisoned, and opened again with its journal (`rocks::journal`).
+//! program fills it, the disk is poisoned, and opened again with its journal (`rocks::journal`).
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
@@ -21,21 +22,22 @@ pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The file that exists during a probe.
 const PROBE: &str = "probe";
 
-/// With fewer free inodes, a disk takes no objects. The rest is for the files of RocksDB.
+/// With fewer free inodes, a disk accepts no objects. The remaining inodes are for the files of RocksDB.
 const INODES_MIN: u64 = 256;
 
 /// `EIO`.
 const INPUT_OUTPUT_ERROR: i32 = 5;
 
-/// Free space that is reserved.
+/// Thresholds of free space below which a disk refuses certain writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reserve {
-    /// With less free space, the disk takes nothing that adds bytes: objects, parts, chunks.
+    /// With less free space, the disk accepts nothing that adds bytes: objects, parts, chunks.
     pub store_bytes: u64,
-    /// With less free space, the disk takes no changes at all, unless it has a journal. The space between the two limits is for deletes, their
-    /// log entries and compactions. The rest is for work that was accepted before, and for memtables that are flushed.
+    /// With less free space, the disk accepts no changes at all, unless it has a journal. The space between this limit
+    /// and `store_bytes` is for deletes, their log entries and compactions. The rest is for work that was accepted
+    /// before, and for flushing memtables.
     pub change_bytes: u64,
-    /// With less free space, a disk without a journal does not even take votes, because a write that hits a full disk
+    /// With less free space, a disk without a journal does not even accept votes, because a write that hits a full disk
     /// would stop every group of the node.
     pub vote_bytes: u64,
 }
@@ -50,11 +52,11 @@ impl Default for Reserve {
 /// The purpose of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteFor {
-    /// Adds bytes of users: a PUT or a part whose bytes come to this disk.
+    /// Adds user data: a PUT or a part whose bytes are stored on this disk.
     Storing,
-    /// References bytes that are stored already, or on other disks.
+    /// Adds metadata that references bytes which are already stored, or are on other disks.
     Naming,
-    /// Log entries of any purpose from a leader that can do without this disk.
+    /// Appends log entries of any purpose for a leader that has a quorum without this disk.
     Replicating,
     /// Deletes, settings and internal records. They must work on a full disk, or it would stay full.
     Changing,
@@ -66,28 +68,29 @@ pub enum WriteFor {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HealthStatus {
     pub free_bytes: u64,
-    /// The part of it that objects can use.
+    /// The part of the free space that objects can use.
     pub available_bytes: u64,
     /// Size of the file system.
     pub total_bytes: u64,
     pub takes_objects: bool,
     pub takes_changes: bool,
-    /// Whether the disk takes all entries of its leaders. Otherwise its replicas fall behind.
+    /// Whether the disk accepts all log entries from its leaders. Otherwise its replicas fall behind.
     pub takes_entries: bool,
     pub lacks_inodes: bool,
-    /// Why the disk takes no writes, if it has failed.
+    /// Why the disk accepts no writes, if it has failed.
     pub failed: Option<String>,
 }
 
-/// What admission needs to know of the journal, which keeps votes and changes durable on a disk without free space.
+/// The state of the journal, as far as admission needs it. The journal keeps votes and changes durable on a disk
+/// without free space.
 pub(crate) enum JournalSpace {
     /// The database is writable. If it runs out of space, the disk is opened again with the journal.
     Standby,
-    /// The database is read-only. The journal has so many bytes left.
+    /// The database is read-only. The value is the number of bytes left in the journal.
     InUse(Arc<AtomicU64>),
 }
 
-/// The end of the journal is kept for votes, without which nothing can be read after a restart.
+/// Bytes at the end of the journal that are reserved for votes, without which nothing can be read after a restart.
 const JOURNAL_VOTE_BYTES: u64 = 512 << 10;
 
 pub struct Health {
@@ -103,7 +106,7 @@ pub struct Health {
     has_others: AtomicBool,
     /// Size of the largest write that was refused for lack of space. Reset once there is space for it.
     refused_bytes: AtomicU64,
-    /// The most that `check_space` has refused since this was last taken.
+    /// The largest size that `check_space` has refused since `take_refused_snapshot_bytes` was last called.
     refused_snapshot_bytes: AtomicU64,
 }
 
@@ -139,7 +142,8 @@ impl Health {
         self.journal.get_or_init(|| journal);
     }
 
-    /// Whether votes and changes go on when the disk has no free space at all.
+    /// Returns whether the disk has a journal, with which votes and changes continue when there is no free space at
+    /// all.
     pub fn has_journal(&self) -> bool {
         self.journal.get().is_some()
     }
@@ -174,13 +178,13 @@ impl Health {
         Ok(())
     }
 
-    /// Returns the most that `check_space` has refused since the last call, or 0.
+    /// Returns the largest size that `check_space` has refused since the last call, or 0.
     pub fn take_refused_snapshot_bytes(&self) -> u64 {
         self.refused_snapshot_bytes.swap(0, Ordering::Relaxed)
     }
 
-    /// Called when bytes of users were refused, because they would have used the reserve. A disk that fills up ends
-    /// just above its reserve, and would otherwise look as if it had space.
+    /// Records that user data was refused because it would have used the reserve. A disk that fills up ends just above
+    /// its reserve, and would otherwise look as if it had space.
     pub fn refused(&self, bytes: u64) {
         self.refused_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
@@ -236,14 +240,14 @@ impl Health {
             return Err(Error::new(ErrorKind::Full, "the disk has no space for a probe"));
         }
         let (path, _pending) = (self.directory.join(PROBE), self.poison.pending());
-        // A crash may have left one.
+        // A crash may have left a probe file behind.
         let _ = self.fs.remove(&path);
         let file = self.fs.open(&path, OpenMode::CreateNew).context("create probe")?;
         let synced = file.write_at(&[IoSlice::new(PROBE.as_bytes())], 0).and_then(|()| file.sync_data());
         synced.and(self.fs.remove(&path)).context("write probe")
     }
 
-    /// Regularly measures the free space, and checks that the disk is there and answers. Never returns.
+    /// Regularly measures the free space, and checks that the disk is mounted and responds. Never returns.
     pub async fn watch(self: Arc<Self>, clock: Arc<dyn Clock>) {
         let (mut looking, mut counted): (Option<Task<()>>, _) = (None, clock.now());
         loop {
@@ -254,7 +258,7 @@ impl Health {
                     self.poison.count_interval();
                 }
             }
-            // A look at a disk that hangs does not end, and one is enough.
+            // On a hung disk the check never ends, so start no second one.
             if looking.as_ref().is_none_or(Task::is_finished) {
                 let health = self.clone();
                 looking = Some(spawn_blocking(move || {
@@ -268,8 +272,8 @@ impl Health {
         }
     }
 
-    /// Sets whether other disks continue when this one is marked failed. Without others there is nothing to gain, so it
-    /// may take any time.
+    /// Sets whether other disks can take over if this one is marked failed. Without others, failing a hung disk gains
+    /// nothing, so its writes have no timeout.
     pub fn set_has_others(&self, has_others: bool) {
         self.has_others.store(has_others, Ordering::Relaxed);
     }
@@ -290,7 +294,7 @@ impl Health {
         }
     }
 
-    /// Free space with which the disk takes objects of every size.
+    /// Returns the free space that the disk needs to accept objects of every size.
     fn store_bytes(&self) -> u64 {
         self.reserve.store_bytes.saturating_add(self.refused_bytes.load(Ordering::Relaxed))
     }

@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 
 use crate::env::system_files::{device_number, entries, resolved, text};
 
-/// A loop device on a logical volume on encryption on an array are five layers.
+/// The deepest stack of block devices that is followed. A loop device on a logical volume on encryption on an array has
+/// five layers.
 const LAYERS_MAX: usize = 8;
 
-/// Returns `None` if the system does not tell, as for ZFS, memory, network file systems and virtio disks. Blocks.
+/// Returns whether `path` is on a hard disk, or `None` if the system does not report it, as for ZFS, memory, network
+/// file systems and virtio disks. Blocks.
 pub fn rotates(path: &Path) -> Option<bool> {
     device_rotates(&device_of(path)?, LAYERS_MAX)
 }
@@ -33,7 +35,8 @@ fn mounted_device<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
     source.starts_with("/dev/").then_some(source)
 }
 
-/// A device on top of others rotates if any of them does. Its own flag counts only if they do not tell.
+/// Returns whether a device is rotational. A stacked device is rotational if any device below it is. Its own flag
+/// counts only if none of them reports anything.
 fn device_rotates(device: &Path, layers_left: usize) -> Option<bool> {
     let layers_left = layers_left.checked_sub(1)?;
     let device = resolved(device)?;

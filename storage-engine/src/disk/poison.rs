@@ -1,8 +1,9 @@
-//! Poison: marks a disk after a write or sync that failed, or does not end. All stores on the disk share it.
-//! Invariant: once set, it stays until the engine is dropped. After a failed fsync, the kernel may have dropped the dirty
-//! pages, and report success the next time, so only the operator's restart may open the disk again. A shortage of the
-//! process, a lack of space, or damage in the database says nothing against the disk (`is_curable`), and a hang loses no
-//! page.
+//! Poison: marks a disk as failed after a write or sync that failed or hangs. All stores on the disk share it.
+//!
+//! Invariant: once set, it stays until the engine is dropped. After a failed fsync, the kernel may have dropped the
+//! dirty pages and report success the next time, so only the operator's restart may open the disk again. There are
+//! exceptions: exhausted process resources, a lack of space and damage in the database are not faults of the disk
+//! (`is_curable`), and a hang loses no page.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,8 +16,8 @@ use crate::disk::health::REFRESH_INTERVAL;
 use crate::disk::threads::{Threads, Turn, Work};
 use crate::error::{DiskFault, Error, ErrorKind, Result};
 
-/// A write or sync that the disk has not ended after so many intervals never will. They are counted, because time also
-/// passes while the process is suspended.
+/// A write or sync counts as hung after this many intervals. Intervals are counted instead of measuring time, because
+/// time also passes while the process is suspended.
 const INTERVALS_MAX: u32 = 30;
 
 #[derive(Clone, Default)]
@@ -28,10 +29,10 @@ pub struct Poison {
 struct PoisonState {
     cause: OnceLock<Error>,
     has_cause: CancellationToken,
-    /// Set by any cause that is the disk's own, even after another one.
+    /// Set by any cause that is a fault of the disk itself, even if it was not the first cause.
     is_fault_of_disk: AtomicBool,
     damage: OnceLock<Error>,
-    /// Set by any cause that is the disk's own, except for a hang.
+    /// Set by any cause that is a fault of the disk itself, except for a hang.
     has_error: AtomicBool,
     calls: Calls,
     threads: Threads,
@@ -39,7 +40,7 @@ struct PoisonState {
 }
 
 impl Poison {
-    /// Must be called before every write, and again before a write is acknowledged.
+    /// Fails if the disk is poisoned. Must be called before every write, and again before a write is acknowledged.
     pub fn check(&self) -> Result<()> {
         match self.inner.cause.get() {
             None => Ok(()),
@@ -47,7 +48,7 @@ impl Poison {
         }
     }
 
-    /// Marks the disk, and returns the error to be passed on. Only the first cause is kept and logged.
+    /// Poisons the disk, and returns the error to be passed on. Only the first cause is kept and logged.
     pub fn set(&self, cause: Error) -> Error {
         let is_curable = match cause.fault() {
             Some(DiskFault::Shortage | DiskFault::NoSpace) => true,
@@ -71,26 +72,26 @@ impl Poison {
         !self.inner.is_fault_of_disk.load(Ordering::SeqCst)
     }
 
-    /// Notes damage in the database. This stops no write, because the disk may have the only copy of the rest.
+    /// Records damage in the database. Writes continue, because the disk may have the only copy of the remaining data.
     pub(crate) fn note_damage(&self, damage: &Error) {
         if self.inner.damage.set(damage.clone()).is_ok() {
             tracing::error!(error = %damage, "a database is damaged");
         }
     }
 
-    /// Notes that the database lacks records for good, because of `cause`. Returns the error to be passed on.
+    /// Records that the database has permanently lost records because of `cause`. Returns the error to be passed on.
     pub fn note_lost_records(&self, cause: Error) -> Error {
         let damage = Error::damaged_database(ErrorKind::Corrupt, cause);
         self.note_damage(&damage);
         damage
     }
 
-    /// Returns the first damage that was met in the database.
+    /// Returns the first damage that was found in the database.
     pub fn damage(&self) -> Option<&Error> {
         self.inner.damage.get()
     }
 
-    /// Returns when the disk has failed.
+    /// Waits until the disk is poisoned.
     pub async fn wait(&self) {
         self.inner.has_cause.cancelled().await;
     }
@@ -104,17 +105,18 @@ impl Poison {
         self.cause().and_then(Error::fault)
     }
 
-    /// Must be held during each write and sync that somebody waits for. The disk has failed if one takes too long.
+    /// Returns a guard that must be held during each write and sync that a caller waits for. The disk is marked failed
+    /// if a guard is held too long.
     pub fn pending(&self) -> Pending<'_> {
         self.inner.calls.begin(true)
     }
 
-    /// Like `pending`, for a read, which may take any time.
+    /// Returns a guard that tracks a read. Unlike a write, a read has no timeout.
     pub fn reading(&self) -> Pending<'_> {
         self.inner.calls.begin(false)
     }
 
-    /// Waits until one more thread may do such work on this disk.
+    /// Waits for a permit to use one more blocking thread for this kind of work on this disk.
     pub async fn turn(&self, work: Work) -> Turn {
         self.inner.threads.turn(work).await
     }
@@ -124,7 +126,7 @@ impl Poison {
         self.inner.calls.sample()
     }
 
-    /// Returns for how long the oldest write or sync has been waiting. Always 0 on the only disk.
+    /// Returns how long the oldest write or sync has been waiting. Always 0 if there are no other disks.
     pub fn write_wait(&self) -> Duration {
         REFRESH_INTERVAL * self.inner.calls.intervals_waited()
     }
@@ -133,7 +135,8 @@ impl Poison {
         self.inner.calls.are_pending()
     }
 
-    /// Whether the disk has failed by a hang, and no write or sync has returned an error. It may then be opened again.
+    /// Returns whether the disk has failed by a hang, and no write or sync has returned an error. It may then be opened
+    /// again.
     pub fn has_only_hung(&self) -> bool {
         self.fault() == Some(DiskFault::Hang) && !self.inner.has_error.load(Ordering::SeqCst)
     }
@@ -148,7 +151,7 @@ impl Poison {
         }
     }
 
-    /// Whether threads may wait for the disk for ever. Nothing else may wait for them then.
+    /// Returns whether the disk hangs. Threads may then be blocked for ever, so nothing may wait for them.
     pub fn hangs(&self) -> bool {
         self.inner.hangs.is_cancelled()
     }

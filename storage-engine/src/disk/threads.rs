@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// For each kind of work. That is twice the queue of a SATA disk.
+/// The most threads per disk for each kind of work. That is twice the queue depth of a SATA disk.
 pub(crate) const THREADS_MAX: usize = 64;
 
-/// Each kind has its own threads, so that no write queues behind reads.
+/// A kind of blocking work. Each kind has its own threads, so that no write queues behind reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// Also looks at the chunk index, which writes need.
+    /// Chunk writes, and lookups in the chunk index, which writes need.
     ChunkWrite,
     ChunkRead,
     Database,
     Query,
 }
 
-/// The right to one thread. Move it into the work, so that it lasts as long as the thread is taken.
+/// A permit to use one blocking thread. Move it into the closure, so that it is held as long as the thread is busy.
 pub struct Turn {
     _permit: Option<OwnedSemaphorePermit>,
 }

@@ -1,5 +1,5 @@
 //! Allocator: makes glibc's `malloc`, which RocksDB shares with the Rust code, return freed memory to the system.
-//! Does not own: when that happens (`onggi-node`). With another C library, these functions do nothing.
+//! `onggi-node` decides when that happens. With another C library, these functions do nothing.
 
 /// Returns the free pages inside all arenas to the system. It locks one arena after the other, for milliseconds each.
 #[cfg_attr(target_env = "gnu", expect(unsafe_code, reason = "no crate has a safe `malloc_trim`"))]
@@ -11,8 +11,9 @@ pub fn trim() {
     }
 }
 
-/// Allocations from `mmap_bytes` on get their own mapping, which ends when they are freed. An arena shrinks when
-/// `trim_bytes` at its end are free, which `trim` does not reach. By itself, glibc raises these to 32 and 64 MiB.
+/// Sets two thresholds of `malloc`. Allocations of at least `mmap_bytes` get their own mapping, which is unmapped when
+/// they are freed. An arena shrinks when `trim_bytes` at its end are free, a part that `trim` does not reach. By
+/// default, glibc raises the thresholds up to 32 and 64 MiB.
 #[cfg_attr(target_env = "gnu", expect(unsafe_code, reason = "no crate has a safe `mallopt`"))]
 pub fn set_thresholds(mmap_bytes: i32, trim_bytes: i32) {
     // SAFETY: the calls take no pointer. Other threads use the old or the new value, and either is valid.

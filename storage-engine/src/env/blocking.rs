@@ -1,5 +1,5 @@
-//! Blocking work: runs calls that wait for a disk, or for another node, from async code.
-//! Owns: keeping such work off the async threads. Tests use the functions of `simulation`, which have the same names.
+//! Blocking work: runs calls that wait for a disk, or for another node, off the async threads. Tests use the functions
+//! of `simulation`, which have the same names.
 
 use std::panic::resume_unwind;
 
@@ -17,7 +17,8 @@ pub(super) fn spawn_waiting(work: Work) -> JoinHandle<Output> {
 }
 
 pub(super) fn wait_for(runtime: &Handle, future: AsyncWork) -> Option<Output> {
-    // As a task, it is dropped at the shutdown. Polled by this thread, its timers would panic then.
+    // Spawn the future as a task, so that it is dropped at shutdown. If this thread polled it, its timers would panic
+    // at shutdown.
     match runtime.block_on(runtime.spawn(future)) {
         Ok(output) => Some(output),
         Err(ended) => ended.try_into_panic().ok().map(|panic| resume_unwind(panic)),

@@ -1,6 +1,7 @@
-//! Buffers for large reads and writes, which are used again. In new memory of this size the kernel clears each page,
-//! which takes about as long as the copy into it. They lie in huge pages, which halves the cost of direct I/O.
-//! Invariant: at most `KEPT` buffers stay while nobody uses them, and no more than were once in use together.
+//! A pool of reusable buffers for large reads and writes. In fresh memory of this size the kernel clears each page,
+//! which takes about as long as the copy into it. The buffers lie in huge pages, which halves the cost of direct I/O.
+//!
+//! Invariant: at most `KEPT` unused buffers stay in memory, and no more than were once in use at the same time.
 
 use std::ops::{Deref, DerefMut, Range};
 use std::sync::LazyLock;
@@ -8,25 +9,28 @@ use std::sync::LazyLock;
 use parking_lot::Mutex;
 use rustix::thread::sched_getcpu;
 
-/// Size of the buffers that are kept; others are allocated each time. A third of a chunk of 4 MiB fits, which is a shard on
-/// five or six disks, with one more block: for its checksums and whole pages, or for the beginning of an encrypted segment.
+/// The size of pooled buffers; larger ones are allocated each time. It fits a third of a 4 MiB chunk, which is a shard
+/// on five or six disks, plus one block: for its checksums and page alignment, or for the beginning of an encrypted
+/// segment.
 pub const BUFFER_BYTES: usize = 23 << 16;
 
-/// 95 MiB: enough for the readers of a node, and for the parity of several uploads.
+/// The number of pooled buffers. Their 95 MiB are enough for the readers of a node, and for the parity of several
+/// uploads.
 const KEPT: usize = 66;
 
-/// Direct I/O needs memory that begins at a page.
+/// The alignment that direct I/O needs for its memory.
 pub const PAGE_BYTES: usize = 4096;
 
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 struct Unused {
     memory: &'static mut [u8],
-    /// The core that gave it back, and probably has it in its cache.
+    /// The core that returned the buffer, and probably still has it in its cache.
     core: Option<usize>,
 }
 
-/// The kernel gives memory only to those that are used, and the last one is used first.
+/// The free buffers. The kernel backs only those with memory that were used, and the most recently returned one is
+/// reused first.
 static UNUSED: LazyLock<Mutex<Vec<Unused>>> = LazyLock::new(|| {
     let memory = vec![0; KEPT * BUFFER_BYTES + HUGE_PAGE_BYTES].leak();
     let start = memory.as_ptr().align_offset(HUGE_PAGE_BYTES);
@@ -35,20 +39,21 @@ static UNUSED: LazyLock<Mutex<Vec<Unused>>> = LazyLock::new(|| {
     Mutex::new(memory.chunks_mut(BUFFER_BYTES).rev().map(|memory| Unused { memory, core: None }).collect())
 });
 
-/// Prefers a buffer of this core. To decrypt into one that is in the cache of another core takes almost twice as long.
+/// Takes a free buffer, preferably one that this core used last. Decrypting into a buffer that is in the cache of
+/// another core takes almost twice as long.
 fn take(unused: &mut Vec<Unused>, core: usize) -> Option<&'static mut [u8]> {
     let own = unused.iter().rposition(|buffer| buffer.core == Some(core));
     Some(unused.remove(own.or(unused.len().checked_sub(1))?).memory)
 }
 
-/// A kernel that has none refuses, and gives small pages.
+/// Asks the kernel to back `memory` with huge pages. A kernel without them refuses, and uses small pages.
 #[expect(unsafe_code, reason = "no crate has a safe `madvise` for memory of the heap")]
 fn ask_for_huge_pages(memory: &mut [u8]) {
     // SAFETY: the range is that of the slice, and this advice changes neither its contents nor the access to it.
     unsafe { libc::madvise(memory.as_mut_ptr().cast(), memory.len(), libc::MADV_HUGEPAGE) };
 }
 
-/// Returns the memory of the kept buffers to the system, unless one of them is in use. Releasing only some of them would
+/// Returns the memory of the pool to the system, unless any of its buffers is in use. Releasing only some of them would
 /// break up their huge pages.
 #[expect(unsafe_code, reason = "no crate has a safe `madvise` for memory of the heap")]
 pub fn release_buffers() {
@@ -62,7 +67,7 @@ pub fn release_buffers() {
     unsafe { libc::madvise(start.cast(), KEPT * BUFFER_BYTES, libc::MADV_DONTNEED) };
 }
 
-/// Begins at a page, and contains bytes of an earlier use until it is filled.
+/// A page-aligned buffer. It contains bytes of an earlier use until it is filled.
 pub struct Buffer {
     memory: Memory,
     range: Range<usize>,
@@ -75,7 +80,7 @@ enum Memory {
 
 impl Buffer {
     pub fn new(bytes: usize) -> Self {
-        // Smaller buffers are cheap to allocate, and would take the place of a large one.
+        // Smaller buffers are cheap to allocate, and would waste a large one from the pool.
         if (256 << 10..=BUFFER_BYTES).contains(&bytes)
             && let Some(memory) = take(&mut UNUSED.lock(), sched_getcpu())
         {
@@ -86,7 +91,7 @@ impl Buffer {
         Self { memory: Memory::Allocated(memory), range: start..start + bytes }
     }
 
-    /// Returns the buffer with only these of its bytes.
+    /// Narrows the buffer to `range`.
     pub(crate) fn part(mut self, range: Range<usize>) -> Self {
         assert!(range.end <= self.len(), "the part is within the buffer");
         self.range = self.range.start + range.start..self.range.start + range.end;

@@ -1,6 +1,7 @@
-//! Reads from the page cache alone, which an async thread may do itself. The thread that sends the bytes then finds them
-//! in its processor's cache, and no other thread has to wake up.
-//! Invariant: nothing here waits for the disk, so a disk that hangs stops no async thread.
+//! Non-blocking reads from the page cache, which an async thread may do itself. The thread that sends the bytes then
+//! finds them in its processor's cache, and no other thread has to wake up.
+//!
+//! Invariant: nothing here waits for the disk, so a hung disk blocks no async thread.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -9,10 +10,11 @@ use std::os::fd::AsRawFd;
 use rustix::fs::OFlags;
 use rustix::io::ReadWriteFlags;
 
-/// The number of `cachestat` on all architectures but MIPS and Alpha.
+/// The system call number of `cachestat` on all architectures but MIPS and Alpha.
 const CACHESTAT: libc::c_long = 451;
 
-/// Returns whether `read` may be used on this file. Reads must not note their time in it, which may wait for the journal.
+/// Sets `O_NOATIME`, and returns whether `read` may be used on this file. Updating the access time may wait for the
+/// file system's journal.
 pub fn prepare(file: &File) -> bool {
     rustix::fs::fcntl_setfl(file, OFlags::NOATIME).is_ok()
 }
@@ -20,8 +22,8 @@ pub fn prepare(file: &File) -> bool {
 /// Fills all buffers from `offset` on, or returns `false`.
 pub fn read(file: &File, buffers: &mut [IoSliceMut<'_>], offset: u64) -> bool {
     let bytes: usize = buffers.iter().map(|buffer| buffer.len()).sum();
-    // Since Linux 6.12, a read that does not wait still asks the disk for missing pages, and waits if its queue is full.
-    // Kernels that cannot count the pages are older than that.
+    // Since Linux 6.12, a `NOWAIT` read still requests missing pages from the disk, and waits if its queue is full.
+    // Kernels without `cachestat` are older than that.
     let may_read =
         is_cached(file, offset, bytes as u64).unwrap_or_else(|error| error.raw_os_error() == Some(libc::ENOSYS));
     may_read && rustix::io::preadv2(file, buffers, offset, ReadWriteFlags::NOWAIT) == Ok(bytes)

@@ -1,6 +1,7 @@
-//! Direct I/O: large writes and reads go between aligned memory and the disk, past the
-//! page cache. Filling that cache takes several times the processor time of everything else that they need.
-//! Owns: which part of a write is aligned, and the memory that it is copied to.
+//! Direct I/O: large writes and reads go between aligned memory and the disk, bypassing the page cache. Filling that
+//! cache takes several times the processor time of everything else that they need. This module finds the aligned part
+//! of a write, and copies it to aligned memory.
+//!
 //! Invariant: the file has the same bytes and size as if everything had gone through the page cache.
 
 use std::fs::{File, OpenOptions};
@@ -29,7 +30,7 @@ pub struct DirectFile {
 
 #[derive(Default)]
 struct State {
-    /// The file system opened the file, but cannot write to it directly, or the caller does not want that.
+    /// Direct writes are off: the file system opened the file but refused them, or the caller turned them off.
     refused: bool,
     /// From `written` to `allocated`, the file has only zeros.
     written: u64,
@@ -46,12 +47,12 @@ impl DirectFile {
         Some(Self { file, state: Mutex::default() })
     }
 
-    /// Leaves all further writes to the page cache.
+    /// Sends all further writes through the page cache.
     pub fn turn_off(&self) {
         self.state.lock().refused = true;
     }
 
-    /// Notes that the file was extended with zeros, or cut.
+    /// Records that the file was extended with zeros, or truncated.
     pub fn resized(&self, bytes: u64) {
         let mut state = self.state.lock();
         state.allocated = bytes;
@@ -60,8 +61,9 @@ impl DirectFile {
         }
     }
 
-    /// Writes what it can directly, and calls `buffered` for the rest. In allocated space, the last page is filled with
-    /// zeros. To leave it to the page cache would cost a small write between any two large ones, and split the file's extents.
+    /// Writes as much as possible directly, and calls `buffered` for the rest. In preallocated space, the last page is
+    /// padded with zeros. Leaving that page to the page cache would cost a small write between any two large ones, and
+    /// fragment the file.
     pub fn write(
         &self,
         slices: &[IoSlice<'_>],
@@ -91,7 +93,7 @@ impl DirectFile {
         Ok(())
     }
 
-    /// Writes the whole pages of a write, and returns where they are.
+    /// Writes the whole pages within `slices` directly, and returns their byte range within the slices.
     fn write_pages(&self, slices: &[IoSlice<'_>], offset: u64, refused: &mut bool) -> io::Result<Range<usize>> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         let start = (offset.next_multiple_of(PAGE_BYTES as u64) - offset) as usize;
@@ -119,8 +121,8 @@ fn open(options: &mut OpenOptions, path: &Path) -> Option<File> {
     options.custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path).ok()
 }
 
-/// `None`: the read is small, or it failed. The caller then reads through the page cache, and gets the error if there
-/// still is one.
+/// Reads with direct I/O. Returns `None` if the read is small or has failed. The caller then reads through the page
+/// cache, and gets the error if there still is one.
 pub fn read(path: &Path, offset: u64, bytes: usize) -> Option<Buffer> {
     if bytes < READ_BYTES_MIN {
         return None;
@@ -142,8 +144,8 @@ fn copy(slices: &[IoSlice<'_>], start: usize, mut target: &mut [u8]) {
     }
 }
 
-/// Copies past the caches of the processor. Only the disk reads `target`, and has just done so: to fetch it into a cache
-/// before it is overwritten makes the copy three times slower.
+/// Copies with non-temporal stores, which bypass the processor's caches. Only the disk reads `target`, and has just
+/// done so: fetching it into a cache before it is overwritten makes the copy three times slower.
 #[cfg(target_arch = "x86_64")]
 #[expect(unsafe_code, reason = "the standard library has no safe non-temporal store")]
 fn copy_for_disk(source: &[u8], target: &mut [u8]) {

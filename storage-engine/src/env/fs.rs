@@ -52,17 +52,17 @@ pub trait DiskFile: Send + Sync {
     fn bytes(&self) -> io::Result<u64>;
     /// Writes all slices, one after the other, from `offset` on.
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// Lets large writes go through the page cache, too.
+    /// Makes large writes go through the page cache too, instead of using direct I/O.
     fn cache_writes(&self) {}
     /// Fills `buffer` from `offset`; `UnexpectedEof` if the file ends before.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     /// Fills all buffers, one after the other, from `offset` on; `UnexpectedEof` if the file ends before.
     fn read_vectored_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()>;
-    /// Reads from the disk itself, past the page cache. `None`: that is not possible, or not worth it.
+    /// Reads with direct I/O, bypassing the page cache. Returns `None` if that is not possible, or not worth it.
     fn read_direct_at(&self, _offset: u64, _bytes: usize) -> Option<Buffer> {
         None
     }
-    /// Asks for these bytes, which are read next. The kernel then does not read beyond them.
+    /// Hints that these bytes are read next. The kernel then does not read ahead beyond them.
     fn prefetch(&self, _offset: u64, _bytes: usize) {}
     /// Like `read_vectored_at`, without waiting. Returns `false` unless all bytes are in memory.
     fn read_cached_at(&self, _buffers: &mut [IoSliceMut<'_>], _offset: u64) -> bool {
@@ -76,8 +76,8 @@ pub trait DiskFile: Send + Sync {
     fn punch_hole(&self, _pages: Range<u64>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Hands these bytes to the disk and waits for it, which does not make them durable. An error is as grave as that of
-    /// a sync, and the next sync does not repeat it.
+    /// Writes these bytes from the page cache to the disk and waits, without making them durable. An error is as
+    /// serious as a failed sync, and the next sync does not report it again.
     fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
         Ok(())
     }
@@ -96,7 +96,7 @@ impl FileSystem for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let writable = mode != OpenMode::Read;
         let file = OpenOptions::new().read(true).write(writable).create_new(mode == OpenMode::CreateNew).open(path)?;
-        // Files that exist already are hardly written to.
+        // Only new files get a direct handle, because existing files are hardly written to.
         let direct = if mode == OpenMode::CreateNew { DirectFile::open(path) } else { None };
         Ok(Arc::new(RealFile { has_cached_reads: cached::prepare(&file), file, direct, path: path.into() }))
     }
@@ -146,9 +146,10 @@ impl FileSystem for RealDisk {
 struct RealFile {
     file: File,
     has_cached_reads: bool,
-    /// For large writes, if the file system allows it.
+    /// A second handle for large writes, if the file system allows direct I/O.
     direct: Option<DirectFile>,
-    /// Direct reads open the file again. That is cheap beside their size, and saves a handle for each open file.
+    /// Direct reads open this path again. That is cheap compared with their size, and saves a handle for each open
+    /// file.
     path: PathBuf,
 }
 
@@ -216,7 +217,7 @@ impl DiskFile for RealFile {
 
     fn prefetch(&self, offset: u64, bytes: usize) {
         if let Some(bytes) = NonZeroU64::new(bytes as u64) {
-            // The read reports what is wrong with the file.
+            // Errors are ignored, because the read that follows reports them.
             let _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), rustix::fs::Advice::WillNeed);
         }
     }

@@ -17,7 +17,8 @@ use super::{DiskFile, FileSystem, OpenMode};
 const SECTOR_BYTES: u64 = 512;
 const PAGE_BYTES: u64 = 4096;
 
-/// Counts down with every operation that changes something. At 0, nothing works, as after a kill.
+/// Makes a simulated disk crash after a number of mutating operations. Once the count reaches 0, every operation fails,
+/// as after a kill.
 #[derive(Clone)]
 pub struct Fuse(Arc<AtomicI64>);
 
@@ -34,7 +35,7 @@ impl Fuse {
         self.0.load(Ordering::SeqCst) <= 0
     }
 
-    /// Counts one operation that changes something.
+    /// Counts one mutating operation, and fails if the count has run out.
     pub fn burn(&self) -> io::Result<()> {
         if self.0.fetch_sub(1, Ordering::SeqCst) <= 0 { Err(crashed()) } else { Ok(()) }
     }
@@ -48,8 +49,8 @@ fn crashed() -> io::Error {
     io::Error::other("crashed")
 }
 
-/// A callback that gets the name of each step before the step changes what a crash would leave. It may look at the
-/// disk, and take the state that a crash at this moment would leave.
+/// A callback that gets the name of each step before the step changes what a crash would leave. It may inspect the
+/// disk, and capture the state that a crash at this moment would leave.
 #[derive(Clone, Default)]
 pub struct StepListener(Arc<OnceLock<Box<Listen>>>);
 
@@ -137,7 +138,7 @@ impl SimulatedDisk {
         Self { state: Arc::new(Mutex::new(state)), fuse, witness: StepListener::default(), hold_syncs: Arc::default() }
     }
 
-    /// Returns the disk as the next process finds it. This one stays as it is.
+    /// Returns a copy of the disk as the next process would find it after `crash`. `self` is not changed.
     pub fn after_crash(&self, crash: Crash, dice: &mut dyn FnMut() -> u64, fuse: Fuse) -> Self {
         let mut state = self.state().clone();
         state.syncs_to_fail = 0;
@@ -147,7 +148,7 @@ impl SimulatedDisk {
         Self { state: Arc::new(Mutex::new(state)), fuse, witness: StepListener::default(), hold_syncs: Arc::default() }
     }
 
-    /// Returns a hash of everything that a process finds here.
+    /// Returns a hash of the names and current contents of all files.
     pub fn fingerprint(&self) -> u64 {
         let (state, mut hasher) = (self.state(), DefaultHasher::new());
         state.names.iter().for_each(|(path, inode)| (path, &state.inodes[inode].current).hash(&mut hasher));
@@ -187,7 +188,7 @@ impl SimulatedDisk {
         state.inodes[&state.names[path]].current.clone()
     }
 
-    /// Damages a byte permanently and without notice, as a faulty disk does.
+    /// Silently corrupts a byte for good, as a faulty disk does.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) {
         let mut state = self.state();
         let inode = state.names[path];
@@ -204,7 +205,7 @@ impl SimulatedDisk {
         }
     }
 
-    /// Begins an operation that changes something.
+    /// Begins a mutating operation: notifies the listener and counts down the fuse.
     fn begin(&self, step: &'static str) -> io::Result<()> {
         self.witness.tell(step);
         self.fuse.burn()
@@ -278,8 +279,8 @@ impl FileSystem for SimulatedDisk {
     }
 }
 
-/// Whether `content` has `bytes` anywhere. Simulations check whole disks after every write. Most blocks do not even
-/// have the first byte, and skipping those takes a tenth of the time of comparing at each position.
+/// Returns whether `content` contains `bytes`. Simulations check whole disks after every write. Most blocks do not even
+/// contain the first byte, and skipping those takes a tenth of the time of comparing at each position.
 fn has(content: &[u8], bytes: &[u8]) -> bool {
     const BLOCK_BYTES: usize = 256;
     (0..content.len()).step_by(BLOCK_BYTES).any(|begin| {
@@ -385,7 +386,7 @@ impl DiskFile for SimulatedFile {
         })
     }
 
-    /// Is held and fails like a sync, but makes nothing durable.
+    /// Blocks and fails under the same conditions as a sync, but makes nothing durable.
     fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
         self.fs.wait_while_held();
         self.fs.begin("write back a file")?;

@@ -1,7 +1,6 @@
-//! Simulation: a thread on which nothing happens by chance.
-//! Owns: the random numbers of that thread, and keeping all work on it, in an order that follows from them.
-//! Does not own: who uses these numbers (simulating tests replace the random numbers of the operating system by them),
-//! time (that of tokio, paused), the disk and the database (`simulated_disk`, `rocks::MemoryDatabase`).
+//! Simulation: a thread on which everything is deterministic. This module provides the seeded random numbers of that
+//! thread, and keeps all work on it, in an order that follows from the seed. Simulation tests replace the operating
+//! system's random numbers with these, and use tokio's paused time, `simulated_disk` and `rocks::MemoryDatabase`.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -18,7 +17,8 @@ use super::task::{AsyncWork, Output, Work};
 thread_local! {
     /// The state of the random numbers; `None` on threads that are not simulated.
     static DICE: Cell<Option<u64>> = const { Cell::new(None) };
-    /// Set on a thread that takes turns with the simulation's own. It passes futures to that thread.
+    /// Set on a helper thread that runs in lockstep with the simulation thread. It passes futures to the simulation
+    /// thread.
     static CALLER: RefCell<Option<Caller>> = const { RefCell::new(None) };
 }
 
@@ -64,9 +64,9 @@ pub(super) fn wait_for(runtime: &Handle, future: AsyncWork) -> Option<Output> {
 
 type PendingFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Why a thread that takes turns has stopped running.
+/// Why a helper thread has yielded to the simulation thread.
 enum Turn<T> {
-    /// It waits for this future, and then continues.
+    /// The helper thread waits for this future, and then continues.
     Wait(PendingFuture),
     Done(thread::Result<T>),
 }
@@ -90,8 +90,8 @@ impl Caller {
     }
 }
 
-/// Runs work that waits for async code. It cannot run on the thread that runs the async code, so it gets a thread of
-/// its own. The two take turns: while one runs, the other one waits.
+/// Runs blocking work that waits for async code. It cannot run on the thread that runs the async code, so it gets a
+/// helper thread. The two run in lockstep: while one runs, the other waits.
 async fn in_turns<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let (errands, waiting) = channel();
     let (dice, runtime) = (roll(), Handle::current());

@@ -1,4 +1,5 @@
-//! Reads what the kernel says about devices and mounts in `/sys` and `/proc`. Blocks. `None`: it does not say.
+//! Reads information about devices and mounts from `/sys` and `/proc`. All functions block, and return `None` or
+//! nothing if the information is missing.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,5 @@
-//! Tasks: runs futures and blocking work beside the caller.
-//! Work and result are boxed. Tokio compiles about 10 kB of code for each type of task, which for our hundreds of
-//! closures was a third of the time of a build; boxed, they are one type.
+//! Tasks: spawns futures and blocking work, with the work and its result boxed. Tokio compiles about 10 kB of code for
+//! each type of task, which for our hundreds of closures took a third of the build time. Boxed, they are all one type.
 
 use std::any::Any;
 use std::marker::PhantomData;

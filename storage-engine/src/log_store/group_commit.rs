@@ -6,15 +6,15 @@
 
 use std::time::Duration;
 
-/// A round waits for one part in this many of the last sync's time at most, which is all that a wrong guess costs.
+/// A round waits at most 1/N of the time of the last sync, which is all that a wrong guess costs.
 const WINDOW_PART: u32 = 4;
 const WINDOW_MAX: Duration = Duration::from_millis(4);
 
-/// Entries are counted from the start, over all groups.
+/// The state of group commit. Its numbers count entries since startup, over all groups.
 #[derive(Default)]
 pub(super) struct GroupCommit {
     synced: u64,
-    /// Taken from the queue.
+    /// Entries that the writer has taken from the queue.
     taken: u64,
     expected: u64,
     window: Duration,
@@ -25,7 +25,8 @@ impl GroupCommit {
         self.taken += entries as u64;
     }
 
-    /// Must be called before the round's callers get their answers. `appended` includes the entries in the queue.
+    /// Records a completed sync. Must be called before the round's callers get their answers. `appended` includes the
+    /// entries in the queue.
     pub fn note_sync(&mut self, appended: u64, took: Duration) {
         self.expected = appended + (self.taken - self.synced);
         self.synced = self.taken;

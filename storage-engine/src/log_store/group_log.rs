@@ -1,4 +1,5 @@
-//! Group log: one log as its callers see it. It changes in memory before it does on disk.
+//! Group log: one group's log as its callers see it. It changes in memory before it does on disk.
+//!
 //! Invariant: entries are `first..next` without a hole. `tail` ends at `next`, and starts at or after `first`.
 
 use std::collections::VecDeque;
@@ -82,7 +83,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Returns the indexes that were removed, if any.
+    /// Removes the entries after `last`, and returns their indexes, if there were any.
     pub fn truncate_after(&mut self, last: Option<u64>) -> Option<Range<u64>> {
         let from = last.map_or(0, |last| last.saturating_add(1)).max(self.first);
         let gone = from..self.next();
@@ -94,8 +95,9 @@ impl GroupLog {
         Some(gone)
     }
 
-    /// Returns the indexes that were removed, which may be more than there were entries, or `None` if they were purged
-    /// before. A log that begins at 2 and is purged through 1 loses nothing, but gets a marker.
+    /// Removes the entries up to and including `through`. Returns the removed indexes, which may be more than there
+    /// were entries, or `None` if they were purged before. A log that begins at 2 and is purged through 1 loses
+    /// nothing, but gets a marker.
     pub fn purge_through(&mut self, through: u64, marker: Bytes) -> Option<Range<u64>> {
         let gone = self.first..through.saturating_add(1);
         let marks_the_start = gone.end == self.first && self.purged.is_none();
@@ -109,7 +111,7 @@ impl GroupLog {
         Some(gone)
     }
 
-    /// Returns the indexes that were removed, which may be none.
+    /// Resets the log except for the vote. Returns the removed indexes, which may be none.
     pub fn forget(&mut self, promised: Option<Bytes>) -> Range<u64> {
         let gone = self.first..self.next();
         self.first = 0;
@@ -121,7 +123,7 @@ impl GroupLog {
         gone
     }
 
-    /// Called when request `sequence`, and all before it, are in the database.
+    /// Records that request `sequence`, and all before it, are in the database, so that their entries may leave memory.
     pub fn written(&mut self, sequence: u64, tail_bytes_max: usize) {
         self.written = self.written.max(sequence);
         self.tail.shrink(tail_bytes_max, self.written);
@@ -129,8 +131,7 @@ impl GroupLog {
 }
 
 // Tail: the last entries of one log, in memory. Entries before it are in the database, and those in it may not be there
-// yet.
-// Invariant: an entry is removed only when the request that brought it was written, or when the entry is deleted.
+// yet. Invariant: an entry is removed only when the request that appended it was written, or when the entry is deleted.
 
 #[derive(Default)]
 pub(crate) struct Tail {
@@ -141,7 +142,7 @@ pub(crate) struct Tail {
 }
 
 struct Entry {
-    /// Sequence number of the request that brought it.
+    /// Sequence number of the request that appended the entry.
     sequence: u64,
     bytes: Bytes,
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::error::Result;
 use crate::format::{Decoder, Encoder, Record};
 
-/// In `raft_log`: group (4) ‖ index (8).
+/// Returns the key of an entry in `raft_log`: group (4) ‖ index (8).
 pub(super) fn entry(group: u32, index: u64) -> [u8; 12] {
     let mut key = [0; 12];
     key[..4].copy_from_slice(&group.to_be_bytes());
@@ -18,11 +18,11 @@ pub(super) fn parse_entry(key: &[u8]) -> Option<(u32, u64)> {
     Some((u32::from_be_bytes(*group), u64::from_be_bytes(index.try_into().ok()?)))
 }
 
-/// In `raft_state`: the number of the last round, of which there is one per disk. The keys of groups are longer than
-/// one byte.
+/// The key in `raft_state` for the number of the last round, which exists once per disk. The keys of groups are longer
+/// than one byte.
 pub(super) const ROUND: [u8; 1] = [0];
 
-/// In `raft_state`: group (4) ‖ what (1).
+/// The last byte of a key in `raft_state`, which is group (4) ‖ kind (1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(super) enum State {

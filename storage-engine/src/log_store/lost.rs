@@ -1,4 +1,4 @@
-//! Lost logs: what a new database has in place of the logs of a damaged one.
+//! Lost logs: the records that a new database gets in place of the logs of a damaged database.
 
 use bytes::Bytes;
 

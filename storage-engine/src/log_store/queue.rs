@@ -18,17 +18,17 @@ use crate::log_store::writer::Writer;
 
 const WRITER_JOB: &str = "log writer";
 
-/// The room that its requests hold limits its size (`LogStore::room`).
+/// The channel to the writer thread. Each request holds permits that bound its size (`LogStore::room`).
 pub(super) struct Queue {
     sender: Sender<Message>,
-    /// Belongs to the writer, which locks it until it has collected a round.
+    /// The receiving end. The writer owns it, and keeps it locked until it has collected a round.
     requests: Weak<Mutex<Receiver<Message>>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     shared: Arc<Shared>,
 }
 
 impl Queue {
-    /// The writer ends when it is told to stop, or when the queue is dropped.
+    /// Starts the writer thread. It ends on a stop message, or when the queue is dropped.
     pub fn start(writer: Writer) -> Result<Self> {
         let (sender, requests) = channel();
         let (queue, shared) = (Arc::new(Mutex::new(requests)), writer.shared.clone());
@@ -37,12 +37,12 @@ impl Queue {
         Ok(Self { sender, requests, writer: Mutex::new(Some(thread.context("start log writer")?)), shared })
     }
 
-    /// Completes all changes in place of the writer, which waits for a disk that does not answer.
+    /// Fails all pending changes on behalf of the writer, which is blocked on a hung disk.
     pub fn fail_all(&self, error: &Error) {
         let waiting = std::mem::take(&mut *self.shared.waiting.lock());
         waiting.iter().for_each(|completion| completion.complete(Err(error.clone())));
         let Some(requests) = self.requests.upgrade() else { return };
-        // If the lock is taken, the writer is back, and fails the others itself.
+        // If the lock is held, the writer is running again, and fails the queued requests itself.
         let Some(requests) = requests.try_lock() else { return };
         for message in requests.try_iter() {
             if let Message::Request(request) = message {
@@ -70,8 +70,8 @@ impl Queue {
     }
 }
 
-/// A writer that has panicked cannot be started again, because the logs in memory are ahead of those on the disk. So the
-/// disk counts as failed.
+/// Runs the writer, and poisons the disk if it panics. The writer cannot be restarted, because the logs in memory are
+/// ahead of those on the disk.
 fn run_writer(writer: Writer, queue: &Mutex<Receiver<Message>>) {
     jobs::register(WRITER_JOB);
     let poison = writer.shared.poison.clone();
@@ -129,7 +129,8 @@ impl Completion {
     }
 }
 
-/// Does not keep the completion alive, so that it still reports a writer that has stopped.
+/// A weak reference to a completion. It does not keep the completion alive, so dropping that still reports a stopped
+/// writer.
 pub(crate) struct WeakCompletion(Weak<Mutex<OnDrop>>);
 
 impl WeakCompletion {
@@ -157,11 +158,11 @@ pub(crate) enum Message {
 
 pub(crate) struct Request {
     pub group: u32,
-    /// Ascends within a group. It tells which entries of the tail are in the database.
+    /// Ascends within a group. It shows which entries of the tail are in the database.
     pub sequence: u64,
     pub change: Option<Change>,
     pub completion: Completion,
-    /// Released when the request is done.
+    /// The request's share of the queue capacity, released when the request is done.
     pub _room: OwnedSemaphorePermit,
 }
 
@@ -169,14 +170,14 @@ pub(crate) enum Change {
     Append(Vec<(u64, Bytes)>),
     Vote(Bytes),
     Committed(Bytes),
-    /// Entries to delete.
+    /// Deletes these entries from the end of the log.
     Truncate(Range<u64>),
-    /// Entries to delete. `marker` stands for the last of them.
+    /// Deletes these entries from the start of the log. `marker` identifies the last of them.
     Purge {
         entries: Range<u64>,
         marker: Bytes,
     },
-    /// Entries to delete, together with everything else but the vote.
+    /// Deletes these entries, and all other state of the group except the vote.
     Forget {
         entries: Range<u64>,
         promised: Option<Bytes>,

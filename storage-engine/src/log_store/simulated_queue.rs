@@ -1,5 +1,5 @@
-//! Simulated queue: a queue whose writer is a task on a simulated thread, where no thread may wait, and a thread
-//! elsewhere. Only tests have it.
+//! Simulated queue, for tests only. On a simulated thread, where nothing may block, its writer is a task. Elsewhere the
+//! writer is a thread.
 
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};

@@ -27,7 +27,7 @@ pub(super) struct SyncMark {
 }
 
 impl SyncMark {
-    /// Fails if the log ends before the round that was synced according to the mark.
+    /// Opens or creates the mark. Fails if the log ends before the round that the mark says was synced.
     pub fn open(fs: &dyn FileSystem, directory: &Path, recovered_round: u64) -> Result<Self> {
         let path = directory.join(NAME);
         let present = fs.list(directory).context("list data directory")?.contains(&path);
@@ -45,7 +45,7 @@ impl SyncMark {
         Ok(mark)
     }
 
-    /// Must be called after the sync of the round. A failure only weakens the check at the next start.
+    /// Writes the number of a round, which must have been synced. A failure only weakens the check at the next start.
     pub fn store(&mut self, round: u64) {
         let result = self.file.write_at(&[IoSlice::new(&encode(round))], 0);
         if let Err(error) = &result
@@ -82,7 +82,7 @@ impl SyncMark {
     }
 }
 
-/// The next open accepts the log as it is.
+/// Removes the mark, so that the next open accepts the log as it is.
 pub(crate) fn remove_mark(fs: &dyn FileSystem, directory: &Path) -> Result<()> {
     match fs.remove(&directory.join(NAME)) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),

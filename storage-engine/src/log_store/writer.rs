@@ -1,6 +1,7 @@
-//! Log writer: the only thread that writes the changes of all groups.
-//! Owns: what goes into a round, its single batch and sync, and the order of completions.
-//! Does not own: the state of the groups in memory, which was changed when the request was made.
+//! Log writer: the only thread that writes the changes of all groups. It collects requests into a round, writes them as
+//! one batch with one sync, and completes them. The state of the groups in memory was already changed when each request
+//! was made.
+//!
 //! Invariant: requests complete in the order of the queue, after the sync that covers them. After a failure the disk is
 //! poisoned, and every later round fails before it writes anything.
 
@@ -33,7 +34,7 @@ pub(super) struct Writer {
     mark: SyncMark,
     /// The last synced round.
     round: u64,
-    /// Only on a hard disk.
+    /// `Some` only on a hard disk.
     group_commit: Option<GroupCommit>,
 }
 
@@ -43,7 +44,7 @@ impl Writer {
         Self { shared, mark, round, group_commit }
     }
 
-    /// Runs until it is told to stop, or the last handle is gone.
+    /// Runs until it gets a stop message, or the last sender is dropped.
     pub fn run(mut self, queue: &Mutex<Receiver<Message>>) {
         let mut requests = Vec::new();
         let mut running = true;
@@ -56,7 +57,7 @@ impl Writer {
     }
 
     /// Waits for a request, and then takes all others that are queued, so that everything that arrived during the last
-    /// sync is one round. Returns `false` if nothing may follow.
+    /// sync is one round. Returns `false` if the writer must stop after this round.
     fn collect(&mut self, queue: &Receiver<Message>, requests: &mut Vec<Request>) -> bool {
         let (mut bytes, mut deadline) = (0, None);
         let mut next = queue.recv().ok();
@@ -79,7 +80,7 @@ impl Writer {
         }
     }
 
-    /// The first wait of a round sets its `deadline`.
+    /// Waits for another message during the group commit window. The first wait of a round sets its `deadline`.
     fn wait_for_more(&self, queue: &Receiver<Message>, deadline: &mut Option<Instant>) -> Option<Message> {
         let window = self.group_commit.as_ref()?.window()?;
         let now = Instant::now();

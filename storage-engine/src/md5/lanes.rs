@@ -1,5 +1,4 @@
-//! The MD5 of eight bodies at once, each in one lane of AVX2.
-//! Does not own: padding, and blocks that are not complete (`md5`).
+//! The MD5 of eight bodies at once, each in one lane of AVX2. `md5` handles padding and incomplete blocks.
 
 use std::arch::x86_64::{
     __m256i, _mm_cvtsi32_si128, _mm256_add_epi32, _mm256_and_si256, _mm256_andnot_si256, _mm256_extract_epi32,
@@ -14,7 +13,7 @@ pub fn are_available() -> bool {
     is_x86_feature_detected!("avx2")
 }
 
-/// Adds as many blocks to each state as the shortest list has.
+/// Hashes as many blocks into each state as the shortest list has.
 pub fn compress(states: &mut [[u32; 4]; LANES], blocks: [&[[u8; BLOCK_BYTES]]; LANES]) {
     assert!(are_available(), "nobody hashes in lanes without AVX2");
     // SAFETY: the processor has AVX2, which is the only requirement of the function.
@@ -120,7 +119,8 @@ impl Block {
     }
 }
 
-/// Returns eight words of each block from byte `at` on: the first ones of all blocks, the second ones, and so on.
+/// Returns eight words of each block from byte `at` on, transposed: the first word of all blocks, then the second, and
+/// so on.
 #[target_feature(enable = "avx2")]
 fn words(block: [&[u8; BLOCK_BYTES]; LANES], at: usize) -> [__m256i; 8] {
     let row = |lane: usize| {

@@ -11,7 +11,7 @@ use super::{Changes, ColumnFamily, Durability, Rocks};
 pub struct WriteBatch {
     rocks: Rocks,
     changes: Changes,
-    /// The same changes, if the database is read-only.
+    /// A copy of the changes for the overlay, kept only if the database is read-only.
     for_overlay: Vec<Change>,
     logged: bool,
     unlogged: bool,
@@ -45,7 +45,7 @@ impl WriteBatch {
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
-    /// Like `delete_range`, for a range of so many keys.
+    /// Like `delete_range`, for a range that is known to contain `keys` keys.
     pub fn delete_keys(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8], keys: u64) {
         self.mark(cf);
         self.deletes[cf as usize].keys = self.deletes[cf as usize].keys.saturating_add(keys);

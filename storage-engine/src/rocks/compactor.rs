@@ -1,7 +1,7 @@
-//! Compactor: makes RocksDB give back the space of what was deleted (docs/internals/space.md). By itself, RocksDB
-//! compacts only when more is written, which a full disk does not allow.
-//! Owns: when a column family is compacted, which blob files are rewritten, and when deletes leave the memtables, where
-//! they slow listings down.
+//! Compactor: makes RocksDB release the space of deleted data (docs/internals/space.md). By itself, RocksDB compacts
+//! only when more is written, which a full disk does not allow. This module decides when a column family is compacted,
+//! which blob files are rewritten, and when tombstones are flushed from the memtables, where they slow listings down.
+//!
 //! Invariants: a step begins only if the disk has space for all that it may write. Without deletes or a lack of space,
 //! nothing touches the disk.
 
@@ -25,22 +25,23 @@ const TICK: Duration = Duration::from_secs(2);
 /// Pause after a failed step.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// Less garbage is left alone while the disk has space.
+/// The least garbage that is worth collecting while the disk has space.
 const GARBAGE_BYTES_MIN: u64 = 16 << 20;
 
-/// Less garbage is left alone even on a full disk.
+/// The least garbage that is worth collecting even on a full disk.
 const FULL_GARBAGE_BYTES_MIN: u64 = 2 << 20;
 
-/// Nothing is rewritten for less than one part in this many of it.
+/// Nothing is rewritten to free less than 1/N of its size.
 const GAIN_PART_MIN: u64 = 100;
 
-/// Tables in one step. A stop waits for it.
+/// Bytes of tables that one step compacts. A shutdown waits for the step to end.
 const SLICE_BYTES: u64 = 128 << 20;
 
-/// What a deleted payload is taken to free on a full disk, where the large ones may have been deleted first.
+/// The bytes that a deleted payload is assumed to free on a full disk, where the large ones may have been deleted
+/// first.
 const PAYLOAD_BYTES_LARGE: u64 = 32 << 10;
 
-/// Deleted records may make RocksDB rewrite so much on average.
+/// The most that RocksDB may rewrite on average to remove tombstones.
 const TOMBSTONE_BYTES_PER_SECOND: u64 = 8 << 20;
 
 const FAMILIES: usize = ColumnFamily::ALL.len();
@@ -49,11 +50,11 @@ const FAMILIES: usize = ColumnFamily::ALL.len();
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Deletes {
     pub keys: u64,
-    /// With an unknown number of keys.
+    /// Whether ranges with an unknown number of keys were deleted.
     pub has_ranges: bool,
 }
 
-/// What was written since the compactor last looked.
+/// The deletes that were written since the compactor's last step, or `None` if nothing was written.
 #[derive(Default)]
 pub struct Activity(Mutex<Option<[Deletes; FAMILIES]>>);
 
@@ -62,7 +63,7 @@ impl Activity {
         add(self.0.lock().get_or_insert_default(), deletes);
     }
 
-    /// Returns `None` if nothing was written.
+    /// Returns the deletes since the last call, or `None` if nothing was written.
     pub fn take(&self) -> Option<[Deletes; FAMILIES]> {
         self.0.lock().take()
     }
@@ -80,7 +81,7 @@ pub struct Usage {
     pub memtable_bytes: u64,
     pub table_bytes: u64,
     pub blob_bytes: u64,
-    /// Known only for deletes that a compaction has passed.
+    /// Garbage in blob files. It includes only deletes that a compaction has processed.
     pub blob_garbage_bytes: u64,
     pub keys: u64,
 }
@@ -98,7 +99,7 @@ pub struct BlobFile {
     pub garbage_bytes: u64,
 }
 
-/// The keys from `first` to `last`, with both. `None`: no limit.
+/// The keys from `first` to `last`, both included. `None` means unbounded.
 #[derive(Debug)]
 pub struct Slice {
     pub first: Option<Vec<u8>>,
@@ -109,7 +110,7 @@ pub struct Slice {
 struct Round {
     cf: ColumnFamily,
     slices: VecDeque<Slice>,
-    /// The blob files up to this one are rewritten.
+    /// The number of the last blob file that is rewritten. All older ones are rewritten too.
     last_blob_file: Option<u64>,
 }
 
@@ -120,7 +121,7 @@ impl Round {
     }
 }
 
-/// How much garbage the disk can bear at the moment.
+/// How much garbage the disk can tolerate at the moment.
 #[derive(Clone, Copy)]
 struct Pressure {
     tolerated_bytes: u64,
@@ -133,19 +134,20 @@ struct Pressure {
 pub struct Compactor {
     rocks: Rocks,
     disk: Arc<Health>,
-    /// Since the last round of each column family.
+    /// The deletes in each column family since its last round.
     deletes: [Deletes; FAMILIES],
     /// Column families without a round since the start, whose earlier deletes nobody has counted.
     is_uncounted: [bool; FAMILIES],
     round: Option<Round>,
-    /// The last round of blob files left some of them, so another one would not help before more is deleted.
+    /// The last round of blob files failed to rewrite some of them, so another round would not help before more is
+    /// deleted.
     is_stuck: bool,
-    /// In the last round.
+    /// Whether the last round rewrote blob files.
     has_rewritten_blobs: bool,
     is_short: bool,
     /// The last step found no round, so a tick has passed since.
     was_idle: bool,
-    /// Records that were deleted since the last flush for them, and when that was.
+    /// The number of records that were deleted since tombstones were last flushed, and the time of that flush.
     tombstones: (u64, Instant),
 }
 
@@ -186,7 +188,7 @@ impl Compactor {
             pause = match step {
                 Ok(false) => TICK,
                 Ok(true) if self.is_short => Duration::ZERO,
-                // Clients keep half of the disk's time.
+                // Pause for as long as the step took, so that clients keep half of the disk's time.
                 Ok(true) => begun.elapsed(),
                 Err(error) => {
                     tracing::warn!(%error, "could not compact RocksDB");
@@ -217,13 +219,14 @@ impl Compactor {
         if let Some(round) = self.round.take() {
             return self.compact_slice(files, round);
         }
-        // The Raft logs are purged, and the write-ahead log is removed, only behind a flush.
+        // The Raft logs can be purged, and the write-ahead log removed, only after a flush.
         let log_bytes = usages[ColumnFamily::RaftLog as usize].memtable_bytes;
         self.was_idle = true;
         Ok(pressure.is_short && pressure.is_quiet && log_bytes > tolerated_bytes && self.flush()?)
     }
 
-    /// RocksDB compacts a table with many deletes by itself, but it counts them only when it writes the table.
+    /// Flushes the memtables if they hold many tombstones. RocksDB compacts a table with many deletes by itself, but it
+    /// counts them only when it writes the table.
     fn flush_tombstones(&mut self, deleted: u64, records: &Usage) -> Result<()> {
         self.tombstones.0 += deleted;
         let rewritten_bytes = records.table_bytes.min(COMPACTION_BYTES_MAX);
@@ -236,7 +239,8 @@ impl Compactor {
         Ok(())
     }
 
-    /// The two kinds take turns, so that steady deletes do not starve either.
+    /// Chooses the next compaction. Rounds for blob files and for tables alternate, so that steady deletes starve
+    /// neither.
     fn next_round(&mut self, files: &Database, usages: &[Usage; FAMILIES], now: Pressure) -> Result<Option<Round>> {
         if !std::mem::take(&mut self.has_rewritten_blobs) || !self.has_due_tables(usages, now) {
             let round = self.round_of_blob_files(files, &usages[ColumnFamily::InlinePayload as usize], now)?;
@@ -298,7 +302,7 @@ impl Compactor {
         keys.saturating_mul(average.max(least)).min(usage.bytes())
     }
 
-    /// Returns whether it did. A round without space is given up.
+    /// Compacts the next slice of a round. Returns `false`, and abandons the round, if the disk has no space for it.
     fn compact_slice(&mut self, files: &Database, mut round: Round) -> Result<bool> {
         let cf = round.cf;
         if !self.has_space_for_tables(&files.usage(cf))? {
@@ -323,7 +327,7 @@ impl Compactor {
         Ok(true)
     }
 
-    /// Returns whether there was space for it.
+    /// Flushes the memtables if the disk has space for that, and returns whether it did.
     fn flush(&self) -> Result<bool> {
         let has_space = self.has_space(self.rocks.status().memtable_bytes, self.disk.reserve().store_bytes / 8)?;
         if has_space {
@@ -342,8 +346,9 @@ impl Compactor {
     }
 }
 
-/// Returns the last of the oldest blob files whose live bytes fit `budget`, at least one, and these bytes. RocksDB rewrites
-/// only the oldest files, so garbage in later ones is reached by rewriting all before them. `None`: that is not worth it.
+/// Chooses the oldest blob files whose live bytes fit `budget`, at least one. Returns the number of the last of them
+/// and their live bytes, or `None` if rewriting is not worth it. RocksDB rewrites only the oldest files, so garbage in
+/// later ones is reached by rewriting all before them.
 pub(super) fn oldest_to_rewrite(files: &[BlobFile], budget: u64) -> Option<(u64, u64)> {
     let (mut live_bytes, mut garbage_bytes, mut chosen, mut is_worth_it) = (0, 0, None, false);
     for file in files {

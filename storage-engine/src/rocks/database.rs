@@ -1,6 +1,5 @@
-//! Database: RocksDB, reduced to the calls that this module needs.
-//! Owns: the handles of column families, and the options of single reads and writes.
-//! Does not own: when a write is allowed, and what an error means (`Rocks`).
+//! Database: RocksDB, reduced to the calls that this module needs. It holds the handles of column families, and sets
+//! the options of single reads and writes. `Rocks` decides when a write is allowed, and what an error means.
 //!
 //! Tests use `simulated` instead, which has types and methods of the same names.
 
@@ -19,7 +18,7 @@ pub use super::scan::Scan;
 
 pub type Changes = rocksdb::WriteBatch;
 
-/// The records at one moment.
+/// A RocksDB snapshot: the records at one moment.
 pub type Moment<'a> = SnapshotWithThreadMode<'a, DB>;
 
 pub struct Database(DB);
@@ -29,12 +28,12 @@ impl Database {
         DB::open_cf_descriptors(&options.database(), path, options.column_families()).map(Self)
     }
 
-    /// Changes no file, and starts no compaction.
+    /// Opens the database without changing any file or starting a compaction.
     pub fn open_read_only(path: &Path, options: &RocksOptions) -> Result<Self, Error> {
         DB::open_cf_descriptors_read_only(&options.database(), path, options.column_families(), false).map(Self)
     }
 
-    /// Each change has a sequence number, in ascending order.
+    /// Returns the sequence number of the last change. The numbers ascend with each change.
     pub fn last_sequence(&self) -> u64 {
         self.0.latest_sequence_number()
     }
@@ -79,7 +78,7 @@ impl Database {
         self.scan_with(cf, range, direction, ReadOptions::default())
     }
 
-    /// Verifies what it reads, like every read, but pushes nothing out of the block cache.
+    /// Scans forward without filling the block cache. Like every read, it verifies checksums.
     pub fn scan_past_cache(&self, cf: ColumnFamily, range: &KeyRange) -> Scan<'_> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
@@ -115,7 +114,7 @@ impl Database {
         self.scan_with(cf, range, direction, options)
     }
 
-    /// Like `scan_past_cache`, at a moment.
+    /// Like `scan_past_cache`, but reads from a snapshot.
     pub fn scan_past_cache_at<'a>(&'a self, moment: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
@@ -153,7 +152,7 @@ impl Database {
         Some(self)
     }
 
-    /// Needs no disk.
+    /// Returns the sizes of a column family, without reading from the disk.
     pub fn usage(&self, cf: ColumnFamily) -> Usage {
         let of = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
         Usage {
@@ -165,7 +164,8 @@ impl Database {
         }
     }
 
-    /// Returns the blob files, oldest first. Only a text for people has the garbage of each; a test watches its form.
+    /// Returns the blob files, oldest first. RocksDB reports the garbage of each only in a human-readable text; a test
+    /// checks its format.
     pub fn blob_files(&self, cf: ColumnFamily) -> Result<Vec<BlobFile>, Error> {
         let text = self.0.property_value_cf(self.handle(cf), "rocksdb.sstables")?.unwrap_or_default();
         let file = |line: &str| {
@@ -198,8 +198,8 @@ impl Database {
         Ok(slices)
     }
 
-    /// Compacts a slice into the last level. Its payloads leave the oldest `blob_share` of the blob files. If that fails,
-    /// RocksDB fails the next write.
+    /// Compacts a slice into the last level, and moves its payloads out of the oldest `blob_share` of the blob files.
+    /// If that fails, RocksDB fails the next write.
     pub fn compact(&self, cf: ColumnFamily, slice: &Slice, blob_share: Option<f64>) -> Result<(), Error> {
         let set_cutoff = |share: f64| {
             self.0.set_options_cf(self.handle(cf), &[("blob_garbage_collection_age_cutoff", &share.to_string())])

@@ -1,28 +1,30 @@
-//! Faults: what an error of RocksDB means: a failed disk, a full one, a shortage of the process, or damage.
+//! Classifies errors of RocksDB as a failed disk, a full disk, exhausted process resources, or damage.
+//!
 //! Invariant: a failed sync is always a failed disk, whatever its cause.
 
 use super::overlay::{MergedScan, OverlayScan};
 use super::{Rocks, backend};
 use crate::error::{DiskFault, Error, ErrorKind, Result};
 
-/// RocksDB's words before the error of a sync.
+/// The prefixes of RocksDB's messages for a failed sync.
 const SYNCS: [&str; 3] = ["While fsync", "While fdatasync", "While sync_file_range"];
 /// The C library's texts for `ENOSPC` and `EDQUOT`.
 const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
-/// The same for `EMFILE` and `ENFILE`, `ENOMEM`, and `EAGAIN`.
+/// The C library's texts for `EMFILE` and `ENFILE`, `ENOMEM`, and `EAGAIN`.
 const SHORTAGES: [&str; 3] = ["Too many open files", "Cannot allocate memory", "Resource temporarily unavailable"];
 
 pub(super) fn fault(context: &str, source: rocksdb::Error) -> Error {
     Error::new(kind_of(&source.kind(), source.as_ref()), context).with_source(source)
 }
 
-/// RocksDB's C interface has no sub-codes, so its text decides here. Everything above decides by the result.
+/// Classifies an error by its text, because RocksDB's C interface has no sub-codes. All callers use the resulting kind
+/// instead of the text.
 fn kind_of(kind: &rocksdb::ErrorKind, text: &str) -> ErrorKind {
     let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
     match kind {
         _ if has_any(&SYNCS) => ErrorKind::DiskFailed,
         _ if has_any(&NO_SPACE) => ErrorKind::Full,
-        // Also as `Corruption`, which is what RocksDB calls a file that it cannot open at the start.
+        // This also overrides `Corruption`, which RocksDB reports for a file that it cannot open at startup.
         _ if has_any(&SHORTAGES) => ErrorKind::Exhausted,
         rocksdb::ErrorKind::IOError => ErrorKind::DiskFailed,
         rocksdb::ErrorKind::Corruption => ErrorKind::Corrupt,
@@ -43,7 +45,7 @@ pub(super) fn of_open(source: rocksdb::Error) -> Error {
     as_damage(error)
 }
 
-/// Marks a `Corrupt` error as one of the database.
+/// Marks a `Corrupt` error as damage in the database. Other errors are returned unchanged.
 pub(crate) fn as_damage(error: Error) -> Error {
     if error.kind == ErrorKind::Corrupt && error.fault() != Some(DiskFault::DamagedDatabase) {
         return Error::damaged_database(ErrorKind::Corrupt, error);
@@ -66,7 +68,8 @@ impl Rocks {
         }
     }
 
-    /// RocksDB refuses writes, too, once a compaction has met damage.
+    /// Poisons the disk after a failed write, and records damage if that was the cause. RocksDB also refuses writes
+    /// once a compaction has found damage.
     pub(super) fn write_failed(&self, error: Error) -> Error {
         let error = as_damage(error);
         if error.kind == ErrorKind::Corrupt {
@@ -76,11 +79,11 @@ impl Rocks {
     }
 }
 
-/// A scan that tells its disk of the faults that it meets.
+/// A scan that reports the faults that it finds to its disk.
 pub struct Scan<'a> {
     rocks: &'a Rocks,
     entries: backend::Scan<'a>,
-    /// Only while the database is read-only.
+    /// Merges the overlay into the scan. `Some` only while the database is read-only.
     merged: Option<Box<MergedScan<'a>>>,
 }
 

@@ -73,7 +73,7 @@ impl Contents {
     }
 }
 
-/// Allocates `bytes`, or else the least that is of use. Returns the size of the journal, if it has that much.
+/// Preallocates `bytes` for the journal, or `BYTES_MIN` if that fails. Returns the capacity, or `None` if neither fits.
 pub(super) fn allocate(directory: &Path, bytes: u64) -> Option<u64> {
     let is_btrfs = statfs(directory).is_ok_and(|stat| stat.f_type as u32 == BTRFS_MAGIC);
     // Elsewhere, as on ZFS, even a write to the file's own blocks needs free space.
@@ -88,7 +88,8 @@ pub(super) fn allocate(directory: &Path, bytes: u64) -> Option<u64> {
     let flags = if is_btrfs { FallocateFlags::empty() } else { FallocateFlags::KEEP_SIZE };
     let allocated = || file.metadata().map_or(0, |metadata| metadata.blocks() * 512);
     [bytes, BYTES_MIN].into_iter().find(|bytes| {
-        // Some file systems refuse even blocks that the file has, if the disk is full. Others allocate nothing.
+        // Check before and after: on a full disk, some file systems refuse even blocks that the file already has.
+        // Others report success but allocate nothing.
         allocated() >= *bytes || fallocate(&file, flags, 0, *bytes).is_ok() && allocated() >= *bytes
     })
 }
@@ -109,7 +110,7 @@ pub(super) fn is_writable(directory: &Path) -> bool {
     File::options().write(true).open(directory.join(NAME)).and_then(write).is_ok()
 }
 
-/// Empties the journal for good. Its batches must be durable in the database.
+/// Durably empties the journal. Its batches must be durable in the database.
 pub(super) fn clear(directory: &Path) -> Result<()> {
     let file = File::options().write(true).open(directory.join(NAME)).context("open the journal")?;
     file.set_len(0).context("empty the journal")?;
@@ -124,7 +125,8 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Continues after `contents`, which are durable on return. `sequence` is the last one of the database.
+    /// Opens the journal for appends after `contents`, which are durable on return. `sequence` is the last sequence
+    /// number of the database.
     pub fn open(directory: &Path, contents: &Contents, capacity: u64, sequence: u64) -> Result<Self> {
         let file = File::options().write(true).open(directory.join(NAME)).context("open the journal")?;
         let free_bytes = Arc::new(AtomicU64::new(capacity.saturating_sub(contents.end.offset)));
@@ -143,7 +145,7 @@ impl Journal {
         self.free_bytes.clone()
     }
 
-    /// Does not sync.
+    /// Appends a batch, without syncing.
     pub fn append(&self, changes: &[Change]) -> Result<()> {
         let mut payload = Encoder::new();
         payload.list(changes, encode_change);

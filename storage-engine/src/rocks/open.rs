@@ -18,14 +18,14 @@ use crate::disk::{JournalSpace, Poison};
 use crate::env::{FileSystem, ProcessLock, RealDisk};
 use crate::error::{Context, Error, ErrorKind, Result};
 
-/// The files that RocksDB creates when it opens, and at its first flush.
+/// The free inodes that RocksDB needs for the files that it creates when it opens, and at its first flush.
 const FREE_INODES_MIN: u64 = 32;
 
-/// What takes the writes while the database is read-only.
+/// The overlay and the journal, which receive the writes while the database is read-only.
 pub(super) struct Degraded {
     pub overlay: Overlay,
     pub journal: Journal,
-    /// Keeps the batches in the same order in both.
+    /// Keeps the batches in the same order in the overlay and the journal.
     order: Mutex<()>,
 }
 
@@ -61,7 +61,7 @@ impl Rocks {
             let is_wanted = options.journal_bytes > 0;
             is_wanted.then(|| journal::allocate(path, options.journal_bytes)).flatten()
         };
-        // Opening writes the logs to tables, and so does the first flush with the journal's batches.
+        // Opening writes the logs to tables, and the first flush does the same with the journal's batches.
         let log_bytes: u64 = logs.iter().filter_map(|log| log.metadata().ok()).map(|metadata| metadata.len()).sum();
         let free_bytes_needed = options.writable_free_bytes.saturating_add(2 * (log_bytes + contents.bytes()));
         let capacity = if logs.is_empty() { None } else { allocate_journal() };
@@ -164,7 +164,7 @@ fn open_degraded(
     contents: Contents,
     capacity: u64,
 ) -> Result<(Database, Degraded)> {
-    // After a kill, their ends may be in the page cache only, and the journal is about to build on them.
+    // After a kill, the ends of the logs may be in the page cache only, and the journal is about to build on them.
     for log in write_ahead_logs(path)? {
         File::open(log).context("open write-ahead log")?.sync_data().map_err(journal::failed_sync)?;
     }
@@ -176,7 +176,8 @@ fn open_degraded(
     Ok((database, Degraded { overlay, journal, order: Mutex::default() }))
 }
 
-/// The journal's later rounds would hide from the sync mark that the write-ahead log has lost its end.
+/// Fails if the database ends before the point on which the journal builds. Otherwise the journal's later rounds would
+/// hide from the sync mark that the write-ahead log has lost its end.
 fn check_base(database: &Database, contents: &Contents) -> Result<()> {
     if contents.base_sequence.is_some_and(|base| database.last_sequence() < base) {
         return Err(as_damage(Error::corrupt("the write-ahead log ends before the journal begins")));

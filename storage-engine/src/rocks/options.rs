@@ -13,8 +13,8 @@ const MIB: usize = 1 << 20;
 
 pub(super) const COMPACTION_BYTES_MAX: u64 = 256 << 20;
 
-/// A table is compacted at once if half of twice as many neighbouring records are deletes. A listing takes as long for so
-/// many of them as for the rest of its request.
+/// A table is compacted at once if this many of twice as many consecutive records are tombstones. Skipping this many
+/// takes a listing as long as the rest of its request.
 pub(super) const DENSE_DELETES: usize = 1000;
 
 /// Blocks, indexes, filters and payloads kept in memory. All clones are one cache, which the disks of a process can
@@ -39,7 +39,7 @@ impl fmt::Debug for BlockCache {
 
 #[derive(Clone, Debug)]
 pub struct RocksOptions {
-    /// For all column families together.
+    /// The cache for all column families together.
     pub block_cache: BlockCache,
     /// Size of the memtables of all column families together. One flush writes them all, so this is also how much of
     /// the Raft logs a restart replays at most.
@@ -54,7 +54,8 @@ pub struct RocksOptions {
     pub rotates: bool,
     /// Space that is allocated in advance for the journal. With 0, the database is never opened read-only.
     pub journal_bytes: u64,
-    /// With less free space than this, besides that for its logs, the database is opened read-only.
+    /// The database is opened read-only if the disk has less free space than this, in addition to the space for
+    /// flushing its logs.
     pub writable_free_bytes: u64,
 }
 
@@ -106,7 +107,7 @@ impl RocksOptions {
         options.set_avoid_unnecessary_blocking_io(true);
         // Limits the number of file descriptors. The table cache reopens what it needs.
         options.set_max_open_files(i32::try_from(self.open_files_max).unwrap_or(i32::MAX));
-        // Each shard of that cache keeps at least one file, so 64 of them would exceed a small limit.
+        // Each shard of the table cache keeps at least one file, so 64 shards would exceed a small limit.
         options.set_table_cache_num_shard_bits((self.open_files_max / 16).max(1).ilog2().min(6) as i32);
         // Otherwise every file is opened at the start, which gets slower with every object.
         options.set_skip_stats_update_on_db_open(true);

@@ -1,6 +1,6 @@
-//! Overlay: the changes to a database that is open read-only, in memory (docs/internals/storage.md).
-//! Owns: their versions, so that snapshots and scans see one moment, and merging them with the database.
-//! Does not own: making them durable (`journal`).
+//! Overlay: holds the changes to a read-only database in memory (docs/internals/storage.md), and merges them with the
+//! database for readers. Changes have versions, so that snapshots and scans see one moment. `journal` makes them
+//! durable.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,11 +18,11 @@ pub(super) enum Change {
     DeleteRange { cf: ColumnFamily, from: Vec<u8>, to: Vec<u8> },
 }
 
-/// The number of changes up to some moment.
+/// A moment in the overlay, as the number of changes up to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Version(u64);
 
-/// What the overlay says about a key.
+/// The result of looking up a key in the overlay.
 pub(super) enum Lookup {
     Unchanged,
     Deleted,
@@ -46,12 +46,12 @@ type History = Vec<(Version, Option<Bytes>)>;
 #[derive(Default)]
 struct Family {
     keys: BTreeMap<Vec<u8>, History>,
-    /// Oldest first.
+    /// The deleted ranges, oldest first.
     deleted_ranges: Vec<(Version, KeyRange)>,
 }
 
 impl Overlay {
-    /// Readers see all of the changes or none.
+    /// Applies a batch atomically: readers see all of the changes or none.
     pub fn apply(&self, changes: Vec<Change>) {
         let mut state = self.state.write();
         for change in changes {
@@ -141,7 +141,7 @@ impl OverlayScan<'_> {
 pub(super) struct MergedScan<'a> {
     overlay: OverlayScan<'a>,
     next_changed: Option<Entry>,
-    /// `None`: the database has to be asked.
+    /// The next entry of the database. `None` if it has not been read yet.
     next_stored: Option<Entry>,
     current: Option<Entry>,
 }

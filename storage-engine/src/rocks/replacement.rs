@@ -1,6 +1,8 @@
-//! Replacement: puts a new database in place of a damaged one (docs/internals/damage.md).
-//! Owns: the directories `rocks.new` and `rocks.damaged`, and saving the chunk index.
-//! Invariant: after a crash at any step, the disk has the old database or the complete new one, or is refused as damaged.
+//! Replaces a damaged database by a new one (docs/internals/damage.md), through the directories `rocks.new` and
+//! `rocks.damaged`. The chunk index is saved if possible.
+//!
+//! Invariant: after a crash at any step, the disk has the old database or the complete new one, or is refused as
+//! damaged.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,8 +17,8 @@ const NEW: &str = "rocks.new";
 const REPLACED: &str = "rocks.damaged";
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// Fails if the disk had a database and has none. RocksDB would create an empty one, whose node has forgotten its votes.
-/// It does so whenever its file `CURRENT` is missing, and then deletes all tables as unused.
+/// Fails if the disk once had a database and now has none. RocksDB would create an empty one, and the node would forget
+/// its votes. RocksDB does so whenever its file `CURRENT` is missing, and then deletes all tables as unused.
 pub(crate) fn check_not_lost(data_dir: &Path) -> Result<()> {
     let exists = |name: &str| data_dir.join(name).try_exists().context(format!("look for {name}"));
     // `snapshots` is the last thing that a first start creates.
@@ -33,7 +35,8 @@ pub(crate) fn check_not_lost(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// `fill` writes what the new database must have. The caller holds the lock of the disk.
+/// Replaces the database of a disk by a new one, into which `fill` writes the initial records. The caller holds the
+/// lock of the disk.
 pub(crate) fn replace(data_dir: &Path, options: &RocksOptions, fill: impl FnOnce(&Rocks) -> Result<()>) -> Result<()> {
     let [current, new, replaced] = [CURRENT, NEW, REPLACED].map(|name| data_dir.join(name));
     let create = || {
@@ -49,7 +52,8 @@ pub(crate) fn replace(data_dir: &Path, options: &RocksOptions, fill: impl FnOnce
     fill(&rocks)?;
     rocks.flush()?;
     drop(rocks);
-    // If an earlier one is still there, the present one had not caught up yet, and has less.
+    // If an earlier damaged database is still kept, the current one had not caught up yet and has less data. So keep
+    // the earlier one.
     if replaced.exists() {
         remove(&replaced.with_extension("unfinished"))?;
         rename(&current, &replaced.with_extension("unfinished"))?;
@@ -60,7 +64,7 @@ pub(crate) fn replace(data_dir: &Path, options: &RocksOptions, fill: impl FnOnce
     fs::rename(&new, &current).and_then(|()| File::open(data_dir)?.sync_all()).context("use the new database")
 }
 
-/// Returns the bytes of the database that was replaced, if it is still there.
+/// Returns the size in bytes of the database that was replaced, if it is still there.
 pub fn has_replaced(data_dir: &Path) -> Option<u64> {
     let files = fs::read_dir(data_dir.join(REPLACED)).ok()?;
     Some(files.filter_map(|file| file.ok()?.metadata().ok()).map(|metadata| metadata.len()).sum())
@@ -70,7 +74,8 @@ pub fn remove_replaced(data_dir: &Path) -> Result<()> {
     remove(&data_dir.join(REPLACED))
 }
 
-/// What was flushed of the index is as good as after a crash. Without it, the next open reads every extent.
+/// Copies the chunk index from the old database. Its flushed part is as valid as after a crash. Without the index, the
+/// next open reads every extent.
 fn copy_chunk_index(from: &Path, options: &RocksOptions, to: &Rocks) -> Result<()> {
     // RocksDB would create the directory, and after a crash the disk would look as if it had lost nothing.
     fs::metadata(from).context(format!("look for {}", from.display()))?;

@@ -1,5 +1,5 @@
-//! Simulated: a database that is either RocksDB or in memory. Only tests have it.
-//! Owns: the types and methods of `database`, for both kinds. Nothing else in `rocks` knows which kind it uses.
+//! A database that is either RocksDB or in memory, for tests only. It has the types and methods of `database` for both
+//! kinds, so nothing else in `rocks` knows which kind it uses.
 
 mod memory;
 
@@ -39,7 +39,7 @@ enum Kind<'a> {
 }
 
 impl Rocks {
-    /// Without files and threads.
+    /// Wraps an in-memory database, which has no files and no threads.
     pub fn in_memory(database: MemoryDatabase, poison: Poison) -> Self {
         let (database, activity) = (Database::Memory(database), Default::default());
         Self {
@@ -198,7 +198,7 @@ impl Database {
         }
     }
 
-    /// Returns the files, which a database in memory does not have.
+    /// Returns the RocksDB database, or `None` for a database in memory, which has no files.
     pub fn files(&self) -> Option<&database::Database> {
         match self {
             Self::Rocks(db) => db.files(),

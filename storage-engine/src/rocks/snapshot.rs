@@ -9,12 +9,13 @@ use super::{ColumnFamily, Direction, KeyRange, Moment, Rocks, Scan};
 use crate::error::Result;
 use crate::rocks::fault::fault;
 
-/// RocksDB cannot remove old data that a snapshot sees, so keep it for minutes, not hours.
+/// A view of the database at one moment. RocksDB cannot remove old data that a snapshot sees, so keep it for minutes,
+/// not hours.
 pub struct Snapshot {
     // Must be dropped first, because it releases itself in the database, which `rocks` keeps open.
     moment: Moment<'static>,
     rocks: Rocks,
-    /// The moment in the overlay of a read-only database.
+    /// The matching version of the overlay, if the database is read-only.
     version: Version,
     in_memory: bool,
 }
@@ -50,7 +51,7 @@ impl Snapshot {
         Scan::new(&self.rocks, stored, self.scan_changed(cf, range, direction))
     }
 
-    /// Scans forward, and pushes nothing out of the block cache. Blocks.
+    /// Scans forward without filling the block cache. Blocks.
     pub fn scan_past_cache(&self, cf: ColumnFamily, range: &KeyRange) -> Scan<'_> {
         let stored = self.rocks.inner.database.scan_past_cache_at(&self.moment, cf, range);
         Scan::new(&self.rocks, stored, self.scan_changed(cf, range, Direction::Forward))

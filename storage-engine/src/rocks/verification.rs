@@ -1,6 +1,6 @@
-//! Verification: reads the whole database in limited steps, so that damage is found before a request meets it.
-//! Owns: the position, and the check of `CURRENT` and the manifest, which RocksDB reads only when it opens. RocksDB itself
-//! verifies each block and payload that a scan reads.
+//! Verification: reads the whole database in limited steps, so that damage is found before a request meets it. RocksDB
+//! itself verifies each block and payload that a scan reads. This module also checks `CURRENT` and the manifest, which
+//! RocksDB reads only when it opens.
 
 use std::io::ErrorKind::NotFound;
 use std::path::Path;
@@ -24,7 +24,7 @@ impl Verification {
         Self { rocks, family: 0, from: Vec::new() }
     }
 
-    /// Reads about `bytes_max`, and returns how many bytes it were, or `None` at the end. Blocks.
+    /// Verifies about `bytes_max` more bytes. Returns how many it read, or `None` at the end. Blocks.
     pub fn step(&mut self, bytes_max: u64) -> Result<Option<u64>> {
         let (rocks, mut bytes) = (&self.rocks, 0);
         while let Some(cf) = ColumnFamily::ALL.get(self.family) {
@@ -43,7 +43,7 @@ impl Verification {
             return Ok(Some(bytes));
         }
         let Some(path) = &rocks.inner.path else { return Ok(None) };
-        // A second look, because RocksDB may have been changing to a new manifest.
+        // Check a second time after an error, because RocksDB may have been switching to a new manifest.
         check_manifest(path).or_else(|_| check_manifest(path)).map_err(|error| rocks.read_failed(error))?;
         Ok(None)
     }
@@ -69,7 +69,7 @@ fn is_intact(block: &[u8]) -> bool {
     let mut rest = block;
     while let Some(&[a, b, c, d, low, high, _kind]) = rest.first_chunk::<HEADER_BYTES>() {
         let end = HEADER_BYTES + usize::from(u16::from_le_bytes([low, high]));
-        // The last record may be being written.
+        // The last record may be incomplete because it is being written.
         let Some(summed) = rest.get(HEADER_BYTES - 1..end) else { return block.len() < BLOCK_BYTES };
         if masked_crc32c(summed) != u32::from_le_bytes([a, b, c, d]) {
             return false;
@@ -79,7 +79,7 @@ fn is_intact(block: &[u8]) -> bool {
     true
 }
 
-/// As in RocksDB's `util/crc32c.h`. Bit by bit, which is fast enough for a manifest.
+/// Computes the checksum of RocksDB's `util/crc32c.h`. It works bit by bit, which is fast enough for a manifest.
 fn masked_crc32c(bytes: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
     let crc = !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));

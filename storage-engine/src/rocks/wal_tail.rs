@@ -24,7 +24,8 @@ const HEADER_BYTES: usize = 7;
 /// The kinds in `db/log_format.h` whose names begin with `Recycl`.
 const RECYCLED_KINDS: [u8; 6] = [5, 6, 7, 8, 11, 131];
 
-/// Must be called before the database in `directory` is opened.
+/// Truncates each write-ahead log at its first invalid header. Must be called before the database in `directory` is
+/// opened.
 pub(super) fn cut(directory: &Path) -> Result<()> {
     if !directory.is_dir() {
         return Ok(());
@@ -38,7 +39,8 @@ pub(super) fn cut(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Cuts the log at its first false header. Unless only zeros follow, a copy of the whole file is kept for analysis.
+/// Truncates the log at its first invalid header. Unless only zeros follow, a copy of the whole file is kept for
+/// analysis.
 fn cut_file(path: &Path) -> Result<()> {
     let Some(end) = false_header(path)? else { return Ok(()) };
     if !has_only_zeros(path, end).context("read log")? {

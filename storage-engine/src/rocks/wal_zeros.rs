@@ -9,7 +9,8 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// A hard disk takes about as long to write this as to commit the journal for it.
+/// How many zeros are appended at a time. A hard disk takes about as long to write them as to commit the journal for
+/// them.
 const STEP_BYTES: usize = 2 << 20;
 
 pub(super) struct WalZeros {
@@ -25,14 +26,15 @@ impl WalZeros {
         Self { directory: directory.to_owned(), extended: None, ahead: 0 }
     }
 
-    /// Must be called after each logged write. RocksDB's next sync makes the zeros durable, or reports the disk's error.
+    /// Accounts for a logged write, and appends more zeros if needed. Must be called after each logged write. RocksDB's
+    /// next sync makes the zeros durable, or reports the disk's error.
     pub fn wrote(&mut self, batch_bytes: usize) {
         // A record has a header of 7 bytes in each block of 32 KiB.
         self.ahead = self.ahead.saturating_sub(batch_bytes + 7 + batch_bytes / 4096);
         // The size changes if the records have passed the zeros, or if RocksDB has begun another log.
         let is_unchanged = |(path, bytes): &(PathBuf, u64)| path.metadata().is_ok_and(|now| now.len() == *bytes);
         if self.ahead == 0 || !self.extended.as_ref().is_some_and(is_unchanged) {
-            // Without zeros, syncs are only slower.
+            // An error is ignored: without zeros, syncs are only slower.
             (self.extended, self.ahead) = (self.extend().ok(), STEP_BYTES);
         }
     }

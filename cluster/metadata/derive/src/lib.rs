@@ -88,7 +88,8 @@ impl Part {
         }
     }
 
-    /// Texts are named `Holder.field`. Those in a field without a name are named `unnamed`.
+    /// Returns the code that visits this field's texts under the name `Holder.field`. A tuple field uses the name in
+    /// `unnamed`.
     fn visit(&self, holder: &Ident, unnamed: &TokenStream) -> Option<TokenStream> {
         let name = match &self.member {
             Member::Named(name) => {

@@ -64,7 +64,7 @@ pub(crate) fn update_user(
     if enabled.is_some() {
         person::overrule(draft, user)?;
     }
-    // Mailed links must not come back with the user.
+    // Revoke mailed links, so that they do not work again when the user is enabled.
     if enabled == Some(false) {
         crate::mail::apply::end_links(draft, user)?;
     }
@@ -74,7 +74,7 @@ pub(crate) fn update_user(
     Ok(Outcome::Done)
 }
 
-/// A user with more than one command deletes is disabled until the last one.
+/// Deletes a user. If that takes several commands, the user is disabled until the last of them.
 pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outcome> {
     let record: UserRecord = draft.get(&SystemSpace.user(user))?.ok_or(Refusal::NoSuchUser)?;
     if user == UserId::ROOT {
@@ -94,7 +94,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user_rate(user));
     crate::mail::apply::delete_user(draft, user)?;
-    // Events that still wait are found by the user's keys.
+    // Pending event notifications are found through the user's spread keys, so the keys are kept for them.
     if !draft.exists(&SystemSpace.notified_user(user))? {
         draft.delete_if_present(SystemSpace.spread_keys(user))?;
     }
@@ -104,7 +104,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     Ok(Outcome::Done)
 }
 
-/// Deletes one step of the user's keys that have all rights. Returns true if none is left.
+/// Deletes one batch (`Draft::step`) of the user's unrestricted access keys. Returns true if none is left.
 fn delete_keys(draft: &mut Draft<'_>, user: UserId) -> Decision<bool> {
     let keys = query::first_access_keys(draft.view(), user, draft.step())?;
     keys.iter().for_each(|key| remove_key(draft, key));
@@ -192,20 +192,23 @@ pub(crate) fn set_password(draft: &mut Draft<'_>, change: &SetPassword) -> Decis
     Ok(Outcome::PasswordSet { sign_ins })
 }
 
-// Grants: sign-ins, app passwords and codes, which let a user in without the password; decided by the user's own group.
-// Owns: how many there may be, what the reuse of an old token means, how long a replaced token is accepted.
-// Does not own: who gets one (services), whether the password changed since (the system group).
+// Grants are sign-ins, app passwords and codes, which authenticate a user without the password. The user's own group
+// decides them. The code below limits their number, detects the reuse of an old token, and accepts a replaced token for
+// a short time. The services decide who gets a grant, and the system group knows whether the password has changed
+// since.
 
-/// More devices than anybody has. Beyond this, the sign-in that was unused for the longest time is deleted.
+/// The most sign-ins of one user, which is more devices than anybody has. Beyond it, the least recently used sign-in is
+/// deleted.
 const SIGN_INS_MAX: usize = 200;
 
-/// Beyond this, a new one is refused, so that no program in use is cut off.
+/// The most app passwords of one user. Beyond it, a new one is refused, so that no program in use is cut off.
 const APP_PASSWORDS_MAX: usize = 100;
 
-/// Codes live for minutes. Beyond this, the oldest is deleted.
+/// The most authorization codes of one user. Codes live for minutes. Beyond the limit, the oldest is deleted.
 const CODES_MAX: usize = 20;
 
-/// Programs that share a refresh token have one access token each. Beyond this, the oldest is deleted.
+/// The most access tokens of one grant. Programs that share a refresh token have one each. Beyond the limit, the oldest
+/// is deleted.
 const ACCESS_TOKENS_MAX: usize = 8;
 
 /// How long a replaced refresh token is still accepted, for a client that did not get the answer.

@@ -1,8 +1,8 @@
-//! Second factors of users, and the demand for them (docs/internals/second-factor.md).
-//! Owns: that a code or a challenge works once, the budget of wrong codes, and which changes end sign-ins.
-//! Does not own: computing codes and verifying signatures (services).
+//! Second factors of users, and the requirement to have one (docs/internals/second-factor.md). This module ensures that
+//! a code or a challenge works once, limits wrong codes, and decides which changes revoke sign-ins. The services
+//! compute codes and verify signatures.
 //! Cost: `RequireOfAll` is linear in the users, up to a step (`Draft::step`).
-//! Invariant: no sign-in by the password alone outlasts the command after which its user has or must have a factor.
+//! Invariant: no password-only sign-in outlasts the command after which its user has or must have a factor.
 
 use bytes::Bytes;
 
@@ -18,24 +18,26 @@ use crate::region::accounts::raise_revision;
 use crate::view::{MetadataView, record};
 
 const PASSKEYS_MAX: usize = 20;
-/// Wrong codes of an app: ten, then one an hour. Three codes in a million are right at any time.
+/// The budget of wrong authenticator codes: a burst of ten, then one an hour. Three codes in a million are right at any
+/// time.
 const WRONG_CODES_BURST: u64 = 10;
 const WRONG_CODE_REFILL_MS: u64 = 60 * 60 * 1000;
-/// A budget that needs longer to refill was dated by a wrong clock. One refill is for the difference between clocks.
+/// The longest plausible time until the budget is full. A longer time was written with a wrong clock. One extra refill
+/// allows for clock skew.
 const DEBT_MAX_MS: u64 = (WRONG_CODES_BURST + 1) * WRONG_CODE_REFILL_MS;
 
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("factors record")]
 pub struct FactorsRecord {
-    /// An admin demands a factor of this user.
+    /// Whether an admin requires this user to have a second factor.
     pub is_required: bool,
     pub authenticator: Option<AuthenticatorApp>,
     pub passkeys: Vec<StoredPasskey>,
-    /// Hashes of the unused ones.
+    /// Hashes of the unused recovery codes.
     pub recovery_codes: Vec<TokenHash>,
     /// Rises with each change of the factors.
     pub revision: u64,
-    /// Rises with each use of a passkey, which ends all challenges that were handed out before.
+    /// Counts the uses of passkeys. Each use invalidates all challenges that were issued before it.
     pub assertions: u64,
 }
 
@@ -52,34 +54,36 @@ pub struct AuthenticatorApp {
 pub struct StoredPasskey {
     pub id: Vec<u8>,
     pub name: String,
-    /// The only one at which it works, because other ports of the host serve the pages that users have stored.
+    /// The only origin at which the passkey works, because other ports of the host serve pages that users have stored.
     pub origin: String,
     /// A COSE key.
     pub public_key: Vec<u8>,
-    /// The COSE number without its minus sign.
+    /// The COSE algorithm number without its minus sign.
     pub algorithm: u16,
     pub counter: u32,
     pub is_backup_eligible: bool,
     pub created_ms: u64,
 }
 
-/// Exists while a factor is demanded of everybody.
+/// Exists while all users are required to have a second factor.
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("factor demand record")]
 pub struct FactorDemandRecord {
-    /// The sign-ins by password alone have ended for the users up to this number.
+    /// The highest user number whose password-only sign-ins have been revoked so far.
     pub ended_through: u64,
 }
 
-/// The outcome of a use is `Done` or `WrongFactor`.
+/// A change or a use of second factors. The outcome of a use is `Done` or `WrongFactor`.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum FactorChange {
-    /// Refused unless the user's records have the numbers under which the user proved who they are. A first factor
-    /// raises `sign_ins` by one. `recovery_codes` replace the old ones, unless there are none.
+    /// Edits the user's factors. Refused unless `sign_ins` and `revision` are still those with which the user
+    /// authenticated. Adding the first factor increments `sign_ins`. `recovery_codes` replaces the old codes, unless it
+    /// is empty.
     #[tag(0)]
     EditFactors { user: UserId, sign_ins: u64, revision: u64, edit: FactorEdit, recovery_codes: Vec<TokenHash> },
-    /// `step` is `None` for a wrong code. Without a budget, right and wrong ones are refused alike. No clock that
-    /// can be right has passed `step_max`, so a used step beyond it bars no code.
+    /// Uses an authenticator code. `step` is its time step, or `None` for a wrong code. While the budget of wrong codes
+    /// is used up, right and wrong codes are refused alike. No plausible clock has passed `step_max`, so a recorded
+    /// step beyond it blocks no code.
     #[tag(1)]
     UseCode { user: UserId, revision: u64, step: Option<u64>, step_max: u64 },
     #[tag(2)]
@@ -88,17 +92,18 @@ pub enum FactorChange {
     UsePasskey { user: UserId, assertions: u64, id: Vec<u8>, counter: u32 },
     #[tag(4)]
     Require { user: UserId, is_required: bool },
-    /// The demand holds from the first step on. Sign-ins end step by step.
+    /// Sets whether all users need a factor. The requirement holds from the first command on, and sign-ins are revoked
+    /// in batches.
     #[tag(5)]
     RequireOfAll { is_required: bool },
-    /// Removes the user's factors and ends their sign-ins. A demand stays.
+    /// Removes the user's factors and revokes their sign-ins. A requirement to have a factor stays.
     #[tag(6)]
     Reset { user: UserId },
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum FactorEdit {
-    /// For new recovery codes alone.
+    /// Leaves the factors unchanged, for when only the recovery codes are replaced.
     #[tag(0)]
     Keep,
     #[tag(1)]
@@ -110,7 +115,7 @@ pub enum FactorEdit {
 }
 
 impl FactorsRecord {
-    /// Recovery codes only stand in for a factor.
+    /// Returns whether the user has an authenticator app or a passkey. Recovery codes do not count as a factor.
     pub fn has_factor(&self) -> bool {
         self.authenticator.is_some() || !self.passkeys.is_empty()
     }
@@ -211,7 +216,8 @@ fn edited(before: &FactorsRecord, edit: &FactorEdit, recovery_codes: &[TokenHash
     Ok(after)
 }
 
-/// Other regions are told, because they get the password only of a user who needs no factor.
+/// Stores the user's factors. It raises the revision that other regions watch, because they get a user's password only
+/// if the user needs no factor.
 fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins: bool) -> Decision<Outcome> {
     if !super::space::is_person(draft.view(), user)? {
         return Err(Refusal::NoSuchUser.into());
@@ -224,7 +230,8 @@ fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins
     Ok(Outcome::Done)
 }
 
-/// A right code does not refill the budget, or each sign-in of the user would give somebody else more guesses.
+/// Records the use of an authenticator code. A right code does not refill the budget, or each sign-in of the user would
+/// give an attacker more guesses.
 fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64>, step_max: u64) -> Decision<Outcome> {
     let mut own = factors(draft.view(), user)?;
     let is_current = own.revision == revision;

@@ -40,7 +40,7 @@ pub struct LimitedKeyRecord {
     pub expires_ms: Option<u64>,
 }
 
-/// Where the policy of a limited key is. What it does not allow is refused.
+/// The source of a limited key's policy. Whatever the policy does not allow is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub enum KeyRights {
     #[tag(0)]
@@ -48,7 +48,7 @@ pub enum KeyRights {
     /// The policies of the account's IAM user with this name.
     #[tag(1)]
     IamUser(String),
-    /// Needs format level 3. What both the IAM user's policies and the key's own allow.
+    /// Allows only what both the IAM user's policies and the key's own policy allow. Needs format level 3.
     #[tag(2)]
     IamUserWithin { name: String, policy: String },
 }
@@ -74,15 +74,15 @@ impl KeyRights {
 #[derive(Clone, Debug, PartialEq, Record)]
 #[record("IAM user record")]
 pub struct IamUserRecord {
-    /// Begins with the prefix of its kind, so that a role can have the name of a user.
+    /// The stored name. It begins with the prefix of its kind, so that a role and a user can have the same name.
     pub name: String,
     /// `/`, or folders between slashes, as AWS has them.
     pub path: String,
-    /// `AIDA…`
+    /// The unique id, such as `AIDA…`.
     pub id: String,
     pub created_ms: u64,
     pub tags: Pairs,
-    /// Those of this identity alone. The versions of a managed policy are named `v1`, `v2` and so on.
+    /// The inline policies of this identity. For a managed policy, its versions, named `v1`, `v2` and so on.
     pub policies: Vec<IamPolicy>,
     pub description: String,
     pub kind: IamKind,
@@ -97,14 +97,14 @@ pub struct IamUserRecord {
 pub enum IamKind {
     #[tag(0)]
     User,
-    /// Others assume it for a while, if the trust policy names them.
+    /// A role, which principals that the trust policy names can assume for a limited time.
     #[tag(1)]
     Role { trust: String },
     #[tag(2)]
     Group,
     #[tag(3)]
     ManagedPolicy {
-        /// The version that counts.
+        /// The default version, which is the one in effect.
         version: String,
     },
 }
@@ -128,7 +128,7 @@ pub fn built_in_policy(name: &str) -> Option<&'static str> {
 }
 
 impl IamUserRecord {
-    /// Returns the name as people know it.
+    /// Returns the name without the prefix of its kind.
     pub fn shown_name(&self) -> &str {
         self.name.rsplit('/').next().unwrap_or(&self.name)
     }
@@ -159,7 +159,7 @@ pub enum IamChange {
     },
     #[tag(5)]
     SetTrust { trust: String },
-    /// Refused while it has keys, policies or groups, and while others have it.
+    /// Deletes the identity. Refused while it has keys, policies or groups, or while another identity links to it.
     #[tag(1)]
     Delete,
     /// Replaces a policy of the same name.
@@ -178,7 +178,7 @@ pub enum IamChange {
     AddVersion { document: String, is_default: bool },
     #[tag(9)]
     SetDefaultVersion { version: String },
-    /// Needs format level 3. Keys and members follow a new name.
+    /// Updates the identity. After a rename, its keys and members refer to the new name. Needs format level 3.
     #[tag(10)]
     Update(IamUpdate),
 }
@@ -235,7 +235,7 @@ pub(crate) fn change_iam_user(
         IamChange::Create { .. } => {}
         IamChange::SetTrust { trust } => user.kind = IamKind::Role { trust: trust.clone() },
         IamChange::Delete => {
-            // The version that counts goes with its policy.
+            // The default version of a managed policy is deleted with the policy, so it does not prevent the deletion.
             let own = usize::from(matches!(user.kind, IamKind::ManagedPolicy { .. }));
             let has_keys = !find(draft.view(), account, Term::KeyOf(Some(name)), "", 1)?.is_empty();
             let is_linked = !find(draft.view(), account, Term::LinkedTo(name), "", 1)?.is_empty();
@@ -386,7 +386,7 @@ pub(crate) fn replace_key(
     }
 }
 
-/// Returns whether there is such a limited key.
+/// Enables or disables a limited key. Returns whether the key exists.
 pub(super) fn enable_limited_key(draft: &mut Draft<'_>, access_key: &str, enabled: bool) -> Decision<bool> {
     let place = SystemSpace.limited_key(access_key);
     let Some(mut limited) = draft.get::<LimitedKeyRecord>(&place)? else { return Ok(false) };
@@ -395,7 +395,7 @@ pub(super) fn enable_limited_key(draft: &mut Draft<'_>, access_key: &str, enable
     Ok(true)
 }
 
-/// Returns whether there was such a limited key.
+/// Deletes a limited key. Returns whether the key existed.
 pub(super) fn delete_limited_key(draft: &mut Draft<'_>, access_key: &str) -> Decision<bool> {
     let place = SystemSpace.limited_key(access_key);
     let Some(limited) = draft.get::<LimitedKeyRecord>(&place)? else { return Ok(false) };
@@ -428,7 +428,7 @@ pub fn limited_key(view: &dyn MetadataView, access_key: &str) -> Result<Option<L
     record(view, &SystemSpace.limited_key(access_key))
 }
 
-/// The limited keys of an account, those of its IAM users included, by their text.
+/// Returns the limited keys of an account, including those of its IAM users, ordered by access key.
 pub fn limited_keys(view: &dyn MetadataView, account: UserId) -> Result<Vec<LimitedKeyRecord>> {
     let mut keys = Vec::new();
     for access_key in limited_key_names(view, account, usize::MAX)? {

@@ -19,7 +19,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::region::accounts::raise_revision;
 use crate::view::{MetadataView, record};
 
-/// Begins the subjects of the directory. Those of a provider begin with its URL.
+/// The prefix of subjects from the LDAP directory. Subjects from an identity provider begin with its URL.
 pub const DIRECTORY: &str = "ldap ";
 
 #[derive(Clone, Debug, PartialEq, Record)]
@@ -30,9 +30,9 @@ pub struct PersonRecord {
     pub subject: String,
     /// The refresh token with which the provider is asked again, sealed. `None`: it gave none.
     pub sealed_token: Option<Bytes>,
-    /// When the provider last said something about the person.
+    /// The time of the provider's last verdict on the person.
     pub heard_ms: u64,
-    /// When a node last began to ask it.
+    /// When a node last began to query the provider.
     pub asked_ms: u64,
     /// The user is disabled because of the provider, not by an operator.
     pub is_out: bool,
@@ -65,32 +65,33 @@ pub enum PersonChange {
     #[tag(0)]
     Vouched {
         subject: String,
-        /// Of a new user.
+        /// The name to give to a new user.
         name: String,
         quota_bytes: Option<u64>,
-        /// A user of this name who is nobody's yet becomes the person's, except root.
+        /// Whether an existing user of this name who has no subject yet is linked to the person. Root never is.
         adopts: bool,
         /// `None`: the provider does not decide this.
         admin: Option<bool>,
-        /// `None` keeps the one on record.
+        /// The new refresh token. `None` keeps the stored token.
         sealed_token: Option<Bytes>,
-        /// When the provider said so.
+        /// When the provider issued its assertion.
         issued_ms: u64,
     },
-    /// Refused unless the record has `step`. It then has the next one.
+    /// Begins a check with the provider and increments the record's `step`. Refused unless the record has `step`.
     #[tag(1)]
     BeginCheck { user: UserId, step: u64 },
-    /// Refused unless the record has `step`.
+    /// Records the result of a check. Refused unless the record has `step`.
     #[tag(2)]
     EndCheck { user: UserId, step: u64, sealed_token: Option<Bytes>, word: Word },
-    /// Temporary credentials are issued with these.
+    /// Sets the IAM groups with which temporary credentials are issued.
     #[tag(3)]
     SetIamGroups { user: UserId, groups: Vec<String> },
-    /// Names only what ends, so that a slow check cannot undo a later `SetIamGroups` of other groups.
+    /// Removes the person from these groups. It names only the groups to leave, so that a slow check cannot undo a
+    /// later `SetIamGroups` of other groups.
     #[tag(4)]
     LeaveIamGroups { user: UserId, groups: Vec<String> },
-    /// From level 4 on: an operator gives a user to this subject, in place of any other. Refused for root, and if the
-    /// subject has another user.
+    /// An operator links a user to this subject, replacing any other subject. Refused for root, and if the subject has
+    /// another user. Needs format level 4.
     #[tag(5)]
     LinkSubject { user: UserId, subject: String },
     /// From level 4 on. Refused unless the user belongs to this subject.
@@ -98,7 +99,7 @@ pub enum PersonChange {
     SetDirectoryGroups { user: UserId, subject: String, groups: Vec<DirectoryGroup> },
 }
 
-/// What a check found out.
+/// The provider's verdict on whether a person still has access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum Word {
     #[tag(0)]
@@ -117,7 +118,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
                 Some(user) => draft.get(&SystemSpace.person(user))?.ok_or(Refusal::NoSuchUser)?,
                 None => add(draft, subject, name, *quota_bytes, *adopts)?,
             };
-            // A token from before the provider's last word may still be valid.
+            // A token that was issued before the provider's last verdict may still be valid, and must not override the
+            // verdict.
             if *issued_ms > person.heard_ms {
                 follow(draft, &mut person, Word::In { admin: *admin }, *issued_ms)?;
             }
@@ -193,7 +195,7 @@ fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, ado
     attach(draft, user, subject)
 }
 
-/// Returns the new record of the person, which the caller stores.
+/// Maps the subject to the user. Returns the person's new record, which the caller stores.
 fn attach(draft: &mut Draft<'_>, user: UserId, subject: &str) -> Decision<PersonRecord> {
     draft.put(SystemSpace.subject(subject), &user);
     raise_revision(draft)?;
@@ -219,7 +221,7 @@ fn at_step(draft: &Draft<'_>, user: UserId, step: u64) -> Decision<PersonRecord>
     Ok(person.filter(|person| person.step == step).ok_or(Refusal::StalePerson)?)
 }
 
-/// Changes the user as the provider said at `said_ms`.
+/// Changes the user according to the verdict that the provider gave at `said_ms`.
 fn follow(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms: u64) -> Decision<()> {
     let before: UserRecord = draft.get(&SystemSpace.user(person.user))?.ok_or(Refusal::NoSuchUser)?;
     let mut user = before.clone();
@@ -227,7 +229,8 @@ fn follow(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms:
         Word::Unknown => return Ok(()),
         Word::In { admin } => {
             user.enabled |= std::mem::take(&mut person.is_out);
-            // The changes of a user from another region are no longer taken once it is an admin.
+            // A user from another region is not made an admin, because changes from its home region would then be
+            // ignored.
             if !draft.exists(&SystemSpace.user_home(user.id))? {
                 user.admin = admin.unwrap_or(user.admin);
             }
@@ -246,7 +249,7 @@ fn follow(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms:
     Ok(())
 }
 
-/// They must not come back with the person.
+/// Revokes the user's sign-ins, so that they do not work again when the user is enabled.
 pub(super) fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     if let Some(password) = draft.get::<PasswordRecord>(&SystemSpace.password(user))? {
         draft.put(SystemSpace.password(user), &PasswordRecord { sign_ins: password.sign_ins + 1, ..password });
@@ -254,7 +257,7 @@ pub(super) fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> 
     Ok(())
 }
 
-/// An operator has enabled or disabled the user, which no sign-in undoes.
+/// Records that an operator has enabled or disabled the user, so that no sign-in undoes it.
 pub(super) fn overrule(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     if let Some(person) = draft.get::<PersonRecord>(&SystemSpace.person(user))? {
         draft.put(SystemSpace.person(user), &PersonRecord { is_out: false, heard_ms: draft.latest.unix_ms, ..person });
@@ -305,7 +308,8 @@ pub fn of_directory(view: &dyn MetadataView) -> Result<Vec<(PersonRecord, UserRe
     Ok(found)
 }
 
-/// Returns up to `limit` persons of providers who are in, and about whom nobody has asked since `since_ms`.
+/// Returns up to `limit` persons of identity providers whom the provider has not disabled, and who have not been
+/// checked since `since_ms`.
 pub fn unchecked(view: &dyn MetadataView, since_ms: u64, limit: usize) -> Result<Vec<PersonRecord>> {
     let mut persons = Vec::new();
     view.scan(SystemSpace.persons().bounds(), &mut |_, value| {

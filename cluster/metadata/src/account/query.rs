@@ -1,4 +1,4 @@
-//! Users, access keys, passwords and grants.
+//! Queries for users, access keys, passwords and grants.
 //! Cost: `users`, `access_keys` and `grants` are linear in what they return.
 
 use std::ops::ControlFlow;
@@ -13,7 +13,7 @@ use crate::view::{MetadataView, first_keys, record};
 
 // Users and access keys, read from the system group.
 
-/// `None`: the cluster was never initialized.
+/// Returns the cluster record, or `None` if the cluster was never initialized.
 pub fn cluster(view: &dyn MetadataView) -> Result<Option<ClusterRecord>> {
     record(view, &SystemSpace.cluster())
 }
@@ -29,7 +29,7 @@ pub fn user_by_name(view: &dyn MetadataView, name: &str) -> Result<Option<UserRe
     }
 }
 
-/// All users, by number.
+/// Returns all users, ordered by number.
 pub fn users(view: &dyn MetadataView) -> Result<Vec<UserRecord>> {
     let mut users = Vec::new();
     view.scan(SystemSpace.users().bounds(), &mut |_, value| {
@@ -48,12 +48,12 @@ pub fn access_key(view: &dyn MetadataView, access_key: &str) -> Result<Option<Ac
     record(view, &SystemSpace.access_key(access_key))
 }
 
-/// Returns whether some key, with all rights or a limited one, has this text.
+/// Returns whether an unrestricted or a limited access key has this ID.
 pub(crate) fn is_key_taken(view: &dyn MetadataView, text: &str) -> Result<bool> {
     Ok(access_key(view, text)?.is_some() || iam::limited_key(view, text)?.is_some())
 }
 
-/// The access keys of a user that have all rights, by their text.
+/// Returns the unrestricted access keys of a user, ordered by ID.
 pub fn access_keys(view: &dyn MetadataView, user: UserId) -> Result<Vec<AccessKeyRecord>> {
     first_access_keys(view, user, usize::MAX)
 }
@@ -69,7 +69,7 @@ pub(super) fn first_access_keys(view: &dyn MetadataView, user: UserId, limit: us
     Ok(keys)
 }
 
-/// The first `limit` names of buckets that a user owns, the drive's and reserved ones included.
+/// Returns the first `limit` bucket names that a user owns, including the drive's name and reserved names.
 pub fn bucket_names_of(view: &dyn MetadataView, user: UserId, limit: usize) -> Result<Vec<String>> {
     crate::replication::query::rows(view, &SystemSpace.user_buckets(user), limit, |key, _| match key {
         Key::System(SystemKey::UserBucket { name, .. }) => Ok(name),
@@ -83,7 +83,7 @@ pub(crate) fn owns_bucket_name(view: &dyn MetadataView, user: UserId) -> Result<
 
 // Passwords, read from the system group, and grants, read from their owner's group.
 
-/// `None`: no password was set, so the user cannot sign in.
+/// Returns the password record. `None` means that no password was set, so the user cannot sign in.
 pub fn password(view: &dyn MetadataView, user: UserId) -> Result<Option<PasswordRecord>> {
     record(view, &SystemSpace.password(user))
 }
@@ -92,7 +92,7 @@ pub fn grant(view: &dyn MetadataView, owner: OwnerKey, grant: GrantId) -> Result
     record(view, &OwnerSpace(owner).grant(grant))
 }
 
-/// All grants of the owner, expired ones included; a few hundred at most.
+/// Returns all grants of the owner, including expired ones. There are a few hundred at most.
 pub fn grants(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<GrantRecord>> {
     let mut grants = Vec::new();
     view.scan(OwnerSpace(owner).grants().bounds(), &mut |_, value| {

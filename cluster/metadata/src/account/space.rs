@@ -1,7 +1,8 @@
-//! Team spaces: users that nobody signs in as (docs/internals/authorization.md).
-//! Owns: the mark that tells a space from a person. Does not own: its members, which are records of its tree.
+//! Team spaces are users that nobody signs in as (docs/internals/authorization.md). This module keeps the marker that
+//! distinguishes a space from a person. The members of a space are records of its tree.
 //! Cost: `people` and `spaces` are linear in all users.
-//! Invariant: a space has its mark for as long as it exists, and never a password, key, factor, contact, subject or team.
+//! Invariant: a space has its marker for as long as it exists, and never has a password, key, factor, contact, subject
+//! or team.
 
 use super::{UserRecord, apply, query};
 use crate::apply::{Decision, Draft};
@@ -15,17 +16,17 @@ pub fn is_space(view: &dyn MetadataView, user: UserId) -> Result<bool> {
     Ok(view.get(&SystemSpace.team_space(user))?.is_some())
 }
 
-/// Returns whether the user exists and is no space.
+/// Returns whether the user exists and is not a team space.
 pub fn is_person(view: &dyn MetadataView, user: UserId) -> Result<bool> {
     Ok(view.get(&SystemSpace.user(user))?.is_some() && !is_space(view, user)?)
 }
 
-/// All users that are no spaces, by number.
+/// Returns all users that are not team spaces, ordered by number.
 pub fn people(view: &dyn MetadataView) -> Result<Vec<UserRecord>> {
     users_of_kind(view, false)
 }
 
-/// All spaces, by number.
+/// Returns all team spaces, ordered by number.
 pub fn spaces(view: &dyn MetadataView) -> Result<Vec<UserRecord>> {
     users_of_kind(view, true)
 }

@@ -1,8 +1,9 @@
-//! Teams: named sets of users, with whom folders and buckets are shared (docs/internals/authorization.md).
-//! Owns: the limits, which memberships a directory may change, and the notes by which members find shared folders.
-//! Does not own: what a team may access (the member records of trees, and bucket policies).
-//! Cost: creating a team is linear in all teams, a change of a user's teams in those, and `NoteShare` in the user's notes
-//! for the team. `DeleteTeam` takes a step of the members and of the notes (`Draft::step`). Lists are linear.
+//! Teams are named sets of users with whom folders and buckets are shared (docs/internals/authorization.md). This
+//! module enforces their limits, decides which memberships a directory may change, and keeps the share notes through
+//! which members find shared folders. The member records of trees and bucket policies decide what a team may access.
+//! Cost: creating a team is linear in all teams, changing a user's teams is linear in that user's teams, and
+//! `NoteShare` is linear in the user's notes for the team. `DeleteTeam` handles one batch of members and of notes
+//! (`Draft::step`). Lists are linear.
 //! Invariant: no user ever has the number of a team. `team_member`, `user_team` and the count of members agree.
 
 use std::collections::BTreeMap;
@@ -23,14 +24,15 @@ use crate::view::{MetadataView, first_keys, record};
 
 const TEAMS_MAX: usize = 10_000;
 const MEMBERS_MAX: u64 = 10_000;
-/// A request for a shared folder reads all teams of its user.
+/// The most teams of one user. A request for a shared folder reads all teams of its user.
 const TEAMS_OF_USER_MAX: usize = 200;
-/// Limit for each user who shares with a team, so that nobody can fill its list.
+/// The most entries that one user may share with one team, so that nobody can flood the team's list.
 const SHARED_BY_ONE_MAX: usize = 1_000;
-/// Teams that the beginning of a restore deletes in one command.
+/// The most unused teams that the first command of a restore deletes.
 const UNUSED_MAX: u64 = 1_000;
 
-/// Names with equal keys are the same. The proposer folds them.
+/// A team's name with its folded form, `key`, which the proposer computes. Names with equal keys count as the same
+/// name.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct TeamName {
     pub name: String,
@@ -44,7 +46,7 @@ pub struct TeamRecord {
     pub name: String,
     pub key: String,
     pub created_ms: u64,
-    /// It was made for the group of a directory or identity provider that has exactly this name.
+    /// Whether the team was created for the group of a directory or identity provider that has exactly this name.
     pub is_from_group: bool,
     pub members: u64,
 }
@@ -52,7 +54,8 @@ pub struct TeamRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("team member record")]
 pub struct TeamMemberRecord {
-    /// It ends when the user leaves the group. Otherwise an admin has added the user.
+    /// Whether the membership comes from a group, and so ends when the user leaves the group. Otherwise an admin added
+    /// the user.
     pub is_from_group: bool,
 }
 
@@ -60,21 +63,21 @@ pub struct TeamMemberRecord {
 pub enum TeamChange {
     #[tag(0)]
     CreateTeam { name: TeamName },
-    /// Member records in trees and pins in policies stay, and admit nobody.
+    /// Deletes the team. Member records in trees and pinned ids in policies remain, but no longer give anybody access.
     #[tag(1)]
     DeleteTeam { team: UserId },
-    /// A membership that came from a group no longer depends on it.
+    /// Adds the user to the team. A membership that came from a group no longer depends on the group.
     #[tag(2)]
     AddToTeam { team: UserId, user: UserId },
     #[tag(3)]
     RemoveFromTeam { team: UserId, user: UserId },
-    /// Carries out the `plan` for these groups, which are all that the user is in.
+    /// Synchronizes the user's teams with `groups`, the complete list of the user's groups (see `plan`).
     #[tag(4)]
     FollowGroups { user: UserId, groups: Vec<TeamName> },
     /// Like `OwnerChange::NoteShared`, for a team.
     #[tag(5)]
     NoteShare { team: UserId, by: UserId, folder: EntryId },
-    /// Removes the note, unless it was renewed since `noted_ms`.
+    /// Removes the share note, unless it was renewed since `noted_ms`.
     #[tag(6)]
     ForgetShare { team: UserId, by: UserId, folder: EntryId, noted_ms: u64 },
     /// Creates the `missing` teams of these groups, without members.
@@ -88,7 +91,7 @@ pub enum TeamChange {
     ForgetDepartures { departures: Vec<DepartureRecord> },
 }
 
-/// What makes a user's teams agree with their groups.
+/// The changes that make a user's teams match the user's groups.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
     pub leave: Vec<UserId>,
@@ -109,12 +112,12 @@ pub fn team_by_key(view: &dyn MetadataView, key: &str) -> Result<Option<TeamReco
     }
 }
 
-/// All teams, by number.
+/// Returns all teams, ordered by number.
 pub fn teams(view: &dyn MetadataView) -> Result<Vec<TeamRecord>> {
     rows(view, &SystemSpace.teams(), usize::MAX, |_, value| Ok(TeamRecord::from_bytes(value)?))
 }
 
-/// The first `limit` members of a team, by number.
+/// Returns the first `limit` members of a team, ordered by number.
 pub fn members(view: &dyn MetadataView, team: UserId, limit: usize) -> Result<Vec<UserId>> {
     rows(view, &SystemSpace.team_members(team), limit, |key, _| match key {
         Key::System(SystemKey::TeamMember { user, .. }) => Ok(user),
@@ -126,7 +129,7 @@ pub fn membership(view: &dyn MetadataView, team: UserId, user: UserId) -> Result
     record(view, &SystemSpace.user_team(user, team))
 }
 
-/// The teams of a user, by number.
+/// Returns the teams of a user, ordered by number.
 pub fn teams_of(view: &dyn MetadataView, user: UserId) -> Result<Vec<(UserId, TeamMemberRecord)>> {
     rows(view, &SystemSpace.user_teams(user), usize::MAX, |key, value| match key {
         Key::System(SystemKey::UserTeam { team, .. }) => Ok((team, TeamMemberRecord::from_bytes(value)?)),
@@ -134,7 +137,7 @@ pub fn teams_of(view: &dyn MetadataView, user: UserId) -> Result<Vec<(UserId, Te
     })
 }
 
-/// The folders and files that were noted for a team.
+/// Returns the folders and files that have a share note for the team.
 pub fn shares(view: &dyn MetadataView, team: UserId) -> Result<Vec<Shared>> {
     rows(view, &SystemSpace.team_shares(team), usize::MAX, |key, value| match key {
         Key::System(SystemKey::TeamShare { by, folder, .. }) => {
@@ -144,7 +147,8 @@ pub fn shares(view: &dyn MetadataView, team: UserId) -> Result<Vec<Shared>> {
     })
 }
 
-/// A group is left out if its name belongs to another team, or if a limit is reached, so that no sign-in fails for that.
+/// Computes which teams the user must leave, join or create to match `groups`. A group is skipped if its name belongs
+/// to another team or a limit is reached, so that the sign-in does not fail.
 pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Result<Plan> {
     let (mut found, mut missing) = (BTreeMap::new(), BTreeMap::new());
     for group in groups {
@@ -253,7 +257,7 @@ pub(crate) fn free_numbers(draft: &mut Draft<'_>, taken: u64) -> Decision<()> {
     Ok(())
 }
 
-/// Called for a user who is deleted.
+/// Removes a user who is being deleted from all teams.
 pub(super) fn leave_all(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     for (team, _) in teams_of(draft.view(), user)? {
         leave(draft, team, user)?;
@@ -283,7 +287,7 @@ fn create(draft: &mut Draft<'_>, name: &TeamName, is_from_group: bool) -> Decisi
     Ok(id)
 }
 
-/// The members go first, so that access ends before the notes are gone.
+/// Deletes a team in batches. The members are removed first, so that access ends before the share notes are deleted.
 fn delete(draft: &mut Draft<'_>, id: UserId) -> Decision<Outcome> {
     let key = existing(draft, id)?.key;
     let some = members(draft.view(), id, draft.step())?;

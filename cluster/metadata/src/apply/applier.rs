@@ -1,6 +1,6 @@
-//! Applier: applies the commands of one group in order, each exactly once.
-//! Owns: the group's clock, format level, remembered requests and range, which are in the group's own records.
-//! Invariant: equal logs give equal records, the group's own ones included.
+//! Applies the commands of one group in order, each exactly once. It maintains the group's clock, format level,
+//! remembered requests and owner range, which are stored in the group's own records.
+//! Invariant: equal logs give equal records, including the group's own.
 
 use onggi_storage_engine::format::{Level, Record};
 
@@ -19,7 +19,7 @@ use crate::view::{MetadataView, record};
 pub struct Applier {
     space: GroupSpace,
     ring: RequestRing,
-    /// `None`: the group was never split and takes every owner.
+    /// The group's range of owners. `None` if the group was never split, and so accepts every owner.
     range: Option<RangeRecord>,
 }
 
@@ -38,13 +38,13 @@ impl Applier {
         Ok(Self { space, ring: RequestRing::open(view, space)?, range: record(view, &space.range())? })
     }
 
-    /// `None`: the group was never split.
+    /// Returns the group's range of owners, or `None` if the group was never split.
     pub fn range(&self) -> Option<RangeRecord> {
         self.range
     }
 
-    /// `view` includes the writes of all earlier commands. `voters` are those at the command's place in the log;
-    /// `level` is the format level at which it was proposed.
+    /// Applies one command. `view` includes the writes of all earlier commands. `voters` are the voters at the
+    /// command's position in the log, and `level` is the format level at which it was proposed.
     pub fn apply(
         &mut self,
         view: &dyn MetadataView,

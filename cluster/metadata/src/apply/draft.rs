@@ -1,5 +1,5 @@
-//! Draft: the changes that one command makes if it is not refused.
-//! Owns: the command's view of its own changes, the clock, the effects on payloads.
+//! A draft collects the changes that one command makes if it is not refused: records, which the command can read back,
+//! the group's clock, and effects on payloads.
 
 use onggi_storage_engine::format::{Level, Record};
 
@@ -14,9 +14,10 @@ use crate::membership::groups::VoterSets;
 use crate::notification::EventRequest;
 use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 
-/// Changed rows at which a command begins no further item of a list. One item adds the rows of its parts at most.
+/// Once a command has changed this many rows, it begins no further item of a list. One item adds at most the rows of
+/// its parts.
 const CHANGED_ROWS_MAX: usize = 20_000;
-/// Records that a command takes from a list that has no limit, if each of them changes a few rows.
+/// The batch size: how many records of an unbounded list one command handles, if each of them changes a few rows.
 const STEP_RECORDS: usize = 2_000;
 
 pub(crate) struct Draft<'a> {
@@ -26,9 +27,9 @@ pub(crate) struct Draft<'a> {
     /// Format level of the group at the command's place in the log. Rules of `apply` that changed after a release
     /// depend on it, as forms do (docs/internals/data-layout.md).
     pub(crate) level: Level,
-    /// The date of what is written.
+    /// The timestamp that written records get.
     pub(crate) time_ms: u64,
-    /// The time that has come for certain, which decides what is deleted or unlocked (docs/internals/time.md).
+    /// A lower bound of the current time, which decides what is deleted or unlocked (docs/internals/time.md).
     pub(crate) earliest_ms: u64,
     /// The time by which grants are dated and expire.
     pub(crate) latest: LatestTime,
@@ -37,7 +38,7 @@ pub(crate) struct Draft<'a> {
     pub(crate) event_request: Option<EventRequest>,
     /// Voters of the group at the command's place in the log.
     pub(crate) voters: &'a VoterSets,
-    /// The owners of the group. `None`: it was never split.
+    /// The group's range of owners. `None` if the group was never split.
     pub(crate) range: Option<RangeRecord>,
 }
 
@@ -77,18 +78,18 @@ impl<'a> Draft<'a> {
         self.records.changed_keys()
     }
 
-    /// Whether the rest of the work is left to another command. Counting items is not enough, because an object may
-    /// have thousands of parts.
+    /// Returns whether the command has changed so many rows that it must leave the rest to another command. Counting
+    /// items is not enough, because an object may have thousands of parts.
     pub(crate) fn is_full(&self) -> bool {
         self.level >= Level(3) && self.records.changed_rows() >= CHANGED_ROWS_MAX
     }
 
-    /// How many records of a long list the command takes. The others are left to another command.
+    /// Returns how many records of a long list one command handles. The rest is left to another command.
     pub(crate) fn step(&self) -> usize {
         if self.level >= Level(3) { STEP_RECORDS } else { usize::MAX }
     }
 
-    /// Whether a token that was issued for this period is valid.
+    /// Returns whether a token that was issued for this period is valid now.
     pub(crate) fn is_between(&self, issued_ms: u64, expires_ms: u64) -> bool {
         if self.level >= Level(4) {
             self.latest.is_between(issued_ms, expires_ms)
@@ -97,7 +98,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Deletes one step of the rows in a range. Returns true if none is left.
+    /// Deletes one batch of the rows in a range. Returns true if none is left.
     pub(crate) fn delete_step(&mut self, range: &KeyRange) -> Result<bool> {
         let keys = first_keys(self.view(), range, self.step())?;
         let is_all = keys.len() < self.step();
@@ -155,19 +156,20 @@ impl<'a> Draft<'a> {
         self.payloads.push(Write::FreeBlob { blob });
     }
 
-    /// Greater than all earlier versions of this group, whatever the proposers' clocks say.
+    /// Returns a version ID that is greater than all earlier ones of this group, whatever the proposers' clocks say.
     pub(crate) fn next_version(&mut self, random: u64) -> VersionId {
         VersionId::new(self.next_clock(), random)
     }
 
-    /// Never returns the same value twice.
+    /// Advances the group's hybrid logical clock and returns it. It never returns the same value twice.
     pub(crate) fn next_clock(&mut self) -> u64 {
         // 48 bits of milliseconds, and 16 bits to count within one of them.
         self.clock = (self.earliest_ms << 16).max(self.clock + 1);
         self.clock
     }
 
-    /// Raises the clock to one from another region, so that later writes here are above what was written there.
+    /// Raises the clock to a value from another region, so that later writes here are ordered after what was written
+    /// there.
     pub(crate) fn has_seen(&mut self, clock: u64) {
         self.clock = self.clock.max(clock);
     }

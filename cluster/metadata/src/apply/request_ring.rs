@@ -1,5 +1,5 @@
-//! Request ring: the last requests that a group decided, so that a retry is answered and not applied again.
-//! Owns: which slot a request takes, and whether a retry may have been forgotten (docs/internals/consensus.md,
+//! The request ring holds the last requests that a group decided, so that a retry is answered and not applied again. It
+//! assigns slots to requests, and detects when a retry may have been forgotten (docs/internals/consensus.md,
 //! "Changes").
 //! Cost: opening it reads all `SLOTS`.
 //! Invariant: the index holds exactly the requests in the group's slots.
@@ -70,7 +70,8 @@ impl RequestRing {
         Ok(Self { space, slot_of })
     }
 
-    /// The outcome of a request that was decided before, or a refusal if it may have been forgotten. `None`: it is new.
+    /// Returns the outcome of a request that was decided before, a refusal if it may have been forgotten, or `None` if
+    /// it is new.
     pub(super) fn answer(
         &self,
         view: &dyn MetadataView,
@@ -87,7 +88,7 @@ impl RequestRing {
         Ok(may_be_forgotten.then_some(Outcome::Refused(Refusal::RequestTooOld)))
     }
 
-    /// Remembers the outcome in place of the oldest one.
+    /// Remembers the outcome, replacing the oldest request in the ring.
     pub(super) fn remember(
         &mut self,
         view: &dyn MetadataView,

@@ -14,14 +14,14 @@ use crate::upload::query::ListUploads;
 use crate::view::first_keys;
 use crate::{notification, replication, spread, upload, usage};
 
-/// Uploads and parts that DeleteBucket aborts by itself. A bucket with more counts as not empty, so that one log entry
-/// has a bounded size.
+/// The most uploads and parts that DeleteBucket aborts by itself. A bucket with more counts as not empty, so that one
+/// log entry has a bounded size.
 const ABORTED_UPLOADS_MAX: usize = 1_000;
 const ABORTED_PARTS_MAX: usize = 100_000;
-/// Answers to repeated completions that one command deletes.
+/// The most records of completed uploads, kept to answer repeated completions, that one command deletes.
 const COMPLETED_UPLOADS_MAX: usize = 10_000;
 
-/// Limit for one bucket, as in Amazon S3.
+/// The most tags of one bucket, as in Amazon S3.
 const TAGS_MAX: usize = 50;
 
 pub(crate) fn create(
@@ -46,7 +46,7 @@ pub(crate) fn create(
     Ok(Outcome::BucketCreated { bucket: id })
 }
 
-/// Idempotent, as `create` is.
+/// Creates a bucket with Object Lock. It is idempotent, like `create`.
 pub(crate) fn create_locked(draft: &mut Draft<'_>, owner: OwnerKey, name: &str, location: &str) -> Decision<Outcome> {
     let created = create(draft, owner, name, location, Versioning::Enabled)?;
     if let Outcome::BucketCreated { bucket } = created {
@@ -57,7 +57,8 @@ pub(crate) fn create_locked(draft: &mut Draft<'_>, owner: OwnerKey, name: &str, 
     Ok(created)
 }
 
-/// Idempotent, as `create` is. Refused if the key has another bucket, or the rows of a dropped one.
+/// Creates a bucket under an owner key of its own. It is idempotent, like `create`. Refused if the key has another
+/// bucket, or the rows of a dropped one.
 pub(crate) fn create_spread(
     draft: &mut Draft<'_>,
     space: BucketSpace,
@@ -80,7 +81,8 @@ pub(crate) fn create_spread(
     }
 }
 
-/// Clears the key of a spread bucket that was just deleted. Its usage on earlier days goes to the user's first key here.
+/// Clears the owner key of a spread bucket that was just deleted. Its usage history moves to the user's first key in
+/// this group.
 pub(crate) fn leave_key(draft: &mut Draft<'_>, space: BucketSpace) -> Decision<()> {
     if space.bucket.is_spread() {
         let first = spread::keys_here(draft, space).first;
@@ -104,8 +106,8 @@ pub(crate) fn forget_key(draft: &mut Draft<'_>, owner: OwnerKey) -> Decision<Out
     Ok(Outcome::Done)
 }
 
-/// Refused while a version or delete marker is left. Uploads in progress are aborted. After `Purged`, the caller
-/// repeats the command to continue.
+/// Deletes a bucket and aborts its uploads in progress. Refused while a version or delete marker is left. After
+/// `Purged`, the caller repeats the command to continue.
 pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
     let space = bucket.space;
@@ -152,7 +154,7 @@ fn abort_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<()> {
     Ok(())
 }
 
-/// Deletes the answers to repeated completions, which are usually those of one day. `false`: there are more.
+/// Deletes the records that answer repeated completions, usually those of one day. Returns false if more are left.
 fn forget_completed_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
     let limit = if bucket.draft.level >= Level(3) { COMPLETED_UPLOADS_MAX } else { usize::MAX };
     let keys = first_keys(bucket.draft.view(), &bucket.space.completed_uploads(), limit)?;
@@ -161,7 +163,7 @@ fn forget_completed_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> 
     Ok(is_all)
 }
 
-/// Refused if the bucket would have more than `TAGS_MAX` tags.
+/// Sets and removes single tags. Refused if the bucket would have more than `TAGS_MAX` tags.
 pub(crate) fn change_tags(
     draft: &mut Draft<'_>,
     owner: OwnerKey,

@@ -1,5 +1,5 @@
-//! Bucket draft: the changes that one command makes to one bucket.
-//! Owns: exact counters of the bucket and of its owner, and the quotas, settled once when the command is decided.
+//! A bucket draft collects the changes that one command makes to one bucket. When it is closed, it updates the exact
+//! counters of the bucket and of its owner, and checks the quotas once for the whole command.
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning, quota};
@@ -20,7 +20,7 @@ pub(crate) struct BucketDraft<'d, 'a> {
     pub(crate) rules: Option<ReplicationRecord>,
     /// The notification rules, read only for changes of objects; empty if there are none.
     pub(crate) notifications: NotificationRecord,
-    /// Whether a lifecycle rule deletes, not a client.
+    /// Whether the deletion comes from a lifecycle rule rather than from a client.
     pub(crate) is_expiry: bool,
     pub(crate) change: CountersChange,
 }
@@ -43,7 +43,7 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         Ok(Self { draft, space, record, rules: None, notifications, is_expiry: false, change })
     }
 
-    /// For changes of objects. Refused in a drive's bucket, where only changes of the tree may write.
+    /// Opens the bucket for changes of objects. Refused for a drive's bucket, which only tree changes may write.
     pub(crate) fn open_objects(draft: &'d mut Draft<'a>, owner: OwnerKey, bucket: BucketId) -> Decision<Self> {
         let mut bucket = Self::open(draft, owner, bucket)?;
         if bucket.record.versioning == Versioning::Revisions {
@@ -58,14 +58,14 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         Ok(bucket)
     }
 
-    /// The tree record of a drive's bucket.
+    /// Returns the tree record of a drive's bucket.
     pub(crate) fn tree(&self) -> Result<TreeRecord> {
         let missing = || Error::new(ErrorKind::Corrupt, format!("bucket {} has no tree", self.space.bucket.0));
         self.draft.get(&TreeSpace(self.space).tree())?.ok_or_else(missing)
     }
 
-    /// Settles the counters. Refused if the command adds bytes and the bucket then exceeds its quota, or its user
-    /// `quota_bytes` in this group.
+    /// Writes the counters. Refused if the command adds bytes, and afterwards the bucket exceeds its quota or its user
+    /// exceeds `quota_bytes` in this group.
     pub(crate) fn close(self, quota_bytes: Option<u64>) -> Decision<()> {
         let change = self.change;
         let owner_key = OwnerSpace(self.space.owner).owner();

@@ -22,22 +22,22 @@ use crate::view::MetadataView;
 
 const STEP_VERSIONS: usize = 10_000;
 
-/// How far the versions of a bucket are checked.
+/// The progress of the lock check of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("lock check record")]
 pub struct LockCheckRecord {
-    /// The stored key of the version with which the check goes on.
+    /// The stored key of the next version to check.
     pub from: Bytes,
 }
 
 pub(super) enum Checked {
     Unlocked,
     Locked,
-    /// None before this stored key is locked.
+    /// No version before this stored key is locked.
     UpTo(Bytes),
 }
 
-/// Reads up to `limit` versions and delete markers, from the stored key `from` on.
+/// Searches for a locked version among up to `limit` versions and delete markers, from the stored key `from` on.
 pub(super) fn check(
     view: &dyn MetadataView,
     space: BucketSpace,
@@ -65,7 +65,8 @@ pub(super) fn check(
 }
 
 impl BucketDraft<'_, '_> {
-    /// Refused if a version is locked. Returns false if another command must go on with the check.
+    /// Checks the next batch of versions. Refused if a version is locked. Returns false if another command must
+    /// continue the check.
     pub(super) fn check_unlocked(&mut self) -> Decision<bool> {
         let (level, now_ms) = (self.draft.level, self.draft.earliest_ms);
         if level < Level(3) || self.record.object_lock.is_none() {
@@ -86,7 +87,8 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    /// Stores a version under this stored key. If it is locked, a check that has passed the key goes back to it.
+    /// Stores a version under this stored key. If the version is locked, a lock check that has already passed the key
+    /// is rewound to it.
     pub(crate) fn put_version(&mut self, row: Vec<u8>, record: &VersionRecord) -> Result<()> {
         if check_removal(&record.lock, false, self.draft.earliest_ms).is_err()
             && let Some(known) = self.draft.get::<LockCheckRecord>(&self.space.lock_check())?

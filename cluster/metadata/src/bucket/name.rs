@@ -14,8 +14,9 @@ use crate::names::DRIVE_SUFFIX;
 use crate::outcome::{Outcome, Refusal};
 use crate::spread;
 
-/// Returns the owner's own pending reservation again, so that an interrupted creation can continue. Refused if Object
-/// Lock differs: the bucket would not have the protection that was asked for.
+/// Reserves a bucket name. If the owner already has a pending reservation, it is returned again, so that an interrupted
+/// creation can continue. That is refused if Object Lock differs, because the bucket would not have the protection that
+/// was asked for.
 pub(crate) fn reserve(
     draft: &mut Draft<'_>,
     name: &str,
@@ -73,7 +74,7 @@ pub(crate) fn release(draft: &mut Draft<'_>, name: &str, reservation: RequestId)
     Ok(Outcome::Done)
 }
 
-/// The record of the name, if it has this very reservation.
+/// Returns the record of the name. Refused unless it has this reservation.
 fn standing(draft: &Draft<'_>, name: &str, reservation: RequestId) -> Decision<BucketNameRecord> {
     match draft.get::<BucketNameRecord>(&SystemSpace.bucket_name(name))? {
         Some(standing) if standing.reservation == reservation => Ok(standing),

@@ -1,4 +1,4 @@
-//! Buckets and their names.
+//! Queries for buckets and their names.
 //! Cost: `dropped_buckets` is linear in what it returns. With Object Lock, `keeps_bucket` reads all versions and delete
 //! markers.
 
@@ -14,21 +14,23 @@ use crate::key::{self, BucketSpace, Key, OwnerSpace, SystemKey, SystemSpace};
 use crate::outcome::Refusal;
 use crate::view::{MetadataView, record};
 
-/// Before format level 3, all versions of a bucket with Object Lock are checked within one log entry.
+/// The most versions of a bucket with Object Lock that can be dropped before format level 3, where one log entry checks
+/// them all.
 const CHECKED_VERSIONS_MAX: u64 = 100_000;
 
-/// The owner of a bucket name, read from the system group.
+/// Returns the record that says who owns a bucket name. Read from the system group.
 pub fn bucket_name(view: &dyn MetadataView, name: &str) -> Result<Option<BucketNameRecord>> {
     record(view, &SystemSpace.bucket_name(name))
 }
 
-/// The key under which the user has the bucket of this name, if there is such a bucket. Read from the system group.
+/// Returns the owner key under which the user's bucket of this name is stored, or the user's own key if there is no
+/// such bucket. Read from the system group.
 pub fn key_of_name(view: &dyn MetadataView, user: UserId, name: &str) -> Result<OwnerKey> {
     let named = bucket_name(view, name)?.filter(|named| named.owner == user && !named.pending);
     Ok(named.map_or(user.owner_key(), |named| named.key()))
 }
 
-/// Names after `after`, in order, with their owners, read from the system group.
+/// Returns the bucket names after `after`, in order, with their owners. Read from the system group.
 pub fn bucket_names(
     view: &dyn MetadataView,
     after: Option<&str>,
@@ -64,7 +66,7 @@ pub fn bucket_by_id(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) 
     record(view, &BucketSpace::new(owner, bucket).bucket())
 }
 
-/// The buckets under one key whose name begins with `prefix`, after `after`, by name.
+/// Returns the buckets under one owner key whose names begin with `prefix` and follow `after`, ordered by name.
 pub fn buckets(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -91,7 +93,7 @@ pub fn buckets(
     Ok(buckets)
 }
 
-/// Dropped buckets that may still have rows, read from the system group.
+/// Returns the dropped buckets that may still have rows. Read from the system group.
 pub fn dropped_buckets(view: &dyn MetadataView) -> Result<Vec<(UserId, BucketId)>> {
     crate::replication::query::rows(view, &SystemSpace.dropped_buckets(), usize::MAX, |key, _| match key {
         Key::System(SystemKey::DroppedBucket { user, bucket }) => Ok((user, bucket)),
@@ -99,8 +101,8 @@ pub fn dropped_buckets(view: &dyn MetadataView) -> Result<Vec<(UserId, BucketId)
     })
 }
 
-/// The reason why the bucket cannot be dropped: a version is under retention or a legal hold, or there are too many to
-/// check.
+/// Returns the reason why the bucket cannot be dropped, if any: a version is under retention or a legal hold, or there
+/// are too many versions to check.
 pub fn keeps_bucket(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -126,7 +128,7 @@ pub fn counters(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> R
     Ok(record(view, &BucketSpace::new(owner, bucket).counters())?.unwrap_or_default())
 }
 
-/// Counts over all buckets under one key.
+/// Returns the counters of all buckets under one owner key.
 pub fn owner_totals(view: &dyn MetadataView, owner: OwnerKey) -> Result<Counters> {
     let owner: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
     Ok(owner.unwrap_or_default().totals)
@@ -139,7 +141,7 @@ fn named(key: &[u8], value: &[u8]) -> Result<(String, BucketNameRecord)> {
     }
 }
 
-/// The least key after `key`.
+/// Returns the smallest key after `key`.
 fn just_after(mut key: Vec<u8>) -> Vec<u8> {
     key.push(0);
     key

@@ -1,6 +1,6 @@
-//! Quota: the bytes that a user has in one group, under all keys there (docs/internals/partitions.md).
-//! Owns: the cached total, which exists only for users with a quota or with many keys.
-//! Cost: without a total for the group's present range, counting is linear in the user's keys.
+//! Counts the bytes that a user has in one group, under all of the user's keys there (docs/internals/partitions.md).
+//! The total is cached only for users with a quota or with many keys.
+//! Cost: without a cached total for the group's present range, counting is linear in the user's keys.
 //! Invariant: a total that ends with the user's last key in the group is exact.
 
 use onggi_storage_engine::format::Level;
@@ -16,7 +16,8 @@ use crate::outcome::Refusal;
 use crate::spread::{self, keys_here};
 use crate::view::{MetadataView, record};
 
-/// A user with more keys has a total even without a quota. A refused write stores nothing, so each would count them all.
+/// A user with more keys than this has a cached total even without a quota. A refused write stores nothing, so
+/// otherwise each refused write would count all keys again.
 const UNCOUNTED_KEYS_MAX: u64 = 32;
 
 /// The bytes of a user from the key of this record up to `last`. It is outdated if the group's range ends elsewhere.
@@ -62,7 +63,7 @@ pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota
     Ok(())
 }
 
-/// Call it when a spread bucket is created.
+/// Caches the user's total if the user has many spread buckets. Call it when a spread bucket is created.
 pub(crate) fn keep_total_of_many(draft: &mut Draft<'_>, space: BucketSpace) -> Result<()> {
     if draft.level >= Level(3) && space.bucket > BucketId::spread(UNCOUNTED_KEYS_MAX) {
         let (keys, bytes) = (keys_here(draft, space), used(draft, space)?);
@@ -78,7 +79,7 @@ pub(crate) fn forget_total(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()>
     draft.delete_if_present(OwnerSpace(first).total())
 }
 
-/// Returns the totals of both halves, each with its place, if a split of `range` divides a user who has a total.
+/// Returns the totals of both halves, each with its stored key, if a split of `range` divides a user who has a total.
 pub(crate) fn divide(
     view: &dyn MetadataView,
     range: RangeRecord,

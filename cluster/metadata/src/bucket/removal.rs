@@ -23,12 +23,12 @@ use crate::tree::SessionRecord;
 use crate::view::KeyRange;
 use crate::{contents, notification, upload};
 
-/// Limit of one command, whatever `limit` it has.
+/// The most rows that one command deletes, whatever its `limit` is.
 const ROWS_MAX: u32 = 10_000;
 /// The rows that a multipart object counts for, since the rows of its parts are deleted with it.
 const ROWS_OF_PARTS: usize = 100;
 
-/// Idempotent. The rows that are left count in no counter and against no quota.
+/// Hides a bucket and marks it as dropped. It is idempotent. The remaining rows count towards no counter and no quota.
 pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
     let space = BucketSpace::new(owner, bucket);
     if draft.exists(&space.dropped())? {

@@ -1,8 +1,8 @@
-//! Effects: what the definition of a command must state about regions and quota.
-//! Does not own: what backups, splits, deletions, the list of losses and a change of the master key do. They act on the
-//! records that a command has written, so each table states that (`key::table`).
-//! Invariant: a command without `#[effects(…)]` does not compile. `test_group` checks the statement against the writes of
-//! every command that a test applies.
+//! What the definition of each command must declare about its effects on regions and quota. Backups, splits, deletions,
+//! the list of losses and a change of the master key act on the records that a command has written, so each table
+//! declares those effects instead (`key::table`).
+//! Invariant: a command without `#[effects(…)]` does not compile. `test_group` checks the declaration against the
+//! writes of every command that a test applies.
 
 pub use onggi_metadata_derive::Effects;
 

@@ -44,7 +44,8 @@ keys! {
             /// The folders that one user shares.
             shared_by(by: UserId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// `clock` is the group's when the event happened. Events are still delivered after their owner is deleted.
+        /// An event notification that waits for delivery. `clock` is the group's clock when the event happened. Events
+        /// are still delivered after their owner is deleted.
         0x0B event = Event { target: Escaped, clock: u64 },
             /// The events that wait for the target, oldest first.
             events(target: Escaped);
@@ -54,10 +55,11 @@ keys! {
         /// `UsageRecord` of one slot of the ring.
         0x0D usage = Usage { slot: u16 }, usages();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// `TotalRecord`, under the first key that a user has in a group. It is about the groups of this cluster.
+        /// `TotalRecord`, under the first key that a user has in a group. It depends on the groups of this cluster, so
+        /// backups omit it.
         0x0E total = Total;
             backup: Omitted, regions: Local, split: Anew, delete: Deleted, quota: Sum, bytes: None, key: None;
-        /// `DeletedUsageRecord`, under the same key.
+        /// `DeletedUsageRecord`, under the first key that a user has in a group.
         0x0F deleted_usage = DeletedUsage;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
@@ -122,7 +124,8 @@ keys! {
     BucketSpace => ReplicationKey {
         0x50 replication = Rules;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// `clock` is the group's when the version was written, or its tags changed.
+        /// A version that waits to be replicated. `clock` is the group's clock when the version was written or its tags
+        /// changed.
         0x51 outbox_row = Outbox { destination: DestinationId, clock: u64 },
             /// The rows of a destination, oldest first.
             outbox(destination: DestinationId);
@@ -141,7 +144,7 @@ keys! {
         /// `MirroredBucketRecord`
         0x56 mirrored = MirroredBucket;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// `MarksRecord`. A restored bucket shows by it how much it lacks.
+        /// `MarksRecord`. It shows how far a restored bucket is behind.
         0x57 marks = Marks;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
@@ -150,7 +153,7 @@ keys! {
     TreeSpace => TreeKey {
         0x40 tree = Tree;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Sum, bytes: None, key: None;
-        /// The name of a folder ends in a slash, so that entries are in the order of S3 keys.
+        /// A file or folder. The name of a folder ends in a slash, so that entries are in the order of S3 keys.
         0x41 entry_named = Entry { parent: EntryId, name: String },
             entries_of(parent: EntryId),
             /// The entries of `parent` whose name, with the slash of a folder, begins with `prefix`.
@@ -195,7 +198,7 @@ keys! {
         /// The copy in progress that will be this folder.
         0x4E copy = Copy(EntryId), copies();
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Reserves, bytes: None, key: None;
-        /// The reserve of a multipart upload that announced its size.
+        /// The quota reserved for a multipart upload that announced its size.
         0x4F upload_reserve = UploadReserve(UploadId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Reserves, bytes: None, key: None;
 
@@ -213,7 +216,7 @@ keys! {
         /// The entry here whose twin is `there`.
         0x5A twin_there = TwinThere { other: OtherDriveId, there: EntryId }, twins_there(other: OtherDriveId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// Entries that come last are behind all others.
+        /// An entry that is not synchronised yet. Entries with `is_last` sort after all others.
         0x5B unsettled = Unsettled { other: OtherDriveId, is_last: bool, entry: SideEntry },
             all_unsettled(other: OtherDriveId);
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;

@@ -1,4 +1,4 @@
-//! The typed parts of keys: how each is written, and read again.
+//! Encodes and parses the typed parts of keys.
 //! Invariant: the order of a part's bytes is the order of its values. `String` and `Referent` are read up to the end of
 //! the key, so they can only be its last part.
 
@@ -32,7 +32,8 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     Some(*bytes)
 }
 
-/// Each row: the type, the array of bytes that a value becomes, and the value that such an array becomes.
+/// Implements `Part` for types of a fixed length. Each row has the type, the conversion to an array of bytes, and the
+/// conversion back.
 macro_rules! fixed_length {
     ($($Type:ident: $value:ident => $written:expr, $bytes:ident => $read:expr;)+) => {$(
         impl Part for $Type {

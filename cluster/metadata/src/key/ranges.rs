@@ -1,4 +1,4 @@
-//! Ranges and places that no row of `table` describes, because they span tables, or end within a part.
+//! Key ranges and scan positions that no row of `table` describes, because they span tables or end within a part.
 
 use std::ops::RangeInclusive;
 
@@ -36,8 +36,8 @@ impl BucketSpace {
         KeyRange::of_prefix(self.start())
     }
 
-    /// The rows of a dropped bucket that are deleted: all but its mark and its parts, which go with the last reference
-    /// to them.
+    /// Returns the rows to delete from a dropped bucket: all except its marker and its parts, which are deleted with
+    /// the last reference to them.
     pub fn clearable(self) -> [KeyRange; 2] {
         let before_parts = KeyRange { from: self.objects("").from, to: self.uploads("").to };
         let behind_parts = KeyRange { from: self.completed_uploads().from, to: self.all().to };
@@ -69,7 +69,8 @@ impl TreeSpace {
         key
     }
 
-    /// A place before all entries of `parent` whose name, with the slash of a folder, is at least `name`.
+    /// Returns a scan position before all entries of `parent` whose name, with the slash of a folder, is at least
+    /// `name`.
     pub fn entries_from(self, parent: EntryId, name: &[u8]) -> Vec<u8> {
         let mut place = self.entries_of(parent).from;
         place.extend_from_slice(name);
@@ -91,7 +92,7 @@ impl SystemSpace {
     }
 }
 
-/// The keys of these users, the last one included.
+/// Returns the range of the keys of these users, including the last one.
 fn through(numbers: RangeInclusive<u64>, key: impl Fn(UserId) -> Vec<u8>) -> KeyRange {
     let mut to = key(UserId(*numbers.end()));
     to.push(0);

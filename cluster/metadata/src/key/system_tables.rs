@@ -62,7 +62,8 @@ keys! {
         /// `RegionAccountsRecord`
         0x13 region_accounts = RegionAccounts { region: String };
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
-        /// `MirroredUserRecord`, by the number that the user has at home. It remembers that the user was deleted here.
+        /// `MirroredUserRecord`, by the user's number in the home region. It is kept to remember that the user was
+        /// deleted here.
         0x14 mirrored_user = MirroredUser { home: ClusterId, number: UserId };
             backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
         /// `UserHomeRecord`
@@ -117,7 +118,7 @@ keys! {
         /// `KeyMakerRecord`
         0x31 key_maker = KeyMaker { access_key: String };
             backup: WithKey, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// `RateLimitRecord`, like the next two.
+        /// `RateLimitRecord` of a user. `key_rate` and `bucket_rate` have the same record.
         0x38 user_rate = UserRate(UserId), user_rates();
             backup: Copied, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
         0x39 key_rate = KeyRate { access_key: String }, key_rates();
@@ -152,7 +153,7 @@ keys! {
             /// The IAM users of an account.
             iam_users(account: UserId);
             backup: Copied, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
-        /// `IamIndexRecord`: how far the account's rows in `iam_term` are complete.
+        /// `IamIndexRecord`: how much of the account's index in `iam_term` has been built.
         0x28 iam_index = IamIndex(UserId);
             backup: Omitted, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
         /// A mark: the identity or the limited key with this name is found under the term (`account::iam::Term`).
@@ -198,7 +199,8 @@ keys! {
         /// `RestoreRecord`, while a backup is being restored.
         0x25 restore = Restore;
             backup: Omitted, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
-        /// `SpreadKeysRecord`. It outlives a user whose events may still wait, because they are found by these keys.
+        /// `SpreadKeysRecord`. It outlives a user who may still have undelivered events, because the events are found
+        /// through these keys.
         0x48 spread_keys = SpreadKeys(UserId);
             backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
     }

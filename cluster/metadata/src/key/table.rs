@@ -1,11 +1,12 @@
-//! Tables: what the definition of a kind of record must state, and the macro that turns definitions into code.
-//! Owns: the choices that each mechanism has for a table. Does not own: the definitions (`owner_tables`, `system_tables`).
-//! Invariant: a table that leaves a mechanism out does not compile. `tests/every_table` checks that each statement is true.
+//! The properties that the definition of each metadata table must declare, such as what backups and splits do with it,
+//! and the macro that turns definitions into code. The definitions are in `owner_tables` and `system_tables`.
+//! Invariant: a table that leaves a property out does not compile. `tests/every_table` checks that each declaration is
+//! true.
 
 /// What the mechanisms that walk the store do with the records of one table.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Table {
-    /// Like `SystemKey::User`.
+    /// The name of the table's key variant, such as `SystemKey::User`.
     pub name: &'static str,
     pub backup: Backup,
     pub regions: Regions,
@@ -34,7 +35,8 @@ pub enum Backup {
 pub enum Regions {
     /// The records are sent with their user's account. Writing one makes the regions compare their accounts.
     Account,
-    /// The records stay here, but decide what is sent of an account. Writing one makes the regions compare, too.
+    /// The records are not sent, but decide what is sent of an account. Writing one also makes the regions compare
+    /// their accounts.
     Decides,
     /// A replication rule or the sync of a drive sends the contents, and the other region writes records of its own.
     Sent,
@@ -70,9 +72,9 @@ pub enum Delete {
 pub enum Quota {
     /// The bytes that a record references count.
     Counted,
-    /// A record announces bytes that are still to come, and these count.
+    /// A record reserves quota for bytes that are still to be written.
     Reserves,
-    /// A record adds up what others count or reserve.
+    /// A record holds the sum of what other records count or reserve.
     Sum,
     Free,
 }
@@ -95,14 +97,14 @@ pub enum References {
 pub enum MasterKey {
     /// The records do not depend on the master key.
     None,
-    /// A record, or the bytes that it references, may need the key of its time. It stays as it is, because the cluster
-    /// keeps all earlier keys.
+    /// A record, or the bytes that it references, may need the master key with which it was written. It is not
+    /// rewritten, because the cluster keeps all earlier keys.
     Sealed,
     Rewritten,
 }
 
 impl Table {
-    /// Stops the compiler at statements that would break a promise.
+    /// Asserts at compile time that the declared properties are consistent with each other.
     pub(super) const fn checked(self) -> Self {
         let has_bytes = !matches!(self.bytes, References::None);
         if has_bytes {

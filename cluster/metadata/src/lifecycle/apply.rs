@@ -1,6 +1,6 @@
-//! Lifecycle: the rules of a bucket, and the deletes that they ask for.
-//! Cost: linear in the versions of the command times the noncurrent ones that rules keep. It ends when the draft is
-//! full.
+//! Decides changes of a bucket's lifecycle rules, and the deletions that the rules ask for.
+//! Cost: linear in the versions of the command times the noncurrent versions that rules keep. A command ends when the
+//! draft is full.
 //! Invariant: a version is deleted only if the current rules say so, and only if a client could delete it, too.
 
 use crate::apply::{Decision, Draft};
@@ -14,7 +14,7 @@ use crate::object::apply::delete_object;
 use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
 use crate::outcome::{ObjectDeleted, Outcome, Refusal};
 
-/// Refused for a drive's bucket, whose trash and revisions have their own retention.
+/// Replaces the rules. Refused for a drive's bucket, whose trash and revisions have their own retention.
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetLifecycle) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
     record.has_lifecycle = !set.lifecycle.rules.is_empty();
@@ -26,7 +26,8 @@ pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetLifecyc
     Ok(Outcome::Done)
 }
 
-/// `has_changed`: the rules changed. The new clock makes the leader of the owner's group look at the bucket again.
+/// Marks a bucket as having lifecycle rules. If the rules changed (`has_changed`), the mark gets a new clock, which
+/// makes the leader of the owner's group scan the bucket again.
 pub(crate) fn mark(draft: &mut Draft<'_>, user: UserId, bucket: BucketId, has_changed: bool) -> Decision<Outcome> {
     let place = SystemSpace.lifecycle_bucket(user, bucket);
     if has_changed || !draft.exists(&place)? {
@@ -77,7 +78,7 @@ fn expire_version(
     delete_object(bucket, &delete, false)
 }
 
-/// The end of a request id is random. Versions of one command differ by their clocks.
+/// Returns the last eight bytes of a request ID, which are random. Versions of one command differ by their clocks.
 fn random_of(RequestId(id): RequestId) -> u64 {
     let [.., a, b, c, d, e, f, g, h] = id;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])

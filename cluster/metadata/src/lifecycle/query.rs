@@ -1,5 +1,6 @@
-//! Lifecycle of a bucket: its rules, and the versions that may have expired.
-//! Cost: `lifecycle_marks` is linear in what it returns. Placing a version reads the noncurrent ones that rules keep.
+//! Queries for the lifecycle rules of a bucket, and for the versions that may have expired.
+//! Cost: `lifecycle_marks` is linear in what it returns. Finding a version's position reads the noncurrent versions
+//! that rules keep.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +16,7 @@ use crate::object::query::{ListVersions, VersionsAfter, list_versions, other_ver
 use crate::object::{VersionKind, VersionRecord};
 use crate::view::{KeyRange, MetadataView, first_keys, record};
 
-/// `None`: the bucket has no rules.
+/// Returns the bucket's lifecycle rules, or `None` if it has none.
 pub fn lifecycle(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<LifecycleRecord>> {
     record(view, &BucketSpace::new(owner, bucket).lifecycle())
 }
@@ -29,7 +30,7 @@ pub fn lifecycle_of(
     if bucket.has_lifecycle { lifecycle(view, owner, bucket.id) } else { Ok(None) }
 }
 
-/// Buckets that have or had rules, read from the system group.
+/// Returns the buckets that have or had rules. Read from the system group.
 pub fn lifecycle_marks(view: &dyn MetadataView) -> Result<Vec<((UserId, BucketId), LifecycleMarkRecord)>> {
     crate::replication::query::rows(view, &SystemSpace.lifecycle_buckets(), usize::MAX, |key, value| match key {
         Key::System(SystemKey::LifecycleBucket { user, bucket }) => {
@@ -47,14 +48,14 @@ pub struct ExpiredPage {
 }
 
 impl ExpiredPage {
-    /// The order in which to delete the versions. Deciding about a version reads the next newer one, which would
-    /// otherwise lie beyond the tombstones of all that were deleted before.
+    /// Returns the versions in the order in which to delete them. Deciding about a version reads the next newer one,
+    /// which in the other order would lie beyond the tombstones of all versions deleted before.
     pub fn oldest_first(&self) -> Vec<(String, VersionId)> {
         self.versions.iter().rev().cloned().collect()
     }
 }
 
-/// The versions of one page that have expired by the rules.
+/// Returns the versions of one page that have expired under the rules.
 pub fn expired_versions(
     view: &dyn MetadataView,
     space: BucketSpace,
@@ -87,7 +88,8 @@ pub fn expired_versions(
     Ok(ExpiredPage { versions: expired, next: page.next })
 }
 
-/// A version and its place. Newer noncurrent versions are counted up to `newer_max`.
+/// Returns a version and its position among the versions of its key. Newer noncurrent versions are counted up to
+/// `newer_max`.
 pub(crate) fn placed_version(
     view: &dyn MetadataView,
     space: BucketSpace,
@@ -111,7 +113,7 @@ pub(crate) fn placed_version(
     let latest_among_them = usize::from(object.is_none());
     let behind = modified_upwards(view, &newer, 1)?.pop().or(object.map(|object| object.modified_ms));
     let since_ms = behind.unwrap_or(found.modified_ms);
-    // Counted from the newest end, where the kept versions are and no expired ones were.
+    // Count from the newest end, which has the kept versions and no tombstones of expired ones.
     let newer = match newer_max {
         0 => 0,
         _ => first_keys(view, &newer, newer_max as usize + latest_among_them)?.len(),
@@ -120,7 +122,7 @@ pub(crate) fn placed_version(
     Ok(Some((found, Place::Noncurrent { since_ms, newer })))
 }
 
-/// The times at which versions were written, the oldest first.
+/// Returns the modification times of the versions in `range`, oldest first.
 fn modified_upwards(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<u64>> {
     let mut modified = Vec::new();
     view.scan_reverse(range.bounds(), &mut |_, value| {

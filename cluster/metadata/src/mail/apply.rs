@@ -1,4 +1,4 @@
-//! Decides changes of addresses and links, and passes those of the outbox on.
+//! Decides changes of addresses and links, and delegates changes of the outbox to `outbox`.
 //! Cost: `AnnounceAlarms` is linear in the users.
 
 use bytes::Bytes;
@@ -88,7 +88,8 @@ fn set_address(draft: &mut Draft<'_>, user: UserId, contact: ContactRecord, addr
     Ok(())
 }
 
-/// No invitation gives away a user who was made in another way.
+/// Creates the invited user, or updates a user whose invitation is still open. Refused for a user who was created
+/// otherwise, so that no invitation gives that account away.
 fn invited_user(draft: &mut Draft<'_>, name: &str, admin: bool, quota_bytes: Option<u64>) -> Decision<UserId> {
     raise_revision(draft)?;
     let Some(user) = draft.get::<UserId>(&SystemSpace.user_name(name))? else {
@@ -135,7 +136,7 @@ fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Op
         return set_address(draft, user, of.contact, Some(link.address));
     }
     let hash = password.ok_or(Refusal::NoSuchMailLink)?;
-    // The old password may be in other hands, and with it app passwords.
+    // Somebody else may know the old password and may have created app passwords with it, so those are revoked too.
     account::apply::set_password(draft, &SetPassword { user, hash, ends_app_passwords: true, expected: None })?;
     raise_revision(draft)
 }

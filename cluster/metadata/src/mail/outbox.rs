@@ -14,7 +14,7 @@ const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// No budget takes so long to refill, and no mail waits so long. A time further ahead is from a wrong clock.
 pub(super) const AHEAD_MAX_MS: u64 = 3 * HOUR_MS;
 
-/// Events that one mail names, and of those, events that one person has caused.
+/// The most events that one mail lists. `NOTES_BY_ONE_MAX` limits those that one person has caused.
 const NOTES_MAX: usize = 50;
 const NOTES_BY_ONE_MAX: usize = 10;
 
@@ -22,7 +22,8 @@ const NOTES_BY_ONE_MAX: usize = 10;
 const BURST: u64 = 3;
 const BURST_OF_ALARMS: u64 = 10;
 
-/// The pause doubles up to an hour, so a mail is given up after four days (RFC 5321 §4.5.4.1).
+/// How often a mail may be deferred. The pause doubles up to an hour, so a mail is given up after four days (RFC 5321
+/// §4.5.4.1).
 pub(super) const DEFERRALS_MAX: u32 = 105;
 /// After so many deferrals, the pause has reached an hour.
 const DOUBLINGS_MAX: u32 = 10;
@@ -31,9 +32,10 @@ const FIRST_RETRY_MS: u64 = 15_000;
 const REFUSALS_MAX: usize = 20;
 const ALARMS_MAX: usize = 1000;
 
-/// Spends one mail of the budget. Returns how long it has to wait.
+/// Takes one mail from the user's token bucket for this kind. Returns how many ms the mail has to wait.
 pub(super) fn spend(draft: &mut Draft<'_>, to: UserId, kind: MailKind) -> Decision<u64> {
-    // A link outlives this pause, so whoever uses up another's budget leaves them a valid link.
+    // A link is valid for longer than this pause, so somebody who uses up another user's budget leaves that user a
+    // valid link.
     let refill_ms = if kind.is_link() { 30 * MINUTE_MS } else { 10 * MINUTE_MS };
     let key = SystemSpace.mail_budget(to, kind.number());
     let budget: MailBudgetRecord = draft.get(&key)?.unwrap_or_default();
@@ -53,13 +55,13 @@ pub(super) fn life_ms(kind: MailKind) -> u64 {
     hours * HOUR_MS
 }
 
-/// Stores the link with its whole life before it.
+/// Stores the link with its full lifetime, counted from now.
 pub(super) fn start_life(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
     let expires_ms = draft.latest.unix_ms + life_ms(kind);
     draft.put(SystemSpace.mail_link(user, kind.number()), &MailLinkRecord { expires_ms, ..link });
 }
 
-/// Replaces the user's mail of this kind.
+/// Queues a new mail, replacing the user's queued mail of this kind.
 pub(super) fn begin(draft: &mut Draft<'_>, to: UserId, kind: MailKind, notes: Vec<MailNote>, more: u64, wait_ms: u64) {
     let (number, due_ms) = (draft.next_clock(), draft.time_ms + wait_ms);
     let mail =
@@ -67,7 +69,7 @@ pub(super) fn begin(draft: &mut Draft<'_>, to: UserId, kind: MailKind, notes: Ve
     draft.put(SystemSpace.queued_mail(to, kind.number()), &mail);
 }
 
-/// Adds a note to the mail that waits, or begins one.
+/// Adds a note to the user's queued mail of this kind, or queues a new mail.
 pub(super) fn add(draft: &mut Draft<'_>, to: UserId, kind: MailKind, note: MailNote) -> Decision<()> {
     let Some(mut mail) = query::queued_mail(draft.view(), to, kind)? else {
         let wait_ms = spend(draft, to, kind)?;
@@ -107,7 +109,7 @@ pub(super) fn settle(
         draft.put(key, &mail);
         return Ok(());
     }
-    // Nobody had the token while the server was down, so that time does not count.
+    // Nobody had the token while the mail server was down, so the link's lifetime begins only now.
     if *result == MailResult::Sent
         && let Some(link) = draft.get::<MailLinkRecord>(&SystemSpace.mail_link(to, kind.number()))?
     {
@@ -123,7 +125,7 @@ pub(super) fn settle(
     Ok(())
 }
 
-/// Notes the result for operators.
+/// Records the result in the statistics that operators see.
 fn count(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailResult) -> Decision<()> {
     let mut state = query::mail_state(draft.view())?;
     match result {

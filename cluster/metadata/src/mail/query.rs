@@ -19,9 +19,10 @@ use crate::view::{MetadataView, record};
 pub struct Recipient {
     pub user: UserRecord,
     pub contact: ContactRecord,
-    /// Of the password record, if there is one.
+    /// The `sign_ins` generation of the password record, if there is one.
     pub sign_ins: Option<u64>,
-    /// The password is this cluster's own: the user is no person of a provider or directory, nor of another region.
+    /// Whether this cluster manages the password: the user comes neither from an identity provider or directory nor
+    /// from another region.
     pub is_local: bool,
 }
 
@@ -35,8 +36,8 @@ impl Recipient {
     pub fn may_have_link(&self, kind: MailKind) -> bool {
         let fits = match kind {
             MailKind::Invitation => self.is_local && self.contact.is_invited && self.sign_ins.is_none(),
-            // A user who has only access keys must not get a password this way. Nor must an admin: that address gets the
-            // alarms, so it is often a list or a pager.
+            // A user who has only access keys must not get a password this way. Nor must an admin, whose address gets
+            // the alarms and so is often a list or a pager.
             MailKind::Password => self.is_local && self.sign_ins.is_some() && !self.user.admin,
             MailKind::Address => !self.contact.is_managed,
             MailKind::Shares | MailKind::Uploads | MailKind::Mentions | MailKind::Alarms | MailKind::PasswordSet => {
@@ -66,7 +67,7 @@ pub fn alarm_recipients(view: &dyn MetadataView) -> Result<Vec<Recipient>> {
     Ok(admins)
 }
 
-/// Returns the user's link of this kind unless it has ended, even if it has expired.
+/// Returns the user's link of this kind, even if it has expired, unless it was revoked or no longer applies.
 pub fn mail_link(view: &dyn MetadataView, of: &Recipient, kind: MailKind) -> Result<Option<MailLinkRecord>> {
     let link = record::<MailLinkRecord>(view, &SystemSpace.mail_link(of.user.id, kind.number()))?;
     Ok(link.filter(|link| of.may_have_link(kind) && link.sign_ins == of.sign_ins))
@@ -80,7 +81,8 @@ pub fn usable_link(
     now: LatestTime,
 ) -> Result<Option<(MailKind, MailLinkRecord)>> {
     for kind in MailKind::LINKS {
-        // With far more than its life left, this clock or the one that dated it is wrong, and its age is unknown.
+        // If far more than the link's lifetime is left, this clock or the one that dated the link is wrong, and its age
+        // is unknown.
         let is_live =
             |link: &MailLinkRecord| (1..=2 * life_ms(kind)).contains(&link.expires_ms.saturating_sub(now.unix_ms));
         if let Some(link) = mail_link(view, of, kind)?.filter(|link| link.token == *token && is_live(link)) {
@@ -104,11 +106,11 @@ pub struct Backlog {
     /// How long ago the oldest mail should have been sent, and why the server has deferred it.
     pub late_ms: u64,
     pub problem: Option<String>,
-    /// Links first, because somebody waits for them; then the oldest.
+    /// The mails that are due: links first, because somebody waits for them, and then the oldest.
     pub due: Vec<(UserId, MailKind)>,
 }
 
-/// Names up to `limit` mails that are due.
+/// Summarizes the outbox, and lists up to `limit` mails that are due.
 pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Backlog> {
     let (mut all, mut due, mut unreadable) = (Backlog::default(), Vec::new(), None);
     view.scan(SystemSpace.queued_mails().bounds(), &mut |_, value| {

@@ -1,8 +1,8 @@
-//! Nodes: how they become members, change and leave.
-//! Cost: changes of nodes and levels are linear in the nodes, a node that leaves also in groups and volumes, and a new
-//! token in the tokens of a week.
-//! Invariant: a number and a disk belong together for ever; neither is given to another. A node's host never changes,
-//! and all nodes of a host are in one zone.
+//! Decides how nodes join the cluster, change and leave it.
+//! Cost: changes of nodes and levels are linear in the nodes. Removing a node is also linear in groups and volumes, and
+//! creating a token is linear in the tokens of a week.
+//! Invariant: a node's number and its disk belong together for ever, and neither is reused. A node's host never
+//! changes, and all nodes of a host are in one zone.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,8 @@ pub(crate) fn admit_node(draft: &mut Draft<'_>, token: TokenId, new: &NewNode) -
     Ok(Outcome::NodeAdmitted { node })
 }
 
-/// Needs no token: the caller holds the certificate of a member.
+/// Admits a further disk on the host of the node `beside`. It needs no token, because the caller holds the certificate
+/// of a member.
 pub(crate) fn admit_disk(draft: &mut Draft<'_>, beside: NodeId, new: &NewNode) -> Decision<Outcome> {
     let NodeRecord { host, zone, state, .. } = member(draft, beside)?;
     if let Some(node) = node_of_disk(draft, &new.disk)? {
@@ -111,7 +112,8 @@ fn update_all(draft: &mut Draft<'_>, records: Vec<NodeRecord>, update_node: &Nod
     if update_node.state == Some(NodeState::Removed) { members_left(draft) } else { Ok(()) }
 }
 
-/// Refused if the remaining hosts, or disks, could not hold all replicas. Decided here, because two drains could race.
+/// Checks that nodes may be drained or removed. Refused if the remaining hosts, or disks, could not hold all replicas.
+/// It is decided here, because two drains could race.
 fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) -> Decision<()> {
     if state == NodeState::Active || leaving.iter().all(|record| record.state == state) {
         return Ok(());
@@ -174,7 +176,7 @@ fn node_of_disk(draft: &Draft<'_>, disk: &DiskId) -> Decision<Option<NodeId>> {
     Ok(draft.get(&SystemSpace.node_disk(disk))?)
 }
 
-/// Node records are never deleted, so the number after the last one was never used.
+/// Returns the highest node number. Node records are never deleted, so the next number was never used.
 fn last_node(draft: &Draft<'_>) -> Decision<Option<NodeId>> {
     Ok(query::last_node(draft.view())?.map(|record| record.node))
 }
@@ -239,7 +241,7 @@ pub(crate) fn standing_token(draft: &Draft<'_>, token: TokenId) -> Decision<Join
     Ok(draft.get(&SystemSpace.join_token(token))?.ok_or(Refusal::NoSuchToken)?)
 }
 
-/// Refused if the token was used or has expired.
+/// Marks the token as used by `node`. Refused if the token was used or has expired.
 pub(crate) fn use_up(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId) -> Decision<()> {
     if let Some(by) = token.used_by {
         return Err(Refusal::TokenUsed { by }.into());
@@ -274,11 +276,10 @@ pub(crate) fn report_level(draft: &mut Draft<'_>, node: NodeId, newest: Level) -
     Ok(Outcome::Done)
 }
 
-// Levels: the cluster's format level, which rises when all members can write a newer one
-// (docs/internals/data-layout.md).
-// Invariant: when the level is raised, every member can write it, by its last report; it is never lowered.
+// The cluster's format level rises when all members can write a newer one (docs/internals/data-layout.md).
+// Invariant: the level is raised only if every member has last reported that it can write it, and it is never lowered.
 
-/// Called after a member was removed, which may have held the level back.
+/// Recomputes the cluster's format level after the removal of a member, which may have held the level back.
 pub(crate) fn members_left(draft: &mut Draft<'_>) -> Decision<()> {
     match draft.get(&SystemSpace.levels())? {
         Some(levels) => settle_level(draft, levels),

@@ -37,13 +37,13 @@ impl DiskKind {
     }
 }
 
-/// A node without this record has a disk of unknown kind.
+/// The kind of a node's disk. A node without this record has a disk of unknown kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("disk kind record")]
 pub struct DiskKindRecord {
     pub node: NodeId,
     pub kind: DiskKind,
-    /// Set when a fast disk has filled up: groups avoid it until so much is free.
+    /// Set when a fast disk has filled up. Groups avoid the disk until this many bytes are free.
     pub free_bytes_needed: Option<u64>,
 }
 
@@ -51,8 +51,8 @@ pub fn disk_kinds(view: &dyn MetadataView) -> Result<Vec<DiskKindRecord>> {
     query::records(view, &SystemSpace.disk_kinds())
 }
 
-/// A metadata disk is admitted with weight 0, so that it gets no volumes before its kind is known. Its first report gives
-/// it the usual weight.
+/// Stores the kind of a node's disk. A metadata disk is admitted with weight 0, so that it gets no volumes before its
+/// kind is known. Its first report gives it the usual weight.
 pub(crate) fn report(draft: &mut Draft<'_>, record: &DiskKindRecord) -> Decision<Outcome> {
     let member = query::node(draft.view(), record.node)?.ok_or(Refusal::NoSuchNode)?;
     if member.state == NodeState::Removed {

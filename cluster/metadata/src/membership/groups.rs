@@ -1,6 +1,9 @@
-//! The nodes that hold a group. Each change names the step that it follows.
-//! Cost: BeginSplit is linear in earlier splits. The split itself copies the request ring, and may count the keys of one user.
-//! Invariant: a group's target has no two nodes on one host, or all of them; every node that may have a vote is on record.
+//! Decides changes of the nodes that hold a group, and splits of groups. Each change of a group's nodes names the step
+//! that it follows.
+//! Cost: BeginSplit is linear in earlier splits. The split itself copies the request ring, and may count the keys of
+//! one user.
+//! Invariant: the nodes of a group's target are either all on different hosts or all on one. Every node that may have a
+//! vote is on record.
 
 use std::ops::ControlFlow;
 
@@ -38,8 +41,8 @@ pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_st
     Ok(Outcome::Done)
 }
 
-/// Nodes that may have got a vote on the way to a target that is given up by this change, or was before. Empty if the
-/// change comes from the group's leader, which reports the actual voters.
+/// Returns the nodes that may have become voters during a move to a target that this change, or an earlier one,
+/// abandons. The list is empty if the change comes from the group's leader, which reports the actual voters.
 fn former_targets(standing: &GroupRecord, record: &GroupRecord) -> Vec<NodeId> {
     let is_there = record.voters != standing.voters || record.target == standing.target;
     if is_there {
@@ -106,7 +109,8 @@ pub(crate) fn finish_split(draft: &mut Draft<'_>, child: GroupId, voters: &[Node
 // Steps of a split in the system group: it begins the split, and updates the map once the parent's log has it
 // (docs/internals/consensus.md).
 
-/// Groups stay on the map for ever, and splits on record, so the number after the last one was never used.
+/// Returns a group number that was never used. Groups stay on the map and splits stay on record for ever, so the number
+/// after the last one is new.
 fn unused_group(map: &PartitionMap, splits: &[SplitRecord]) -> GroupId {
     let in_map = map.partitions().iter().map(|partition| partition.group);
     let last = in_map.chain(splits.iter().map(|split| split.child)).max();
@@ -122,8 +126,8 @@ pub(crate) fn set_partition_map(draft: &mut Draft<'_>, map: &PartitionMap) -> De
     Ok(Outcome::Done)
 }
 
-// Group split: one log entry gives the owners from a boundary on to a new group (docs/internals/consensus.md).
-// Owns: the records that both groups keep about themselves afterwards. Of the records of owners, only cached totals change.
+// In a group split, one log entry gives the owners from a boundary on to a new group (docs/internals/consensus.md). It
+// writes the records that both groups keep about themselves. Of the records of owners, only cached totals change.
 // Invariant: the new group remembers every request that this one had decided, and continues its clock.
 
 /// The writes of a split, and the range that this group keeps.
@@ -132,7 +136,7 @@ pub(crate) struct Divided {
     pub range: RangeRecord,
 }
 
-/// `range` is this group's own; `None` if it was never split.
+/// Decides a split of this group. `range` is the group's range, or `None` if it was never split.
 pub(crate) fn divide(
     view: &dyn MetadataView,
     space: GroupSpace,
@@ -184,8 +188,8 @@ fn put(key: Vec<u8>, value: Bytes) -> Write {
     Write::Put { key, value }
 }
 
-// Voter sets: the nodes whose majority decides in a group, and must store the bytes that its records refer to.
-// Owns: the majority rule.
+// Voter sets are the nodes whose majority decides in a group, and must store the bytes that the group's records refer
+// to.
 
 /// One set of voters, or two while one replaces the other (joint consensus). Then a majority of each is needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,5 @@
-//! The owners' key space, divided into contiguous ranges that are each owned by one group.
-//! Owns: the first division into equal parts, and the lookup of an owner's group.
-//! Does not own: which nodes have a group, and which keys a user has (`spread`).
+//! Divides the space of owner keys into contiguous ranges, each of which belongs to one group, and looks up an owner's
+//! group. Which nodes hold a group, and which keys a user has (`spread`), is decided elsewhere.
 //! Invariant: the partitions cover all of the key space without gap or overlap, in ascending order.
 
 use onggi_storage_engine::error::{Error, Result};
@@ -64,7 +63,7 @@ impl PartitionMap {
         self.ranges_of(group).next().map(|(first, last)| RangeRecord { first, last })
     }
 
-    /// Returns those of `keys` that are in the same group as the first one.
+    /// Returns the beginning of `keys` that is in the same group as the first key.
     pub fn first_part(&self, keys: RangeRecord) -> RangeRecord {
         let after = self.partitions.partition_point(|partition| partition.start <= keys.first);
         let end = self.partitions.get(after).map_or(u64::MAX, |next| next.start.0 - 1);

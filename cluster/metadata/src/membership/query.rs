@@ -1,4 +1,4 @@
-//! Nodes, join tokens, the authority, and the nodes that hold each group, read from the system group.
+//! Queries of the system group for nodes, join tokens, the certificate authority, and the nodes that hold each group.
 //! Cost: lists are linear in what they return.
 
 use std::ops::ControlFlow;
@@ -11,7 +11,7 @@ use crate::key::SystemSpace;
 use crate::membership::{AuthorityRecord, GroupRecord, JoinTokenRecord, LevelsRecord, NodeRecord, SplitRecord};
 use crate::view::{KeyRange, MetadataView, record};
 
-/// Every node that is or was a member, by number.
+/// Returns every node that is or was a member, ordered by number.
 pub fn nodes(view: &dyn MetadataView) -> Result<Vec<NodeRecord>> {
     records(view, &SystemSpace.nodes())
 }
@@ -44,7 +44,8 @@ pub fn join_token(view: &dyn MetadataView, token: TokenId) -> Result<Option<Join
     record(view, &SystemSpace.join_token(token))
 }
 
-/// `None`: no node of this cluster was started by a release that supports several nodes.
+/// Returns the certificate authority, or `None` if no node of this cluster was started by a release that supports
+/// several nodes.
 pub fn authority(view: &dyn MetadataView) -> Result<Option<AuthorityRecord>> {
     record(view, &SystemSpace.authority())
 }
@@ -53,7 +54,7 @@ pub fn levels(view: &dyn MetadataView) -> Result<LevelsRecord> {
     Ok(record(view, &SystemSpace.levels())?.unwrap_or_default())
 }
 
-/// Every group with a record, by number; the system group is the first.
+/// Returns every group that has a record, ordered by number. The system group is the first.
 pub fn groups(view: &dyn MetadataView) -> Result<Vec<GroupRecord>> {
     records(view, &SystemSpace.groups_nodes())
 }
@@ -62,7 +63,7 @@ pub fn group(view: &dyn MetadataView, group: GroupId) -> Result<Option<GroupReco
     record(view, &SystemSpace.group_nodes(group))
 }
 
-/// Every split that was ever begun, by the number of the new group.
+/// Returns every split that was ever begun, ordered by the number of the new group.
 pub fn splits(view: &dyn MetadataView) -> Result<Vec<SplitRecord>> {
     records(view, &SystemSpace.splits())
 }

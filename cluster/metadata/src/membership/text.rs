@@ -9,7 +9,7 @@ pub const ZONE_CHARS_MAX: usize = 64;
 pub const HOST_PORT_BYTES_MAX: usize = 261;
 const RELEASE_CHARS_MAX: usize = 64;
 
-/// Returns the problem as the end of a sentence.
+/// Checks the name of a zone. The error is phrased as the end of a sentence.
 pub fn check_zone(zone: &str) -> Result<(), String> {
     let well_formed = |c: char| c.is_alphanumeric() || "-_./:".contains(c);
     if zone.chars().count() <= ZONE_CHARS_MAX && zone.chars().all(well_formed) {
@@ -33,7 +33,7 @@ pub fn check_host_port(text: &str) -> Result<(), String> {
     if is_host && port.parse::<u16>().is_ok_and(|port| port > 0) { Ok(()) } else { wrong() }
 }
 
-/// Returns whether the address means a different machine on each machine.
+/// Returns whether the address is a loopback address, which means a different machine on each machine.
 pub fn is_loopback(host_port: &str) -> bool {
     let host = host_port.rsplit_once(':').map_or(host_port, |(host, _)| host).trim_matches(['[', ']']);
     let name = host.trim_end_matches('.').to_ascii_lowercase();

@@ -14,10 +14,10 @@ use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::spread;
 
-/// Waiting events under one key for one target: some tens of megabytes.
+/// The most undelivered events under one owner key for one target. They take some tens of megabytes.
 const WAITING_MAX: u64 = 100_000;
 
-/// Refused for a drive's bucket: the drive's own feed reports its changes.
+/// Replaces the rules. Refused for a drive's bucket, whose changes the drive's own feed reports.
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotifications) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
     record.has_notifications = !set.notifications.rules.is_empty();
@@ -32,7 +32,7 @@ pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotific
 pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEvents) -> Decision<Outcome> {
     let space = OwnerSpace(owner);
     let place = space.event_counts(&settle.target);
-    // The events may have been handed over, and then nothing would ever delete a problem.
+    // The events may have been moved to another key (`hand_over`), and then nothing would ever delete a stored problem.
     if draft.level >= Level(3) && !draft.exists(&place)? {
         return Ok(Outcome::Done);
     }
@@ -53,8 +53,9 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEven
     Ok(Outcome::Done)
 }
 
-/// Moves the events of a spread bucket that is being deleted to its user's first key in the group, so that one limit covers
-/// all deleted buckets. Those for one target move at once, to stay in order. Returns false if another command must go on.
+/// Moves the events of a spread bucket that is being deleted to its user's first key in the group, so that one limit
+/// covers all deleted buckets. The events for one target move at once, to stay in order. Returns false if another
+/// command must continue.
 pub(crate) fn hand_over(draft: &mut Draft<'_>, space: BucketSpace) -> Result<bool> {
     let (from, to) = (OwnerSpace(space.owner), OwnerSpace(spread::keys_here(draft, space).first));
     if !space.bucket.is_spread() || from == to {
@@ -95,7 +96,8 @@ pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outco
 }
 
 impl BucketDraft<'_, '_> {
-    /// `record`: the delete marker that was written, or the version that was removed; `None` without versioning.
+    /// Queues the event of a deletion. `record` is the delete marker that was written or the version that was removed,
+    /// and `None` without versioning.
     pub(crate) fn tell_deleted(&mut self, is_marker: bool, key: &str, record: Option<&VersionRecord>) -> Result<()> {
         let kind = match (is_marker, self.is_expiry) {
             (false, false) => EventKind::Delete,

@@ -15,7 +15,7 @@ pub fn notifications(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId)
     Ok(record(view, &BucketSpace::new(owner, bucket).notifications())?.unwrap_or_default())
 }
 
-/// All targets, by name. Read from the system group, as the next two.
+/// Returns all targets, ordered by name. Read from the system group, like `notification_target` and `notified_users`.
 pub fn notification_targets(view: &dyn MetadataView) -> Result<Vec<NotificationTargetRecord>> {
     records(view, &SystemSpace.notification_targets())
 }
@@ -24,7 +24,7 @@ pub fn notification_target(view: &dyn MetadataView, name: &str) -> Result<Option
     record(view, &SystemSpace.notification_target(name))
 }
 
-/// Owners of buckets that have or had rules.
+/// Returns the owners of buckets that have or had rules.
 pub fn notified_users(view: &dyn MetadataView) -> Result<Vec<UserId>> {
     rows(view, &SystemSpace.notified_users(), usize::MAX, |key, _| match key {
         Key::System(SystemKey::NotifiedUser(user)) => Ok(user),
@@ -32,7 +32,7 @@ pub fn notified_users(view: &dyn MetadataView) -> Result<Vec<UserId>> {
     })
 }
 
-/// Counts of the targets that have waiting or dropped events of this owner.
+/// Returns the counts of each target that has waiting or dropped events of this owner.
 pub fn event_counts(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(String, EventCounts)>> {
     rows(view, &OwnerSpace(owner).all_event_counts(), usize::MAX, |key, value| match key {
         Key::Owner(_, OwnerTableKey::EventCounts { target }) => Ok((target, EventCounts::from_bytes(value)?)),
@@ -40,7 +40,7 @@ pub fn event_counts(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(Str
     })
 }
 
-/// Events that wait for the target, with their clocks, oldest first.
+/// Returns the events that wait for the target, with their clocks, oldest first.
 pub fn events(view: &dyn MetadataView, owner: OwnerKey, target: &str, limit: usize) -> Result<Vec<(u64, EventRecord)>> {
     rows(view, &OwnerSpace(owner).events(target), limit, |key, value| match key {
         Key::Owner(_, OwnerTableKey::Event { clock, .. }) => Ok((clock, EventRecord::from_bytes(value)?)),

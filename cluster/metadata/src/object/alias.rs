@@ -1,6 +1,7 @@
-//! Aliases: the UUID that an imported version had in MinIO, which stays its id for clients. From level 3 on.
-//! Invariants: a row in `alias` exists as long as its version; a version with an alias has no other id for clients, or a
-//! policy that denies one of the two would be passed with the other.
+//! An alias is the UUID that an imported version had in MinIO, which stays its id for clients. Aliases need format
+//! level 3.
+//! Invariants: a row in `alias` exists as long as its version. A version with an alias has no other id for clients, or
+//! a policy that denies one of the two ids could be bypassed with the other.
 
 use std::fmt;
 
@@ -14,7 +15,7 @@ use crate::object::{VersionOptions, VersionRecord, query};
 use crate::outcome::{ObjectDeleted, Outcome};
 use crate::replication::ReplicationState;
 
-/// It says nothing of the order of versions.
+/// The UUID of an imported version. It says nothing about the order of versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field)]
 pub struct VersionAlias(pub [u8; 16]);
 
@@ -61,21 +62,24 @@ impl VersionRecord {
         self.options.alias().map_or(VersionSelector::Id(self.version), VersionSelector::Alias)
     }
 
-    /// Returns whether a client may have this version, which `selector` has found.
+    /// Returns whether a client may address this version by `selector`, which has found it. A version with an alias
+    /// cannot be addressed by its internal id.
     pub fn answers_to(&self, selector: VersionSelector) -> bool {
         !matches!(selector, VersionSelector::Id(_)) || self.options.alias().is_none()
     }
 }
 
 impl ObjectDeleted {
-    /// `asked` is the selector of the delete. Only an alias removes a version that has one.
+    /// Returns the id that clients see of the deleted version. `asked` is the selector of the delete: a version with an
+    /// alias can only be removed by that alias.
     pub fn id_text(&self, asked: VersionSelector) -> Option<String> {
         let alias = if let VersionSelector::Alias(alias) = asked { Some(alias) } else { None };
         self.version.map(|version| id_text(version, self.is_null, alias))
     }
 }
 
-/// Only a replica takes an alias, and only once, so another region cannot change the id of what was written here.
+/// Sets the alias of a replica. Only a replica takes an alias, and only once, so another region cannot change the id of
+/// what was written here.
 pub(crate) fn set_replica_alias(
     draft: &mut Draft<'_>,
     owner: OwnerKey,

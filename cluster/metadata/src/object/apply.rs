@@ -38,7 +38,7 @@ pub(crate) fn put_object(
     Ok(Outcome::ObjectWritten(written))
 }
 
-/// The options of the source are not copied.
+/// Decides CopyObject. The options of the source are not copied.
 pub(crate) fn copy_object(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
@@ -91,7 +91,7 @@ pub(crate) fn delete_objects(
     Ok(Outcome::ObjectsDeleted(deleted))
 }
 
-/// Deleting a missing version or key succeeds.
+/// Decides the deletion of one key or version. Deleting a missing version or key succeeds.
 pub(crate) fn delete_object(
     bucket: &mut BucketDraft<'_, '_>,
     delete: &DeleteObject,
@@ -108,7 +108,8 @@ pub(crate) fn delete_object(
     }
 }
 
-/// `current` is the ETag of the latest version; `None` if there is no version or the latest is a delete marker.
+/// Checks the condition of a write. `current` is the ETag of the latest version, or `None` if there is no version or
+/// the latest is a delete marker.
 pub fn check_condition(condition: &WriteCondition, current: Option<&ETag>) -> Result<(), Refusal> {
     match (condition, current) {
         (WriteCondition::None, _) => Ok(()),

@@ -1,7 +1,6 @@
-//! Checksum: incremental computation with the algorithms of S3.
-//! Owns: the bytes of a value, and which types of checksum an algorithm has for multipart objects (Amazon S3 User
-//! Guide, "Checking object integrity").
-//! Does not own: the names on the wire, and combining checksums of parts (`apply`).
+//! Computes checksums incrementally with the algorithms of S3, and says which checksum types an algorithm supports for
+//! multipart objects (Amazon S3 User Guide, "Checking object integrity"). The names on the wire, and combining the
+//! checksums of parts (`apply`), are elsewhere.
 
 use crc_fast::{CrcAlgorithm, Digest as Crc};
 use md5::{Digest, Md5};
@@ -37,8 +36,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether the checksum of a multipart object can be of type `kind`. Only CRCs of parts can be combined into that
-    /// of the full object, and S3 has no composite CRC64NVME.
+    /// Returns whether the checksum of a multipart object can be of type `kind`. Only CRCs of parts can be combined
+    /// into that of the full object, and S3 has no composite CRC64NVME.
     pub fn has_type(self, kind: ChecksumType) -> bool {
         match self {
             Self::Crc32 | Self::Crc32c => true,

@@ -54,7 +54,7 @@ impl Field for NewContent {
 }
 
 impl NewContent {
-    /// A majority of the volume's holders has the blob.
+    /// Returns the content for a blob that a majority of its volume's holders has stored.
     pub fn in_volume(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
         Self { bytes, content: Content::Blob { blob, chunk_bytes }, ..Self::empty() }
     }
@@ -97,7 +97,7 @@ pub struct CopyObject {
     pub bucket: BucketId,
     pub key: String,
     pub condition: WriteCondition,
-    /// `None` copies the source's; the same for the next two.
+    /// The headers of the copy. With `None`, those of the source are copied, and likewise for `tags` and `checksum`.
     pub headers: Option<ObjectHeaders>,
     pub tags: Option<Pairs>,
     pub checksum: Option<Checksum>,
@@ -123,13 +123,13 @@ pub enum VersionSelector {
     Null,
     #[tag(2)]
     Id(VersionId),
-    /// From level 3 on.
+    /// Needs format level 3.
     #[tag(3)]
     Alias(VersionAlias),
 }
 
-/// Decided in `apply`, always against the latest version of the key, also when a delete names a version
-/// (Amazon S3: "conditional delete evaluations only apply to the current version of the object").
+/// The precondition of a write. `apply` always decides it against the latest version of the key, also when a delete
+/// names a version (Amazon S3: "conditional delete evaluations only apply to the current version of the object").
 #[derive(Clone, Debug, Default, PartialEq, Field)]
 pub enum WriteCondition {
     #[default]

@@ -25,15 +25,15 @@ pub struct Origin {
     pub id: OriginId,
 }
 
-/// The id that clients see. The first two have the bytes of a `bool`, which level 2 has in this place.
+/// The id that clients see. `Null` and `Own` are encoded like the `bool` that format level 2 has in this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum OriginId {
     #[tag(1)]
     Null,
-    /// `Origin::version`.
+    /// Clients see `Origin::version`.
     #[tag(0)]
     Own,
-    /// From level 3 on.
+    /// Needs format level 3.
     #[tag(2)]
     Alias(VersionAlias),
 }
@@ -61,7 +61,8 @@ pub(crate) fn import_marker(
 }
 
 impl BucketDraft<'_, '_> {
-    /// Refused with `PreconditionFailed` if the version or its alias is here already, or a later null version.
+    /// Inserts an imported version. Refused with `PreconditionFailed` if the version, its alias or a later null version
+    /// exists already.
     pub(crate) fn import(
         &mut self,
         key: &str,

@@ -17,13 +17,13 @@ use crate::outcome::{Outcome, Refusal};
 /// The lock of a version. Nothing else protects it from deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ObjectLock {
-    /// May have ended.
+    /// The retention, which may have ended.
     pub retention: Option<Retention>,
-    /// `None`: it was never set.
+    /// The legal hold, or `None` if it was never set.
     pub legal_hold: Option<bool>,
 }
 
-/// Versions without a lock, which are the most, take one byte.
+/// Most versions have no lock, so its absence is encoded in one byte.
 impl Field for ObjectLock {
     fn write(&self, encoder: &mut Encoder) {
         let Self { retention, legal_hold } = self;
@@ -57,18 +57,18 @@ pub struct Retention {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum RetentionMode {
-    /// Can be ended by those who may bypass it.
+    /// Callers with the permission to bypass governance can end the retention.
     #[tag(1)]
     Governance,
-    /// Nobody can end or shorten it.
+    /// Nobody can end or shorten the retention.
     #[tag(2)]
     Compliance,
 }
 
-/// The Object Lock of a bucket. Once enabled, it and versioning stay for ever.
+/// The Object Lock configuration of a bucket. Once it is enabled, neither it nor versioning can be turned off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub struct BucketLock {
-    /// For new versions that bring no retention of their own.
+    /// The retention of new versions that have none of their own.
     pub default_retention: Option<DefaultRetention>,
 }
 
@@ -78,7 +78,7 @@ pub struct DefaultRetention {
     pub period: RetentionPeriod,
 }
 
-/// Kept in the unit in which it was set, and is shown so.
+/// A retention period, stored and shown in the unit in which it was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum RetentionPeriod {
     #[tag(1)]
@@ -87,18 +87,17 @@ pub enum RetentionPeriod {
     Years(u32),
 }
 
-// Object Lock: which versions may be deleted, and how a lock may change (docs/s3/lifecycle.md).
-// Owns: the rules.
-// Does not own: who may bypass governance (services).
+// The rules of Object Lock: which versions may be deleted, and how a lock may change (docs/s3/lifecycle.md). The
+// services decide who may bypass governance.
 // Invariant: a version is removed only after `check_removal`, or when a write replaces it. The latter happens only
 // where versioning is not enabled, so never in a bucket with Object Lock.
 
 const DAY_S: u64 = 24 * 60 * 60;
 
-/// As in Amazon S3, also in leap years.
+/// A year has 365 days, also in leap years, as in Amazon S3.
 const YEAR_DAYS: u64 = 365;
 
-/// The lock of a new version: the one that was `asked` for, with the bucket's default if it has no retention.
+/// Returns the lock of a new version: the requested lock `asked`, with the bucket's default retention if it has none.
 pub fn of_new(bucket: &BucketRecord, asked: ObjectLock, now_ms: u64) -> Result<ObjectLock, Refusal> {
     match bucket.object_lock {
         None if asked == ObjectLock::NONE => Ok(asked),

@@ -15,8 +15,8 @@ use crate::view::{Cursor, KeyRange, MetadataView, record};
 
 // Versions of one key: the latest, the null one, or a named one.
 
-/// The selected version and whether it is the latest. The latest may be a delete marker. For a client, also ask
-/// `VersionRecord::answers_to`.
+/// Returns the selected version and whether it is the latest. The latest may be a delete marker. For a client's
+/// request, also check `VersionRecord::answers_to`.
 pub fn version(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -50,13 +50,13 @@ pub fn version(
     Ok(Some((found, is_latest)))
 }
 
-/// The newest version that is not in `object`. If `object` has no row for the key, this is the latest version: a delete
-/// marker.
+/// Returns the newest version that is not in `object`. If `object` has no row for the key, this is the latest version,
+/// and a delete marker.
 fn newest_other(view: &dyn MetadataView, space: BucketSpace, key: &str) -> Result<Option<VersionRecord>> {
     first_version(view, &other_versions(view, space, key)?)
 }
 
-/// The range of the versions of a key that are not in `object`, from the newest one on.
+/// Returns the range of the versions of a key that are not in `object`, from the newest one on.
 pub(crate) fn other_versions(view: &dyn MetadataView, space: BucketSpace, key: &str) -> Result<KeyRange> {
     Ok(match record::<VersionId>(view, &space.latest_marker(key))? {
         Some(latest) => space.versions_of(key).starting_at(space.version(key, latest)),
@@ -80,7 +80,7 @@ pub struct ListObjects {
     pub prefix: String,
     pub delimiter: Option<String>,
     pub after: Option<After>,
-    /// Objects and common prefixes together; 0 gives an empty, complete page.
+    /// The most objects and common prefixes together. 0 gives an empty, complete page.
     pub limit: usize,
 }
 
@@ -111,11 +111,11 @@ pub fn list_objects(
     list_keys(&mut objects, list)
 }
 
-/// Keys in order with their objects, from a bucket or from a tree.
+/// A cursor over keys in order, with their objects, from a bucket or from a tree.
 pub(crate) trait ObjectKeys {
-    /// The next key.
+    /// Returns the key at the cursor without advancing.
     fn key(&mut self) -> Result<Option<String>>;
-    /// The object of that key. Moves on to the next key.
+    /// Returns the object at the cursor, and advances to the next key.
     fn take(&mut self) -> Result<VersionRecord>;
     fn skip_past(&mut self, key: &str) -> Result<()>;
     /// Skips all keys that begin with `prefix`.
@@ -199,11 +199,12 @@ pub struct ListVersions {
     pub prefix: String,
     pub delimiter: Option<String>,
     pub after: Option<VersionsAfter>,
-    /// Versions and common prefixes together; 0 gives an empty, complete page.
+    /// The most versions and common prefixes together. 0 gives an empty, complete page.
     pub limit: usize,
 }
 
-/// Without a version, everything of `key` was listed already (or of the common prefix in which it lies).
+/// Where a listing of versions continues. Without a version, all versions of `key`, or the common prefix in which it
+/// lies, were listed already.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionsAfter {
     pub key: String,
@@ -303,13 +304,15 @@ fn skip_listed(
     Ok(())
 }
 
-/// Called for the first version on a page, whose key began on the page before.
+/// Returns whether `record` is the latest version of its key. Needed for the first version on a page whose key began on
+/// the previous page.
 fn is_latest_of_key(view: &dyn MetadataView, space: BucketSpace, key: &str, record: &VersionRecord) -> Result<bool> {
     let latest = version(view, space.owner, space.bucket, key, VersionSelector::Latest)?;
     Ok(latest.is_some_and(|(latest, _)| latest.version == record.version))
 }
 
-/// The record with the lesser key; the latest version of a key comes before its others.
+/// Returns the next record of the two cursors in listing order, and whether it is from `objects`. The latest version of
+/// a key comes before its other versions.
 fn next_of(objects: &mut Cursor<'_>, others: &mut Cursor<'_>) -> Result<Option<(String, VersionRecord, bool)>> {
     let object = match objects.peek()? {
         Some((key, value)) => Some((object_key(key)?, value)),
@@ -348,7 +351,7 @@ impl<'a> Fold<'a> {
         Self { prefix, delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()) }
     }
 
-    /// The start of `key` up to the first delimiter after the prefix, the delimiter included.
+    /// Returns the start of `key` up to and including the first delimiter after the prefix.
     pub(crate) fn common_prefix<'k>(&self, key: &'k str) -> Option<&'k str> {
         let rest = key.strip_prefix(self.prefix)?;
         let delimiter = self.delimiter?;

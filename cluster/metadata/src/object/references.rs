@@ -1,6 +1,6 @@
-//! References: counts the versions and parts that reference stored bytes, and frees the bytes with the last reference.
-//! Owns: the `reference` table (docs/internals/data-layout.md): blobs and manifests are counted from 1 on, inline
-//! payloads only from 2 on, since most have one reference for ever.
+//! Counts the versions and parts that reference stored bytes, and frees the bytes with the last reference. In the
+//! `reference` table (docs/internals/data-layout.md), blobs and manifests are counted from 1 on. Inline payloads are
+//! counted only from 2 on, since most have one reference for ever.
 //! Cost: releasing a manifest is linear in its parts.
 //! Invariant: a count is exactly the number of versions and parts whose records reference the bytes.
 
@@ -22,7 +22,8 @@ pub(crate) fn name_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent)
     if new.synced_on.as_ref().is_some_and(|nodes| !draft.voters.have_majority(|voter| nodes.contains(&voter))) {
         return Err(Refusal::TooFewCopies.into());
     }
-    // Bytes for another bucket of the user: the sweep would look for their reference under that key, and free them.
+    // Refuse bytes that were stored for another bucket of the user. The sweep would look for their reference under that
+    // bucket's key, and free them.
     if let Content::Inline { blob } | Content::Blob { blob, .. } = &new.content
         && draft.level >= Level(3)
         && (1..=spread::KEYS_MAX).contains(&blob.owner().0.abs_diff(owner.0))
@@ -83,7 +84,7 @@ pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content)
     Ok(())
 }
 
-/// Counts one reference less; true if it was the last.
+/// Decrements the reference count. Returns true if that was the last reference.
 fn is_last_release(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<bool> {
     let key = OwnerSpace(owner).reference(referent);
     match draft.get::<ReferenceRecord>(&key)? {

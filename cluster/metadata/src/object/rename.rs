@@ -1,6 +1,5 @@
-//! RenameObject: the target references the same bytes, and the source is deleted in the same step.
-//! Owns: which renames are remembered, so that a client that got no answer may repeat the request (Amazon S3 API,
-//! "RenameObject").
+//! Decides RenameObject: the target references the same bytes, and the source is deleted in the same step. Renames with
+//! a token are remembered, so that a client that got no answer may repeat the request (Amazon S3 API, "RenameObject").
 
 use std::ops::ControlFlow;
 
@@ -24,9 +23,10 @@ use crate::view::{KeyRange, first_keys};
 
 /// How long a repeated rename is answered. SDKs give up within minutes.
 const REPEAT_MS_MAX: u64 = 60 * 60 * 1000;
-/// Records that one rename checks, to delete expired ones. More than one, so that they do not pile up.
+/// How many remembered renames each new rename checks for expiry. It is more than one, so that expired records do not
+/// pile up.
 const LOOKED_AT: usize = 4;
-/// Records that one command of DeleteBucket deletes; it is repeated until none is left.
+/// The most records that one DeleteBucket command deletes. The command is repeated until none is left.
 const DELETED_MAX: usize = 100_000;
 
 pub(crate) struct Rename<'c> {
@@ -66,7 +66,8 @@ pub(crate) fn rename_object(
     Ok(Outcome::ObjectWritten(written))
 }
 
-/// Remembers only successful renames: a refused one changed nothing, and may succeed later.
+/// Renames once for each token, and answers a repetition with the stored result. Only successful renames are
+/// remembered, because a refused one changed nothing and may succeed later.
 pub(crate) fn rename_once(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
@@ -126,7 +127,7 @@ fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, place: &[u8]) -> Result
     unreadable.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Deletes the remembered renames of a bucket that is being deleted. `false`: there are more.
+/// Deletes the remembered renames of a bucket that is being deleted. Returns false if more are left.
 pub(crate) fn forget_all(bucket: &mut BucketDraft<'_, '_>) -> Result<bool> {
     let keys = first_keys(bucket.draft.view(), &bucket.space.renames(), DELETED_MAX + 1)?;
     let is_all = keys.len() <= DELETED_MAX;

@@ -1,7 +1,7 @@
-//! Versions of a key: how a write, a delete and the removal of a version change them.
-//! Owns: the rules of Amazon S3 for buckets that never had versioning, have it, or have it suspended.
-//! Invariant: `object` holds the latest version unless that is a delete marker; `version` holds all others; a row in
-//! `null_version` says that the null version is in `version`, and under which id.
+//! How a write, a delete and the removal of a version change the versions of a key. It follows the rules of Amazon S3
+//! for buckets that never had versioning, have it enabled, or have it suspended.
+//! Invariant: `object` holds the latest version unless that is a delete marker, and `version` holds all others. A row
+//! in `null_version` says that the null version is in `version`, and under which id.
 
 use onggi_storage_engine::format::Level;
 
@@ -25,12 +25,12 @@ pub(crate) struct Access {
 }
 
 impl BucketDraft<'_, '_> {
-    /// The latest version, unless it is a delete marker.
+    /// Returns the latest version, unless it is a delete marker.
     pub(crate) fn object(&self, key: &str) -> Result<Option<VersionRecord>> {
         self.draft.get(&self.space.object(key))
     }
 
-    /// The ETag that conditions are checked against.
+    /// Returns the ETag that conditions are checked against.
     pub(crate) fn current_etag(&self, key: &str) -> Result<Option<ETag>> {
         Ok(match self.object(key)? {
             Some(VersionRecord { kind: VersionKind::Object(object), .. }) => Some(object.etag),
@@ -38,7 +38,8 @@ impl BucketDraft<'_, '_> {
         })
     }
 
-    /// Makes `object` the latest version. Its bytes must already have their reference. `event` is the operation.
+    /// Makes `object` the latest version. Its bytes must already have their reference. `event` is the notification
+    /// event to queue.
     pub(crate) fn write(
         &mut self,
         event: EventKind,
@@ -70,7 +71,7 @@ impl BucketDraft<'_, '_> {
         Ok(written(&record, is_versioned)?)
     }
 
-    /// A delete that names no version.
+    /// Handles a delete that names no version. It removes the object or, with versioning, adds a delete marker.
     pub(crate) fn delete_latest(&mut self, key: &str, random: u64) -> Result<ObjectDeleted> {
         let is_null = self.record.versioning != Versioning::Enabled;
         let objects_before = self.change.objects;
@@ -206,7 +207,7 @@ impl BucketDraft<'_, '_> {
         }
     }
 
-    /// The null version, if it is in `version`.
+    /// Returns the null version, if it is in `version`.
     fn other_null(&self, key: &str) -> Result<Option<VersionRecord>> {
         // A bucket that never had versioning has no other versions.
         if self.record.versioning == Versioning::Never {
@@ -254,7 +255,7 @@ impl BucketDraft<'_, '_> {
     }
 }
 
-/// The answer to a write, from the version that it made.
+/// Returns the result of a write, from the version that it made.
 pub(crate) fn written(record: &VersionRecord, versioned: bool) -> Result<ObjectWritten> {
     let VersionKind::Object(object) = &record.kind else {
         return Err(Error::new(ErrorKind::Corrupt, format!("a delete marker is stored as object: {}", record.version)));

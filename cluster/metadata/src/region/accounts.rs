@@ -1,6 +1,5 @@
-//! Mirror: users who follow to other regions, and those of other regions here (docs/internals/regions.md).
-//! Owns: which users another region may change, and when: only those that came from it, and only after their home
-//! changed them.
+//! Decides the mirroring of users and bucket settings between regions (docs/internals/regions.md). Another region may
+//! change only the users that came from it, and only after they changed there.
 //! Cost: linear in the regions, and in the keys of the user.
 //! Invariant: a name or an access key that belongs to somebody else stays as it is.
 
@@ -21,8 +20,8 @@ use crate::region::{
 };
 use crate::system_change::SystemChange;
 
-/// Raises the revision of the accounts if other regions may have to be told what a command has written. Before level 4,
-/// only the commands that are announced, or that call `raise_revision` themselves, do so.
+/// Raises the revision of the accounts if other regions may need what a command has written. Before format level 4,
+/// only commands that are `Announced`, or that call `raise_revision` themselves, raise it.
 pub(crate) fn note_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decision<()> {
     let must_tell = match change.effects().regions {
         effects::Regions::Announced => true,
@@ -45,7 +44,8 @@ pub(crate) fn raise_revision(draft: &mut Draft<'_>) -> Decision<()> {
     Ok(())
 }
 
-/// Repeating an agreement starts anew: everything is compared.
+/// Sets in which directions users are mirrored with a region. Setting it again starts anew, so that everything is
+/// compared.
 pub(crate) fn agree(draft: &mut Draft<'_>, region: &str, sends: bool, takes: bool) -> Decision<Outcome> {
     if !draft.exists(&SystemSpace.region(region))? {
         return Err(Refusal::NoSuchRegion.into());
@@ -61,7 +61,7 @@ pub(crate) fn agree(draft: &mut Draft<'_>, region: &str, sends: bool, takes: boo
     Ok(Outcome::Done)
 }
 
-/// A report about an agreement that was replaced is ignored.
+/// Stores a region's progress report. A report about an agreement that was replaced is ignored.
 pub(crate) fn report(
     draft: &mut Draft<'_>,
     region: &str,
@@ -108,7 +108,7 @@ pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decisio
         None => None,
     };
     let user = match standing {
-        // A home that was set back to a backup gives out numbers again.
+        // A home region that was restored from a backup gives out user numbers again.
         Some(standing) if standing.name != told.name || standing.admin => return Err(Refusal::UserExists.into()),
         Some(standing) => standing.id,
         // Deleted here, and not changed at home since.
@@ -140,8 +140,8 @@ pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decisio
     Ok(Outcome::UserMirrored { keys_taken })
 }
 
-/// The user was deleted at home. One who owns buckets is disabled instead; it still counts as that region's, and is not
-/// sent back.
+/// Deletes the mirror of a user who was deleted in the home region. A user who owns buckets is disabled instead, still
+/// counts as that region's, and is not sent back.
 pub(crate) fn forget_user(draft: &mut Draft<'_>, from: HomeRevision, number: UserId) -> Decision<Outcome> {
     hear(draft, from)?;
     let place = SystemSpace.mirrored_user(&from.home, number);
@@ -187,7 +187,8 @@ pub(crate) fn mirror_bucket(
     Ok(Outcome::Done)
 }
 
-/// A changed password also ends the user's app passwords, because the old one may have leaked.
+/// Stores the mirrored password. A changed password also revokes the user's app passwords, because the old one may have
+/// leaked.
 fn set_password(draft: &mut Draft<'_>, user: UserId, told: &MirroredUser) -> Decision<()> {
     let standing: Option<PasswordRecord> = draft.get(&SystemSpace.password(user))?;
     if let Some(hash) = told.password.clone().filter(|hash| standing.is_none_or(|standing| standing.hash != *hash)) {

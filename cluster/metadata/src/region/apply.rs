@@ -25,7 +25,8 @@ pub(crate) fn create_token(draft: &mut Draft<'_>, token: TokenId, expires_ms: u6
     Ok(Outcome::Done)
 }
 
-/// Can be repeated with the same token, in case the other side did not get the answer.
+/// Adds a region that presents a token. It can be repeated with the same token, in case the other side did not get the
+/// answer.
 pub(crate) fn admit(draft: &mut Draft<'_>, token: TokenId, region: &NewRegion) -> Decision<Outcome> {
     let key = SystemSpace.region_token(token);
     let token: RegionTokenRecord = draft.get(&key)?.ok_or(Refusal::NoSuchRegionToken)?;

@@ -1,5 +1,5 @@
-//! Other regions, their tokens, and the users who follow to them.
-//! Cost: lists are linear in what they return, and `follows` in the regions.
+//! Queries for other regions, their tokens, and the users that are mirrored between regions.
+//! Cost: lists are linear in what they return, and `follows` is linear in the regions.
 
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -18,7 +18,7 @@ use crate::view::{MetadataView, record};
 
 // Other regions, and the tokens that introduce them, read from the system group.
 
-/// All regions, by name.
+/// Returns all regions, ordered by name.
 pub fn regions(view: &dyn MetadataView) -> Result<Vec<RegionRecord>> {
     records(view, &SystemSpace.regions())
 }
@@ -31,25 +31,25 @@ pub fn region_tokens(view: &dyn MetadataView) -> Result<Vec<RegionTokenRecord>> 
     records(view, &SystemSpace.region_tokens())
 }
 
-// Users who follow to other regions, and those of other regions here, read from the system group.
+// Users who are mirrored to or from other regions, read from the system group.
 
 pub fn accounts_revision(view: &dyn MetadataView) -> Result<u64> {
     let accounts: Option<AccountsRecord> = record(view, &SystemSpace.accounts())?;
     Ok(accounts.unwrap_or_default().revision)
 }
 
-/// `None`: users follow in neither direction.
+/// Returns the agreement about users with a region, or `None` if users are mirrored in neither direction.
 pub fn region_accounts(view: &dyn MetadataView, region: &str) -> Result<Option<RegionAccountsRecord>> {
     record(view, &SystemSpace.region_accounts(region))
 }
 
-/// The region of this name, if its users are accepted here.
+/// Returns the region of this name with its agreement, if its users are accepted here.
 pub fn taken_home(view: &dyn MetadataView, name: &str) -> Result<Option<(RegionRecord, RegionAccountsRecord)>> {
     let accounts = region_accounts(view, name)?.filter(|accounts| accounts.takes);
     Ok(region(view, name)?.zip(accounts))
 }
 
-/// Regions that this cluster's users follow to, except paused ones.
+/// Returns the regions to which this cluster's users are mirrored, except paused ones.
 pub fn told_regions(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccountsRecord)>> {
     let mut told = Vec::new();
     for region in regions(view)?.into_iter().filter(|region| !region.paused) {
@@ -59,8 +59,8 @@ pub fn told_regions(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccoun
     Ok(told)
 }
 
-/// Whether the user follows to other regions. Administrators do not, nor do users whose home is a region on record, nor
-/// spaces, whose members would stay behind.
+/// Returns whether the user is mirrored to other regions. Admins are not, nor are users whose home is a region on
+/// record, nor team spaces, whose members would stay behind.
 pub fn follows(view: &dyn MetadataView, user: &UserRecord) -> Result<bool> {
     if user.admin || space::is_space(view, user.id)? {
         return Ok(false);
@@ -71,7 +71,7 @@ pub fn follows(view: &dyn MetadataView, user: &UserRecord) -> Result<bool> {
     })
 }
 
-/// The cluster that the user came from; `None`: this one.
+/// Returns the cluster that the user came from, or `None` if that is this cluster.
 pub fn home_of(view: &dyn MetadataView, user: UserId) -> Result<Option<ClusterId>> {
     let home: Option<UserHomeRecord> = record(view, &SystemSpace.user_home(user))?;
     Ok(home.map(|home| home.cluster))
@@ -88,7 +88,7 @@ pub fn predecessor(view: &dyn MetadataView, home: &HomeLineageRecord) -> Result<
     Ok(lineages.into_iter().find(is_predecessor).map(|former| former.cluster))
 }
 
-/// Users of another region, by their numbers there.
+/// Returns the mirrored users of another region, by their numbers there.
 pub fn mirrored_users(
     view: &dyn MetadataView,
     home: &ClusterId,
@@ -115,7 +115,7 @@ pub(super) fn first_mirrored_users(
     users.into_iter().collect()
 }
 
-/// This cluster's users with these numbers.
+/// Returns this cluster's users with these numbers.
 pub fn users_between(view: &dyn MetadataView, numbers: RangeInclusive<u64>) -> Result<Vec<UserRecord>> {
     let range = SystemSpace.users_between(numbers);
     let mut users = Vec::new();

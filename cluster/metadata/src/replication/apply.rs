@@ -1,6 +1,6 @@
-//! Replication: what `apply` records for other places, and what it accepts from them (docs/internals/regions.md).
-//! Owns: the rows of the outbox and their counts, the status of versions, the place of a replica.
-//! Does not own: sending (`region::sender`).
+//! Decides replication commands: what is recorded for destinations, and what is accepted from other regions
+//! (docs/internals/regions.md). It maintains the outbox and its counts and the replication state of versions, and
+//! inserts replicas. `region::sender` does the sending.
 //! Invariant: a row exists exactly while its version counts it, and is written in one batch with the change that it is
 //! about.
 
@@ -25,9 +25,9 @@ use crate::view::first_keys;
 /// Outbox rows and absent versions that one command deletes with their bucket, so that a log entry has a bounded size.
 const LEFT_BEHIND_MAX: usize = 100_000;
 
-/// Deletes what replication has recorded in a bucket that is being deleted. `false`: only a part of the absent versions
-/// was deleted, and the bucket still exists; a write to it in between keeps it. Refused while there are too many outbox
-/// rows: the sender deletes those whose versions are gone.
+/// Deletes the replication records of a bucket that is being deleted. Returns false if only a part of the absent
+/// versions was deleted. The bucket then still exists, and a write to it in between keeps it. Refused while there are
+/// too many outbox rows, until the sender has deleted those whose versions are gone.
 pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
     let (all, memories) = (bucket.space.all_of_replication(), bucket.space.absent_versions());
     let view = bucket.draft.view();

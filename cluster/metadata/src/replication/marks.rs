@@ -1,4 +1,5 @@
-//! Marks, by which two regions notice that one of them was rolled back (docs/internals/regions.md). From level 4 on.
+//! Marks, by which two regions notice that one of them was rolled back (docs/internals/regions.md). They need format
+//! level 4.
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, UserId};
@@ -13,7 +14,8 @@ pub struct MarksRecord {
     pub received: Vec<(MarkSource, Mark)>,
 }
 
-/// The default stands for a destination that has no mark.
+/// A checkpoint of delivery that the sender stores at the destination. The default value means that the destination has
+/// no mark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub struct Mark {
     /// Rises with the sender's time, so that a sender that was rolled back does not use a number again.
@@ -30,16 +32,17 @@ pub struct SentMarks {
     pub pending: Option<Mark>,
     /// Whether the last mark came with versions. Rows that were still being settled may have held its clock back.
     pub has_recent_deliveries: bool,
-    /// This cluster was rolled back and has lost the versions from this clock on. The destination has not heard of it.
+    /// If set, this cluster was rolled back and has lost the versions from this clock on, and the destination has not
+    /// been told yet.
     pub lost_since: Option<u64>,
-    /// Oldest first.
+    /// The backfills, oldest first.
     pub backfills: Vec<Backfill>,
 }
 
 /// Versions that were delivered although an earlier mark had passed their clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct Backfill {
-    /// A destination with an older mark may lack them.
+    /// The sequence of the mark that covers the versions. A destination with an older mark may lack them.
     pub sequence: u64,
     pub versions: ClockRange,
 }
@@ -47,9 +50,9 @@ pub struct Backfill {
 /// Selects versions by their clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct ClockRange {
-    /// For versions that were written here, and for changed tags.
+    /// The first selected clock of versions that were written here, and of changed tags.
     pub own_since: u64,
-    /// For versions that were written elsewhere.
+    /// The first selected clock of replicas.
     pub replicas_since: u64,
 }
 
@@ -58,7 +61,8 @@ pub struct ClockRange {
 pub struct MarkSource {
     /// The bucket as a rule here would name it.
     pub name: Destination,
-    /// The numbers of its owner and of the bucket there. They tell it from an earlier bucket of the same name.
+    /// The number of the bucket's owner in that region. With `bucket`, it distinguishes the bucket from an earlier one
+    /// of the same name.
     pub user: UserId,
     pub bucket: BucketId,
 }
@@ -75,7 +79,8 @@ pub enum MarkChange {
     /// The destination has `found` instead of the confirmed sequence `expected`, so one side was rolled back.
     #[tag(2)]
     AdoptMark { destination: Destination, expected: u64, found: Mark },
-    /// Replaces the mark with the sequence `expected`. With `lost_since`, rules back to the source return what it lost.
+    /// Replaces the received mark if it has the sequence `expected`. With `lost_since`, rules that point back to the
+    /// source send it what it has lost.
     #[tag(3)]
     ReceiveMark { source: MarkSource, expected: u64, mark: Mark, lost_since: Option<u64> },
 }
@@ -93,12 +98,12 @@ impl MarksRecord {
 }
 
 impl SentMarks {
-    /// Whether a destination can have this mark although neither side was rolled back.
+    /// Returns whether a destination can have this mark although neither side was rolled back.
     pub fn expects(&self, found: Mark) -> bool {
         found.sequence == self.confirmed.sequence || self.pending == Some(found)
     }
 
-    /// Whether the destination has ever confirmed a mark that it has not lost since.
+    /// Returns whether the destination has confirmed a mark that it has not lost since.
     pub fn is_marked(&self) -> bool {
         self.confirmed.sequence > 0
     }

@@ -14,13 +14,13 @@ use crate::replication::{
 };
 use crate::view::{KeyRange, MetadataView, record};
 
-/// `None`: the bucket has no rules.
+/// Returns the bucket's replication rules, or `None` if it has none.
 pub fn replication(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<ReplicationRecord>> {
     let standing: Option<ReplicationRecord> = record(view, &BucketSpace::new(owner, bucket).replication())?;
     Ok(standing.filter(|standing| !standing.rules.is_empty()))
 }
 
-/// Buckets that have or had rules, read from the system group.
+/// Returns the buckets that have or had rules. Read from the system group.
 pub fn replicated_buckets(view: &dyn MetadataView) -> Result<Vec<(UserId, BucketId)>> {
     rows(view, &SystemSpace.replicated_buckets(), usize::MAX, |key, _| match key {
         Key::System(SystemKey::ReplicatedBucket { user, bucket }) => Ok((user, bucket)),
@@ -28,7 +28,8 @@ pub fn replicated_buckets(view: &dyn MetadataView) -> Result<Vec<(UserId, Bucket
     })
 }
 
-/// Counts of what each destination lacks, including destinations that no rule names while they have rows.
+/// Returns the counts of what each destination lacks, including destinations that no rule names but that still have
+/// rows.
 pub fn outbox_counts(view: &dyn MetadataView, space: BucketSpace) -> Result<Vec<(DestinationId, OutboxCounts)>> {
     rows(view, &space.all_outbox_counts(), usize::MAX, |key, value| match key {
         Key::Bucket(_, BucketKey::Replication(ReplicationKey::Counts(destination))) => {
@@ -38,7 +39,7 @@ pub fn outbox_counts(view: &dyn MetadataView, space: BucketSpace) -> Result<Vec<
     })
 }
 
-/// Outbox rows with their clocks, oldest first, starting after the clock `after`.
+/// Returns outbox rows with their clocks, oldest first, starting after the clock `after`.
 pub fn outbox(
     view: &dyn MetadataView,
     space: BucketSpace,
@@ -56,7 +57,7 @@ pub fn outbox(
     })
 }
 
-/// Dead letters with their clocks, oldest first.
+/// Returns dead letters with their clocks, oldest first.
 pub fn dead_letters(
     view: &dyn MetadataView,
     space: BucketSpace,
@@ -71,7 +72,7 @@ pub fn dead_letters(
     })
 }
 
-/// `None`: no resync is in progress.
+/// Returns the progress of the resync, or `None` if none is in progress.
 pub fn resync(view: &dyn MetadataView, space: BucketSpace, destination: DestinationId) -> Result<Option<ResyncRecord>> {
     record(view, &space.resync(destination))
 }

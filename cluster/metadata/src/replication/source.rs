@@ -11,7 +11,7 @@ use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags, Repl
 use crate::upload::{self, PartRecord};
 use crate::view::MetadataView;
 
-/// Enough for the parts of an upload, and for the pieces of a file in a drive.
+/// The most parts that are read: enough for the parts of an upload, and for the pieces of a file in a drive.
 const PARTS_MAX: usize = 60_000;
 
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct SourceVersion {
 }
 
 impl Source {
-    /// Returns `None` if the version was permanently deleted.
+    /// Reads what an outbox row has to send. Returns `None` if the version was permanently deleted.
     pub fn read(
         view: &dyn MetadataView,
         owner: OwnerKey,

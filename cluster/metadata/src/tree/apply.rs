@@ -1,6 +1,5 @@
-//! Changes of a tree: files and folders, revisions, the trash, upload sessions, share links
-//! (docs/internals/file-tree.md).
-//! Owns: which module decides which change.
+//! Dispatches each change of a tree to the module that decides it: files and folders, revisions, the trash, upload
+//! sessions and share links (docs/internals/file-tree.md).
 //! Cost: a change of an entry is linear in its depth, and a taken name tries up to 1,000 others. The modules state what
 //! costs more.
 //! Invariant: `entry`, `entry_name` and `place` agree one to one, and totals equal a full scan.
@@ -49,8 +48,8 @@ pub(crate) struct Change<'c> {
 pub(crate) enum Begin<'c> {
     Root,
     Below(&'c Below),
-    /// At this folder: the author is a member of it, and may change nothing else. `holder` has the member record: the
-    /// author, or a team of theirs.
+    /// Paths begin at this shared folder, and the author may change nothing outside it. `holder` has the member record,
+    /// and is the author or one of the author's teams.
     Shared {
         folder: EntryId,
         holder: UserId,
@@ -75,7 +74,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
     let outcome = match change.begin {
         Begin::Below(below) => {
             below::check(&tree, below)?;
-            // The other region has decided which entry is which.
+            // The other region has already decided which entry is which, so saves are not detected again.
             tree.detects_saves = false;
             if let Some(kept) = &below.kept {
                 let copy = below::placed(&tree, below.folder, &below::copy_of(kept))?;

@@ -69,7 +69,7 @@ pub enum TreeChange {
     /// Moves an entry to the trash, unless this device deletes too much of the tree at once.
     #[tag(31)]
     Delete { at: At, expected_rev: Option<u64>, brake: Brake },
-    /// Lets a held device delete again. Until `allowed_until_ms` its deletes are not counted.
+    /// Lets a blocked device delete again. Until `allowed_until_ms` its deletes are not counted.
     #[tag(32)]
     ReleaseDevice { device: String, allowed_until_ms: u64 },
     /// One step of bringing a folder back to an earlier state.
@@ -88,7 +88,7 @@ pub enum TreeChange {
     /// Removes at most `limit` rows of a copy that was not linked.
     #[tag(36)]
     DropCopy { copy: EntryId, limit: u32 },
-    /// From level 3 on.
+    /// One step of a transfer to another owner. Needs format level 3.
     #[tag(185)]
     Transfer { run: TransferRun, step: TransferStep },
     #[tag(37)]
@@ -108,14 +108,14 @@ pub enum TreeChange {
     RemoveMember { folder: EntryId, user: UserId },
     #[tag(43)]
     SetDav { entry: EntryId, next: DavRecord },
-    /// From level 3 on.
+    /// Needs format level 3.
     #[tag(180)]
     Comment { file: EntryId, change: CommentChange },
-    /// From level 3 on.
+    /// Needs format level 3.
     #[tag(44)]
     Save(SaveFile),
-    /// Sets the time that a revision has on the client's disk. From level 3 on. With `may_end_upload`, a revision that
-    /// the device has just written keeps its number.
+    /// Sets the time that a revision has on the client's disk. With `may_end_upload`, a revision that the device has
+    /// just written keeps its number. Needs format level 3.
     #[tag(45)]
     SetModified { entry: EntryId, rev: u64, client_modified_ms: u64, may_end_upload: bool },
 }
@@ -136,19 +136,19 @@ pub struct SaveFile {
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct NoteTwins {
     pub other: OtherDriveId,
-    /// The last known step. Refused if there was another one since.
+    /// The last step that the proposer knows. Refused if there has been another step since.
     pub step: u64,
     /// The positions up to which the feeds here and there were read; `None`: unchanged.
     pub reached: Option<(u64, u64)>,
-    /// The last mark that was left there. Everything noted here happened after it.
+    /// The last mark that was left in the other drive. Everything noted here happened after it.
     pub mark: u64,
-    /// One side was set back to a backup, and not everything was compared since. `None`: unchanged.
+    /// Whether one side was restored from a backup, and not everything was compared since. `None` leaves it unchanged.
     pub is_set_back: Option<bool>,
-    /// By entry here; `None`: the entry has no twin.
+    /// The twins to store, by the entry in this drive. `None` means that the entry has no twin.
     pub twins: Vec<(EntryId, Option<TwinRecord>)>,
-    /// By folder; `None`: all its contents were compared.
+    /// The comparisons to store, by folder. `None` means that all its contents were compared.
     pub comparisons: Vec<(SideEntry, Option<ComparisonRecord>)>,
-    /// `None`: nothing is left to do for the entry.
+    /// The unsettled entries to store. `None` means that nothing is left to do for the entry.
     pub unsettled: Vec<(SideEntry, Option<UnsettledRecord>)>,
 }
 
@@ -159,7 +159,7 @@ pub struct Below {
     pub folder: EntryId,
     /// Refused if this entry itself has changed since.
     pub seen: Option<SeenEntry>,
-    /// Done together with the change: this revision is kept as a file of its own in the folder.
+    /// A revision that is kept as a file of its own in the folder, in the same step as the change.
     pub kept: Option<KeptRevision>,
 }
 
@@ -185,11 +185,11 @@ pub struct CopiedEntry {
     pub depth: u32,
     pub name: EntryName,
     pub original: EntryId,
-    /// The head of a file; `None`: a folder.
+    /// The head revision of a file, or `None` for a folder.
     pub rev: Option<u64>,
 }
 
-/// A device is held if its deletes within a minute exceed both limits.
+/// The limits of the brake on mass deletion. A device is blocked if its deletes within a minute exceed both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct Brake {
     pub entries: u64,
@@ -213,7 +213,7 @@ pub struct RewindCursor {
     pub stage: RewindStage,
     /// In the trash, items before this seq are next; in the feed, rows after it.
     pub at: u64,
-    /// The stage ends at this seq: later feed rows come from this very stage, or from others meanwhile.
+    /// The stage ends at this seq. Later rows of the feed come from this stage itself, or from concurrent changes.
     pub until: u64,
 }
 
@@ -283,14 +283,15 @@ pub enum WriteMode {
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct AutoRename {
     pub stem: EntryName,
-    /// "conflicted copy laptop 2026-11-22"; empty for numbers alone.
+    /// A label such as "conflicted copy laptop 2026-11-22". Empty for numbers alone.
     pub label: EntryName,
-    /// With its dot; empty if there is none.
+    /// The extension with its dot. Empty if there is none.
     pub extension: EntryName,
 }
 
 impl AutoRename {
-    /// `stem (label)ext`, `stem (label 2)ext`, …; without a label `stem (1)ext`, `stem (2)ext`, ….
+    /// Returns the name for this attempt: `stem (label)ext`, `stem (label 2)ext`, …; without a label `stem (1)ext`,
+    /// `stem (2)ext`, ….
     pub fn name(&self, attempt: u32) -> EntryName {
         let inside = |label: &str| match (label, attempt) {
             ("", attempt) => attempt.to_string(),
@@ -308,7 +309,7 @@ impl AutoRename {
 pub struct CreateSession {
     pub session: UploadId,
     pub kind: SessionKind,
-    /// Reserved against the quota.
+    /// The announced size, which is reserved against the quota.
     pub bytes: Option<u64>,
     pub details: Bytes,
     pub expires_ms: u64,
@@ -318,7 +319,7 @@ pub struct CreateSession {
 pub struct AppendSession {
     pub session: UploadId,
     pub offset: u64,
-    /// `apply` assigns its number. Empty content appends nothing.
+    /// The piece, whose number `apply` assigns. Empty content appends nothing.
     pub part: NewPart,
     /// The running hashes after this piece; in a concurrent session, those of the piece alone.
     pub state: Bytes,
@@ -344,7 +345,7 @@ pub struct CreateUpload {
     pub upload: UploadId,
     pub key: String,
     pub headers: ObjectHeaders,
-    /// Reserved against the quota.
+    /// The announced size, which is reserved against the quota.
     pub bytes: u64,
 }
 

@@ -1,6 +1,5 @@
-//! Comments on files (docs/internals/file-tree.md).
-//! Owns: their records and limits, and who may change which. Does not own: who is a member (`apply::member`), and what
-//! a text mentions (the comment service).
+//! Records and limits of comments on files, and who may change which (docs/internals/file-tree.md). `apply::member`
+//! decides who is a member, and the comment service finds mentions in a text.
 //! Cost: posting reads the keys of the author's other comments on the file, `OF_AUTHOR_MAX` at most.
 //! Invariant: only `store` and `remove` write comments, so tokens, counts and bytes equal a full scan.
 
@@ -18,19 +17,19 @@ use crate::tree::query::list::page;
 use crate::view::{MetadataView, first_keys, record};
 
 pub(crate) const OF_FILE_MAX: u64 = 1_000;
-/// On one file, so that nobody can use up its comments alone.
+/// The most comments that one author may write on one file, so that nobody alone can use up the file's limit.
 pub(crate) const OF_AUTHOR_MAX: usize = 250;
-/// What one author can store in one tree. Comments do not count against the owner's quota.
+/// The most MiB of comments that one author can store in one tree. Comments do not count against the owner's quota.
 pub(crate) const AUTHOR_MEBIBYTES_MAX: u64 = 16;
-/// What a comment counts besides its text.
+/// The bytes that a comment counts in addition to its text.
 const OVERHEAD_BYTES: u64 = 256;
-/// People whom one comment notifies, over all its edits.
+/// The most people whom one comment notifies, over all its edits.
 pub const MENTIONS_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("comment record")]
 pub struct CommentRecord {
-    /// Rises from 1 within the file, and is never reused.
+    /// The comment's number, which counts from 1 within the file and is never reused.
     pub number: u64,
     pub author: UserId,
     /// Identifies the request that posted it.
@@ -38,7 +37,7 @@ pub struct CommentRecord {
     pub created_ms: u64,
     pub edited_ms: Option<u64>,
     pub text: String,
-    /// Those who were told that it mentions them.
+    /// The users who were notified that the comment mentions them.
     pub notified: Vec<UserId>,
 }
 
@@ -55,7 +54,7 @@ pub struct CommentTokenRecord {
     pub number: u64,
 }
 
-/// The comments of one file.
+/// The number of comments on one file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("comment count record")]
 pub struct CommentCountRecord {
@@ -63,7 +62,7 @@ pub struct CommentCountRecord {
     pub last_number: u64,
 }
 
-/// What the comments of one author count, in the whole tree and its trash.
+/// The counted bytes of one author's comments, in the whole tree and its trash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("comment bytes record")]
 pub struct CommentBytesRecord {
@@ -85,7 +84,7 @@ pub enum CommentChange {
 
 // ---- queries ----
 
-/// The comments of a file with numbers above `after`, oldest first.
+/// Returns the comments of a file with numbers above `after`, oldest first.
 pub fn comments(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -115,7 +114,8 @@ fn bytes_of(tree: &TreeDraft<'_, '_>, author: UserId) -> Result<u64> {
 
 // ---- changes ----
 
-/// Members of every role comment on the files that they see. Only owners and managers delete the comments of others.
+/// Checks that a member may make this change. Members of every role comment on the files that they see. Only owners and
+/// managers delete the comments of others.
 pub(crate) fn admit(
     tree: &TreeDraft<'_, '_>,
     folder: &SharedFolder,
@@ -203,7 +203,7 @@ fn stored(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<Comm
     Ok(comment(tree.bucket.draft.view(), tree.space, file, number)?.ok_or(Refusal::NoSuchComment)?)
 }
 
-/// A comment of the command's author.
+/// Returns a comment. Refused unless the command's author wrote it.
 fn own(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<CommentRecord> {
     let found = stored(tree, file, number)?;
     if found.author != tree.author.user {
@@ -242,7 +242,8 @@ fn remove(tree: &mut TreeDraft<'_, '_>, file: EntryId, old: &CommentRecord) -> R
     Ok(())
 }
 
-/// For a file that is deleted for good. Each removed comment uses up one of `rows_left`. Returns true if none is left.
+/// Removes comments of a file that is deleted permanently. Each uses up one of `rows_left`. Returns true if no comment
+/// is left.
 pub(crate) fn forget_some(tree: &mut TreeDraft<'_, '_>, file: EntryId, rows_left: &mut usize) -> Result<bool> {
     let key = tree.space.comment_count(file);
     if !tree.bucket.draft.exists(&key)? {

@@ -1,5 +1,5 @@
-//! What WebDAV clients store besides files: properties of entries, and locks.
-//! Does not own: what they mean (the WebDAV door), which writes a record only if it is as it was read.
+//! What WebDAV clients store besides files: properties of entries, and locks. The WebDAV API interprets them, and
+//! writes a record only if it has not changed since it was read.
 //! Cost: a page of `entries_with` reads up to `ROWS_MAX` records, if few are wanted.
 
 use crate::apply::Decision;
@@ -17,14 +17,14 @@ use crate::view::{Cursor, KeyRange, MetadataView, record};
 /// Records that `entries_with` reads for one page.
 const ROWS_MAX: usize = 5_000;
 
-/// It goes when its entry is purged.
+/// The WebDAV properties of an entry. The record is deleted when its entry is purged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("WebDAV record")]
 pub struct DavRecord {
     /// Rises with each change.
     pub step: u64,
     pub properties: Vec<DavProperty>,
-    /// Those of the whole tree, in the record of its root. They belong to paths, not to entries.
+    /// The locks of the whole tree, stored in the record of its root. They belong to paths, not to entries.
     pub locks: Vec<DavLock>,
 }
 
@@ -40,7 +40,7 @@ pub struct DavProperty {
 pub struct DavLock {
     pub token: [u8; 16],
     pub path: String,
-    /// It includes everything below the path.
+    /// Whether the lock includes everything below the path.
     pub is_deep: bool,
     pub is_shared: bool,
     /// XML, like the content of a property.
@@ -52,7 +52,7 @@ pub fn dav(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> Result<D
     Ok(record(view, &tree.dav(entry))?.unwrap_or_default())
 }
 
-/// Returns entries from `from` on whose record is wanted, and where to go on. They may be in the trash.
+/// Returns the entries from `from` on whose record is wanted, and where to continue. The entries may be in the trash.
 pub fn entries_with(
     view: &dyn MetadataView,
     tree: TreeSpace,
@@ -75,7 +75,7 @@ pub fn entries_with(
     Ok((entries, None))
 }
 
-/// Refused unless `next` has the step after the stored one.
+/// Replaces an entry's WebDAV record. Refused unless the `step` of `next` is one more than the stored one.
 pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, entry: EntryId, next: &DavRecord) -> Decision<Outcome> {
     tree.find(&At::Entry(entry))?;
     let standing = dav(tree.bucket.draft.view(), tree.space, entry)?;

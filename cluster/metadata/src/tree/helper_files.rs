@@ -1,8 +1,9 @@
-//! Helper files: the names that programs and desktops give to files which people did not make.
+//! Recognizes the names that programs and desktops give to their own lock, temporary and backup files.
 //! Invariant: `apply` decides by these names, so changing a rule needs a new format level. Only ASCII is folded, which
 //! is the same in every release.
 
-/// With the owner's id, the folder in which the editor of a single shared file has temporary files.
+/// This prefix, followed by the owner's id, names the folder in which the editor of a single shared file keeps
+/// temporary files.
 pub const SAVING_FOLDER: &str = ".onggi-saving-";
 
 /// The beginnings and ends of the names of helper files.
@@ -31,7 +32,7 @@ const LOCK_BYTES_MAX: u64 = 4096;
 const TEMPORARY_ENDS: [&str; 8] = [".tmp", ".temp", "_tmp", "-tmp", ".part", ".partial", ".filepart", ".crswap"];
 const BACKUP_ENDS: [&str; 8] = ["~", ".bak", ".backup", ".old", ".orig", ".wbk", ".xlk", ".blend1"];
 
-/// Whether only a program has a use for a file or folder of this name.
+/// Returns whether only a program has a use for a file or folder of this name.
 pub fn is_helper(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     matches!(name.as_str(), ".ds_store" | ".temporaryitems" | "thumbs.db" | "ehthumbs.db" | "desktop.ini")
@@ -40,7 +41,8 @@ pub fn is_helper(name: &str) -> bool {
         || name.rsplit_once(".sb-").is_some_and(|(_, random)| is_of_sandbox(random))
 }
 
-/// Excel's `34429E5E`, PowerPoint's `pptA1F3`, LibreOffice's `lu4711x2ab`, and `name~RF1a2b3c` of Windows' ReplaceFile.
+/// Recognizes the stems of temporary files of office programs: Excel's `34429E5E`, PowerPoint's `pptA1F3`,
+/// LibreOffice's `lu4711x2ab`, and `name~RF1a2b3c` of Windows' ReplaceFile.
 fn is_of_office(stem: &str) -> bool {
     let is_generated = |rest: &str| {
         rest.bytes().all(|byte| byte.is_ascii_alphanumeric()) && rest.bytes().any(|byte| byte.is_ascii_digit())
@@ -51,7 +53,7 @@ fn is_of_office(stem: &str) -> bool {
         || stem.rsplit_once("~rf").is_some_and(|(_, number)| is_hex(number))
 }
 
-/// The end of macOS's `name.sb-1a2b3c4d-AbC123`.
+/// Recognizes the end of macOS's `name.sb-1a2b3c4d-AbC123`.
 fn is_of_sandbox(random: &str) -> bool {
     let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
     random.split_once('-').is_some_and(|(number, letters)| is_hex(number) && is_plain(letters))
@@ -61,7 +63,8 @@ fn is_hex(text: &str) -> bool {
     (1..=8).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Whether the name says that the file is temporary. A person may have chosen it. Vim probes a folder with `4913`.
+/// Returns whether the name says that the file is temporary. Unlike a helper's name, a person may have chosen it. Vim
+/// probes a folder with `4913`.
 pub fn is_temporary(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     is_helper(&name) || name == "4913" || name.contains(".tmp.") || TEMPORARY_ENDS.iter().any(|end| name.ends_with(end))
@@ -72,8 +75,8 @@ pub fn is_backup(name: &str) -> bool {
     BACKUP_ENDS.iter().any(|end| name.ends_with(end))
 }
 
-/// Whether a program would write the next contents of `file` under this name. Many append something random to the
-/// file's name; `mkstemp` and sed have prefixes of their own.
+/// Returns whether a program would write the next contents of `file` under this name. Many append something random to
+/// the file's name, and `mkstemp` and sed have prefixes of their own.
 pub fn is_draft_of(name: &str, file: &str) -> bool {
     let (name, file) = (name.to_ascii_lowercase(), file.to_ascii_lowercase());
     let bare = name.trim_start_matches(['.', '~']);
@@ -84,12 +87,13 @@ pub fn is_draft_of(name: &str, file: &str) -> bool {
     is_temporary(&name) || is_of_excel(&name, &file) || is_derived || is_generated
 }
 
-/// Whether a program would keep the old contents of `file` under this name while it saves.
+/// Returns whether a program would keep the old contents of `file` under this name while it saves.
 pub fn is_backup_of(name: &str, file: &str) -> bool {
     is_temporary(name) || is_backup(name) || is_of_excel(name, &file.to_ascii_lowercase())
 }
 
-/// Whether the name has a word that `file` lacks and no person would type: hexadecimal, or jumbled cases and digits.
+/// Returns whether the name has a word that `file` lacks and no person would type: hexadecimal, or jumbled cases and
+/// digits.
 pub fn is_random(name: &str, file: &str) -> bool {
     let kind = |byte: u8| (byte.is_ascii_digit(), byte.is_ascii_uppercase());
     name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
@@ -101,18 +105,19 @@ pub fn is_random(name: &str, file: &str) -> bool {
     })
 }
 
-/// Whether `file` has an extension that the name lacks, unless the name is very short or has spaces, as people's do.
+/// Returns whether `file` has an extension that `name` lacks. Names that are very short or have spaces are excluded,
+/// because people choose such names.
 pub fn has_other_extension(name: &str, file: &str) -> bool {
     let extension = |name: &str| name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase());
     file.contains('.') && extension(name) != extension(file) && name.len() > 2 && !name.contains(' ')
 }
 
-/// Whether a file is too large for the lock file that its name suggests.
+/// Returns whether a file is too large to be the lock file that its name suggests.
 pub(crate) fn is_too_large(name: &str, bytes: u64) -> bool {
     bytes > LOCK_BYTES_MAX && ["~$", ".~lock.", ".#"].iter().any(|begin| name.starts_with(begin))
 }
 
-/// Excel also uses eight digits without an extension.
+/// Recognizes Excel's temporary names of eight hexadecimal digits without an extension.
 fn is_of_excel(name: &str, file: &str) -> bool {
     name.len() == 8 && is_hex(name) && (file.contains(".xl") || file.ends_with(".csv"))
 }

@@ -1,5 +1,5 @@
-//! Queries of a tree: the place of an entry, the contents of a folder, changes, the trash.
-//! Owns: paths to entries and back, and the pages of folders, revisions, feed, trash, sessions, links and copies.
+//! Queries of a tree: paths to entries and back, and pages of folders, revisions, the feed, the trash, sessions, links
+//! and copies.
 
 mod activity;
 pub mod as_bucket;

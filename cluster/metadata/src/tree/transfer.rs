@@ -1,5 +1,5 @@
-//! Transfer: the steps by which a folder leaves one tree and arrives in another (docs/internals/transfer.md).
-//! Does not own: their effect (`apply::transfer`), the job (`crate::transfer`).
+//! The steps by which a folder leaves one tree and arrives in another (docs/internals/transfer.md). `apply::transfer`
+//! decides them, and the record of the job is in `crate::transfer`.
 
 pub mod attachment;
 
@@ -25,14 +25,15 @@ pub struct TransferRun {
 pub struct Departure {
     pub run: TransferRun,
     pub folder: EntryId,
-    /// Nothing in the folder can be changed.
+    /// While the folder is sealed, nothing in it can be changed.
     pub is_sealed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
 #[expect(clippy::large_enum_variant, reason = "almost every step adds a revision")]
 pub enum TransferStep {
-    /// In the source: from now on, every change of a file's history raises its `changed_seq`. A seal stays.
+    /// Begins the departure in the source. From now on, every change of a file's history raises its `changed_seq`. An
+    /// existing seal stays.
     #[tag(1)]
     Depart { folder: EntryId },
     #[tag(2)]
@@ -44,7 +45,7 @@ pub enum TransferStep {
     #[tag(4)]
     Leave { links: Vec<LinkId> },
 
-    /// In the target: begins a copy to which no path leads.
+    /// Begins a hidden copy in the target, to which no path leads.
     #[tag(5)]
     BeginArrival { to: TreePath, rename: Option<AutoRename> },
     /// Takes the copy over from earlier attempts, and keeps it from expiring.

@@ -1,5 +1,5 @@
-//! Tree check: compares the totals and indexes of a tree with a full scan of its records.
-//! Owns: the invariants of docs/internals/file-tree.md, and what the records refer to and count.
+//! Checks the invariants of docs/internals/file-tree.md, by comparing the totals and indexes of a tree with a full scan
+//! of its records. It also reports what the records refer to and count.
 
 use std::collections::{BTreeMap, BTreeSet};
 

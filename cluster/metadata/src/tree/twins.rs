@@ -1,4 +1,5 @@
-//! Twins: a drive that also exists in another region. Records, changes and queries (docs/internals/regions.md).
+//! Records, changes and queries of a drive that also exists in another region (docs/internals/regions.md). The twin of
+//! an entry is the same entry in the other drive. "Here" is this drive, and "there" is the other one.
 //! Cost: NoteTwins is linear in its lists.
 
 use crate::apply::Decision;
@@ -15,8 +16,8 @@ use crate::view::{self, MetadataView};
 
 // Records of a drive that also exists in another region (docs/internals/regions.md).
 
-/// A drive in another region: its cluster (16), and the time when it was made there (8), which differs for each drive
-/// of a user.
+/// Identifies a drive in another region: its cluster (16 bytes), and the time when it was created there (8 bytes),
+/// which differs for each drive of a user.
 pub type OtherDriveId = [u8; 24];
 
 pub fn other_drive_id(region: &ClusterId, created_ms: u64) -> OtherDriveId {
@@ -30,15 +31,16 @@ pub fn other_drive_id(region: &ClusterId, created_ms: u64) -> OtherDriveId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("region drive record")]
 pub struct RegionDriveRecord {
-    /// Raised by every change of this record. A node that does not know the last step was overtaken.
+    /// Incremented by every change of this record. A node that does not know the last step was overtaken by another.
     pub step: u64,
-    /// The position up to which the feed here was read.
+    /// The position up to which this drive's feed was read.
     pub here: u64,
-    /// The position up to which the feed there was read.
+    /// The position up to which the other drive's feed was read.
     pub there: u64,
-    /// The last mark that was left there. If the drive there has another one, it or this one was set back to a backup.
+    /// The last mark that was left in the other drive. If that drive has a different mark, one of the two was restored
+    /// from a backup.
     pub mark: u64,
-    /// One side was set back to a backup, and not everything was compared since.
+    /// Whether one side was restored from a backup, and not everything was compared since.
     pub is_set_back: bool,
 }
 
@@ -55,9 +57,9 @@ pub struct MarkRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("twin record")]
 pub struct TwinRecord {
-    /// The entry's number there.
+    /// The entry's number in the other drive.
     pub there: EntryId,
-    /// The number of its folder here.
+    /// The number of the entry's folder in this drive.
     pub parent: EntryId,
     pub name: EntryName,
     /// The head revisions of a file; 0 for a folder.
@@ -87,12 +89,12 @@ pub struct SideEntry {
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("comparison record")]
 pub struct ComparisonRecord {
-    /// Empty: all contents.
+    /// The name after which the comparison continues. Empty for all contents.
     pub after: String,
     /// Compares everything below the folder, too.
     pub deep: bool,
-    /// Entries that the other side lacks were lost there, or never came there: they are created there, and nothing is
-    /// deleted here.
+    /// Whether entries that the other side lacks count as lost or never sent. They are then created there, and nothing
+    /// is deleted here.
     pub keeps: bool,
 }
 
@@ -100,10 +102,10 @@ pub struct ComparisonRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("unsettled record")]
 pub enum UnsettledRecord {
-    /// It was begun, and continues after others had their turn.
+    /// Work on the entry has begun, and continues after other entries had their turn.
     #[tag(1)]
     Begun,
-    /// It comes last: a folder that is to be deleted.
+    /// The entry is handled last, because it is a folder that is to be deleted.
     #[tag(2)]
     Last,
     #[tag(3)]
@@ -111,13 +113,14 @@ pub enum UnsettledRecord {
 }
 
 impl TwinRecord {
-    /// The entry is live on neither side. If one side restores it, that is a change for the other.
+    /// Returns this record for an entry that is live on neither side. If one side restores the entry, that is a change
+    /// for the other.
     pub fn dormant(&self) -> Self {
         Self { parent: EntryId::NONE, ..self.clone() }
     }
 
-    /// The entries belong together, but how they last were is unknown: home's place and contents win. Later deletions
-    /// are followed.
+    /// Returns this record for twins whose last common state is unknown. The home region's place and contents then win.
+    /// Later deletions are still propagated.
     pub fn unsure(&self, seq_here: u64, seq_there: u64) -> Self {
         let name = EntryName { name: String::new(), key: String::new() };
         Self { there: self.there, parent: EntryId::ROOT, name, rev_here: 0, rev_there: 0, seq_here, seq_there }
@@ -133,7 +136,8 @@ impl TwinRecord {
 }
 
 impl MarkRecord {
-    /// The mark after `mark` may have been left, with its answer lost.
+    /// Returns whether the stored mark is the expected `mark` or the next one, which may have been left with its answer
+    /// lost.
     pub fn is_in_step(&self, mark: u64) -> bool {
         self.mark == mark || self.mark == mark + 1
     }
@@ -144,7 +148,7 @@ impl ComparisonRecord {
         Self { after: String::new(), deep, keeps }
     }
 
-    /// Begins where this one begins, and goes as far as either of them.
+    /// Merges two comparisons. The result begins where this one begins, and has the flags of both.
     pub fn joined(&self, known: Option<&Self>) -> Self {
         let (deep, keeps) = known.map_or((false, false), |known| (known.deep, known.keeps));
         Self { after: self.after.clone(), deep: self.deep || deep, keeps: self.keeps || keeps }
@@ -152,7 +156,7 @@ impl ComparisonRecord {
 }
 
 impl UnsettledRecord {
-    /// The problem to show to people, if there is one.
+    /// Returns the problem to show to people, if there is one.
     pub fn problem(self) -> Option<String> {
         match self {
             Self::Refused { problem } => Some(problem),
@@ -180,9 +184,9 @@ impl SideEntry {
     }
 }
 
-// Twins: what is remembered of the same drive in other regions (docs/internals/regions.md).
-// Invariant: an entry has at most one twin in another drive, which is the twin of no other entry. Entries that are gone
-// for good on both sides have none.
+// Changes of what is remembered about the same drive in other regions (docs/internals/regions.md).
+// Invariant: an entry has at most one twin in another drive, which is the twin of no other entry. Entries that were
+// permanently deleted on both sides have none.
 
 pub(crate) fn note(tree: &mut TreeDraft<'_, '_>, note: &NoteTwins) -> Decision<Outcome> {
     let other = &note.other;
@@ -226,7 +230,7 @@ pub(crate) fn note(tree: &mut TreeDraft<'_, '_>, note: &NoteTwins) -> Decision<O
 pub(crate) fn leave_mark(tree: &mut TreeDraft<'_, '_>, by: &OtherDriveId, mark: u64) -> Decision<Outcome> {
     let place = tree.space.region_mark(by);
     let known: MarkRecord = tree.bucket.draft.get(&place)?.unwrap_or_default();
-    // A late mark must not look as if the drive had been set back to a backup.
+    // A mark that arrives late must not make it look as if the drive had been restored from a backup.
     if mark > known.mark {
         tree.bucket.draft.put(place, &MarkRecord { mark, last_entry: tree.record.last_entry });
     }
@@ -257,7 +261,7 @@ impl TreeDraft<'_, '_> {
         Ok(())
     }
 
-    /// Forgets the twins of an entry that is deleted for good, along with the folder it was in.
+    /// Forgets the twins of an entry that is permanently deleted along with the folder that it was in.
     pub(crate) fn forget_twins(&mut self, entry: EntryId) -> Result<()> {
         for (other, _) in query::twins_of(self.bucket.draft.view(), self.space, entry)? {
             self.forget_twin(&other, entry)?;
@@ -277,9 +281,9 @@ impl TreeDraft<'_, '_> {
     }
 }
 
-// Twins: what is remembered of the same drive in another region.
+// Queries of what is remembered about the same drive in another region.
 
-/// `None`: the drives were never compared.
+/// Returns how far the two drives are synchronised, or `None` if they were never compared.
 pub fn region_drive(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -288,7 +292,7 @@ pub fn region_drive(
     view::record(view, &space.region_drive(other))
 }
 
-/// The drives in other regions that this one is kept in sync with.
+/// Returns the drives in other regions that this one is kept in sync with.
 pub fn region_drives(view: &dyn MetadataView, space: TreeSpace) -> Result<Vec<(OtherDriveId, RegionDriveRecord)>> {
     let rows = page::<RegionDriveRecord>(view, &space.region_drives(), usize::MAX)?;
     let other = |(key, record)| match key {
@@ -298,7 +302,7 @@ pub fn region_drives(view: &dyn MetadataView, space: TreeSpace) -> Result<Vec<(O
     Ok(rows.into_iter().filter_map(other).collect())
 }
 
-/// The twin of an entry here.
+/// Returns the twin of an entry of this drive.
 pub fn twin(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -308,7 +312,7 @@ pub fn twin(
     view::record(view, &space.twin(entry, other))
 }
 
-/// The entry here whose twin is `there`.
+/// Returns the entry of this drive whose twin is `there`.
 pub fn twin_of(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -318,7 +322,7 @@ pub fn twin_of(
     view::record(view, &space.twin_there(other, there))
 }
 
-/// At most `limit` entries here whose twins have greater numbers than `last`.
+/// Returns at most `limit` entries of this drive whose twins have greater numbers than `last`.
 pub fn twins_beyond(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -331,12 +335,12 @@ pub fn twins_beyond(
     Ok(rows.into_iter().map(|(_, entry)| entry).collect())
 }
 
-/// The last mark that the other drive left here. `None`: it never left one.
+/// Returns the last mark that the other drive left here, or `None` if it never left one.
 pub fn region_mark(view: &dyn MetadataView, space: TreeSpace, other: &OtherDriveId) -> Result<Option<MarkRecord>> {
     view::record(view, &space.region_mark(other))
 }
 
-/// Folders that are still to be compared.
+/// Returns the folders that are still to be compared.
 pub fn comparisons(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -351,7 +355,7 @@ pub fn comparisons(
     Ok(rows.into_iter().filter_map(folder).collect())
 }
 
-/// Those of `entries` that are moved to the trash when nothing else is left to do.
+/// Returns those of `entries` that wait to be moved to the trash when nothing else is left to do.
 pub fn waiting_last(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -366,7 +370,8 @@ pub fn waiting_last(
     Ok(waiting)
 }
 
-/// Entries that are still to be settled, starting after the row `after`. Those that come last are at the end.
+/// Returns the entries that are still to be settled, starting after the row `after`. Entries that are handled last are
+/// at the end.
 pub fn unsettled(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -387,7 +392,7 @@ pub fn unsettled(
     Ok(rows.into_iter().filter_map(entry).collect())
 }
 
-/// The twins of the entry in all other drives.
+/// Returns the twins of the entry in all other drives.
 pub(crate) fn twins_of(
     view: &dyn MetadataView,
     space: TreeSpace,

@@ -51,12 +51,11 @@ pub(crate) fn create_upload(
     Ok(Outcome::UploadCreated { upload: new.upload })
 }
 
-// Upload reserve: the announced size of a multipart upload to a drive counts against the quota until its parts do.
-// Does not own: the reserves of sessions and copies, which have records of their own (`tree::session`,
-// `tree::apply::copy`).
+// The announced size of a multipart upload to a drive is reserved against the quota until its parts count themselves.
+// Sessions and copies keep their reserves in records of their own (`tree::session`, `tree::apply::copy`).
 // Invariant: the tree's `reserved_bytes` includes what every reserve still holds.
 
-/// Returns whether the upload is new.
+/// Creates the record of an upload unless it exists. Returns whether the upload is new.
 pub(crate) fn begin(bucket: &mut BucketDraft<'_, '_>, new: &NewUpload<'_>) -> Decision<bool> {
     // The upload of a replica has the id of its version, so two senders may begin the same one. If the slower one comes
     // after the upload became the version, a new upload would take over the version's parts.
@@ -83,7 +82,7 @@ pub(crate) fn begin(bucket: &mut BucketDraft<'_, '_>, new: &NewUpload<'_>) -> De
     Ok(true)
 }
 
-/// Replaces a part of the same number.
+/// Stores a part, replacing any part of the same number.
 pub(crate) fn put_part(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
@@ -160,13 +159,14 @@ pub(crate) fn remove_upload(bucket: &mut BucketDraft<'_, '_>, upload: &UploadRec
     bucket.change.uploads -= 1;
 }
 
-/// The caller adds `bytes` to the tree's `reserved_bytes`.
+/// Stores the reserve of a new upload. The caller adds `bytes` to the tree's `reserved_bytes`.
 pub(crate) fn begin_reserve(bucket: &mut BucketDraft<'_, '_>, upload: UploadId, bytes: u64) {
     let reserve = UploadReserveRecord { bytes, received: 0 };
     bucket.draft.put(TreeSpace(bucket.space).upload_reserve(upload), &reserve);
 }
 
-/// Returns the bytes that had not arrived yet. The caller subtracts them from the tree's `reserved_bytes`.
+/// Deletes the reserve of an upload, and returns the bytes that had not arrived yet. The caller subtracts them from the
+/// tree's `reserved_bytes`.
 pub(crate) fn end_reserve(bucket: &mut BucketDraft<'_, '_>, upload: UploadId) -> Result<u64> {
     let key = TreeSpace(bucket.space).upload_reserve(upload);
     let Some(reserve) = bucket.draft.get::<UploadReserveRecord>(&key)? else { return Ok(0) };

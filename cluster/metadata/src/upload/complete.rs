@@ -1,5 +1,5 @@
-//! CompleteMultipartUpload: the parts become an object without being moved.
-//! Owns: which parts may make an object, the answer to a repeated completion, the deletion of parts that were left out.
+//! Decides CompleteMultipartUpload: the parts become an object without being moved. It checks which parts may make an
+//! object, deletes the parts that were left out, and answers a repeated completion.
 //! Cost: linear in the parts.
 //! Invariant: a refused completion leaves the upload and all its parts as they were.
 
@@ -27,7 +27,7 @@ use crate::upload::{
 const PART_BYTES_MIN: u64 = 5 << 20;
 /// 10,000 parts of 5 GiB: what Amazon S3 calls 50 TB ("Amazon S3 multipart upload limits").
 pub const OBJECT_BYTES_MAX: u64 = PARTS_MAX as u64 * (5 << 30);
-/// The limit at the first format level.
+/// The largest object at the first format level.
 const OBJECT_BYTES_MAX_BEFORE: u64 = 5 << 40;
 
 /// How long a repeated completion is answered. A client retries within minutes.
@@ -154,7 +154,7 @@ fn checked_bytes(parts: &[PartRecord], expected_bytes: Option<u64>, level: Level
     Ok(bytes)
 }
 
-/// The MD5 of the parts' MD5s, and the number of parts.
+/// Returns the ETag of a multipart object: the MD5 of the parts' MD5s, and the number of parts.
 pub(crate) fn etag_of_parts(parts: &[PartRecord]) -> ETag {
     let mut md5 = Md5::new();
     for part in parts {
@@ -200,7 +200,7 @@ pub(crate) fn remember(
     Ok(())
 }
 
-/// The expired answers to delete. Upload ids begin with the time, so the oldest come first.
+/// Returns the keys of expired answers to delete. Upload ids begin with the time, so the oldest come first.
 fn replays_to_clear(bucket: &BucketDraft<'_, '_>) -> Result<Vec<Vec<u8>>> {
     let now_ms = bucket.draft.earliest_ms;
     let mut old = Vec::new();

@@ -22,7 +22,7 @@ pub fn upload(
     record(view, &BucketSpace::new(owner, bucket).upload(key, upload))
 }
 
-/// Parts of an upload in progress or of the object it became, from number `after + 1` on.
+/// Returns the parts of an upload in progress, or of the object that it became, from number `after + 1` on.
 pub fn parts(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -56,7 +56,8 @@ pub fn part(
     record(view, &BucketSpace::new(owner, bucket).part(upload, number))
 }
 
-/// `bucket` is the one in `Content::Parts`: a copy in another bucket references the manifest in the upload's bucket.
+/// Returns the manifest of a completed upload. `bucket` is the one in `Content::Parts`, because a copy in another
+/// bucket references the manifest in the upload's bucket.
 pub fn manifest(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -75,8 +76,8 @@ pub fn completed_upload(
     record(view, &BucketSpace::new(owner, bucket).completed_upload(upload))
 }
 
-/// Whether a version or a part references the blob. If not, its chunks may be deleted, unless a request is still
-/// storing them.
+/// Returns whether a version or a part references the blob. If not, its chunks may be deleted, unless a request is
+/// still storing them.
 pub fn blob_is_referenced(view: &dyn MetadataView, blob: BlobId) -> Result<bool> {
     let reference: Option<ReferenceRecord> = record(view, &OwnerSpace(blob.owner()).reference(&Referent::Blob(blob)))?;
     Ok(reference.is_some())
@@ -89,11 +90,12 @@ pub struct ListUploads {
     pub prefix: String,
     pub delimiter: Option<String>,
     pub after: Option<UploadsAfter>,
-    /// Uploads and common prefixes together; 0 gives an empty, complete page.
+    /// The most uploads and common prefixes together. 0 gives an empty, complete page.
     pub limit: usize,
 }
 
-/// Without an upload, every upload of `key` was listed already (or of the common prefix in which it lies).
+/// Where a listing of uploads continues. Without an upload, all uploads of `key`, or the common prefix in which it
+/// lies, were listed already.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadsAfter {
     pub key: String,

@@ -1,8 +1,6 @@
-//! Whole checksum: computes the checksum of an object from those of its parts.
-//! Owns: the arithmetic (Amazon S3: "Checking object integrity"), and the comparison with the checksum that the client
-//! sent.
-//! A full-object CRC is combined from the parts' CRCs and sizes; a composite one is the checksum of the parts'
-//! checksums.
+//! Computes the checksum of an object from those of its parts (Amazon S3: "Checking object integrity"), and compares it
+//! with the checksum that the client sent. A full-object CRC is combined from the parts' CRCs and sizes. A composite
+//! checksum is the checksum of the parts' checksums.
 
 mod crc_polynomial;
 
@@ -13,9 +11,9 @@ use crate::upload::complete::Completion;
 use crate::upload::whole_checksum::crc_polynomial::CrcPolynomial;
 use crate::upload::{PartRecord, UploadRecord};
 
-/// The object's checksum, if the upload was bound to an algorithm or the client asks for one. Otherwise the object has
-/// one if all its parts have checksums of the same algorithm: full-object where that can be computed (CRCs), else
-/// composite. Parts that were stored by older releases may have none.
+/// Computes and verifies the object's checksum, if the upload was bound to an algorithm or the client asks for one.
+/// Otherwise the object has one if all its parts have checksums of the same algorithm: full-object where that can be
+/// computed (CRCs), else composite. Parts that were stored by older releases may have none.
 pub(crate) fn checked(
     upload: &UploadRecord,
     complete: &Completion<'_>,
@@ -55,7 +53,8 @@ fn default_type(algorithm: ChecksumAlgorithm) -> ChecksumType {
     if can_be_full { ChecksumType::FullObject } else { ChecksumType::Composite }
 }
 
-/// `None`: the algorithm does not have this type, or a part's checksum has the wrong length.
+/// Combines the checksums of parts. Returns `None` if the algorithm does not have this type, or a part's checksum has
+/// the wrong length.
 fn combine<'p>(
     algorithm: ChecksumAlgorithm,
     kind: ChecksumType,

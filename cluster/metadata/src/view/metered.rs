@@ -1,5 +1,5 @@
-//! Metered view: tells a query when it has read enough for one page, if the cost of an item varies.
-//! Not for `apply`, whose outcome must not depend on how a release reads.
+//! A view that counts the bytes read, so that a query whose items vary in cost knows when it has read enough for one
+//! page. It must not be used in `apply`, whose outcome must not depend on how a release reads.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use super::{MetadataView, Visit};
 use crate::error::Result;
 
 const BYTES_MAX: usize = 32 << 20;
-/// Added for finding a row, so that a page reads about 100,000 small ones.
+/// The cost that is added for each row, so that a page reads about 100,000 small rows.
 const ROW_BYTES: usize = 256;
 
 pub(crate) struct Metered<'a> {

@@ -1,5 +1,5 @@
-//! Overlay: the state as it will be once the writes collected so far are stored.
-//! Owns: the collected puts and deletes of a batch of log entries, one per key however often it changed.
+//! An overlay shows the state as it will be once the writes collected so far are stored. It holds the puts and deletes
+//! of a batch of log entries, one for each key however often it changed.
 //! Invariant: a read through the overlay gives what a read of the base would give after the batch was written.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use crate::error::Result;
 
 pub struct Overlay<'a> {
     base: &'a dyn MetadataView,
-    /// `None`: deleted.
+    /// The new values by key. `None` means that the key is deleted.
     changed: BTreeMap<Vec<u8>, Option<Bytes>>,
 }
 
@@ -37,7 +37,7 @@ impl<'a> Overlay<'a> {
         self.changed.keys().map(Vec::as_slice)
     }
 
-    /// The writes in key order; `None` deletes.
+    /// Returns the writes in key order. `None` is a delete.
     pub fn into_changes(self) -> impl Iterator<Item = (Vec<u8>, Option<Bytes>)> {
         self.changed.into_iter()
     }

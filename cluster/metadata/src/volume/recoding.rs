@@ -1,4 +1,4 @@
-//! Recoding: a volume changes its erasure code (docs/internals/safety.md).
+//! Recoding changes the erasure code of a volume (docs/internals/safety.md).
 //! Invariant: a volume uses no shard number twice, and switches only when every new shard is finished.
 
 use super::{Holds, PARITY_SHARDS_MAX, VolumeRecord, check_placement, put, standing};
@@ -15,7 +15,7 @@ pub struct Recoding {
     pub first_shard: u16,
     /// The data shards of earlier codes, oldest first. Each has padded a chunk to a multiple of that number.
     pub padded_for: Vec<u16>,
-    /// Uploads that are still under way are refused.
+    /// Once the volume is sealed, uploads that are still under way are refused.
     pub is_sealed: bool,
     pub next: Option<NextCode>,
 }
@@ -44,7 +44,7 @@ impl NextCode {
 }
 
 impl Recoding {
-    /// Returns the state after the switch to the next code. `data_shards`: of the current one.
+    /// Returns the state after the switch to the next code. `data_shards` is that of the current code.
     pub fn switched(&self, data_shards: u16) -> Option<Self> {
         let padded_for = self.padded_for.iter().copied().chain((data_shards > 0).then_some(data_shards)).collect();
         Some(Self { first_shard: self.next.as_ref()?.first_shard, padded_for, is_sealed: true, next: None })
@@ -73,7 +73,7 @@ impl VolumeRecord {
     }
 }
 
-/// Closes the volume. A recoding that has not switched yet is given up.
+/// Begins a recoding, which closes the volume for new blobs. An earlier recoding that has not switched yet is given up.
 pub(crate) fn begin(
     draft: &mut Draft<'_>,
     volume: VolumeId,
@@ -95,7 +95,7 @@ pub(crate) fn begin(
     Ok(Outcome::Done)
 }
 
-/// A node that keeps its shard stays finished.
+/// Sets the nodes that get the new shards. A finished node that keeps its shard stays finished.
 pub(crate) fn set_target(
     draft: &mut Draft<'_>,
     volume: VolumeId,
@@ -120,7 +120,8 @@ pub(crate) fn set_target(
     Ok(Outcome::Done)
 }
 
-/// Names the target instead of the volume's step, because all nodes of the target report at about the same time.
+/// Records that `node` has finished its new shards. The command names the target's step instead of the volume's,
+/// because all nodes of the target report at about the same time.
 pub(crate) fn finish(draft: &mut Draft<'_>, volume: VolumeId, node: NodeId, target_step: u64) -> Decision<Outcome> {
     let mut standing: VolumeRecord = draft.get(&SystemSpace.volume(volume))?.ok_or(Refusal::StaleVolume)?;
     let next = standing.recoding.as_mut().and_then(|recoding| recoding.next.as_mut());

@@ -1,5 +1,5 @@
-//! A user's drive in this cluster, as one side of a reconciliation.
-//! Owns: how a requested change becomes a change of the tree, and the bucket of the drive.
+//! A user's drive in this cluster, as one side of a reconciliation. It finds or creates the drive's bucket, and turns
+//! each requested change into a change of the tree.
 //! Invariant: a change that was planned for another state of the drive has no effect.
 
 use std::ops::Range;
@@ -44,12 +44,12 @@ const CHANGES_AT_ONCE_MAX: usize = 64;
 /// The region on the other side.
 #[derive(Clone)]
 pub struct Partner {
-    /// Its name in this cluster, under which its changes are recorded.
+    /// The region's name in this cluster, under which its changes are recorded.
     pub region: String,
     pub cluster: ClusterId,
 }
 
-/// Cheap to clone.
+/// A user's drive in this cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalDisk {
     pub(crate) metadata: MetadataClient,
@@ -319,8 +319,8 @@ pub(crate) fn unexpected(outcome: &Outcome) -> Error {
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl LocalDisk {
-    /// An entry of the other side has at most one upload here. So an interrupted upload is found again, and one of
-    /// older contents is aborted.
+    /// Begins an upload, or resumes an interrupted one. An entry of the other side has at most one upload here, so an
+    /// interrupted upload is found again, and one of older contents is aborted.
     pub(crate) async fn begin_or_resume(&self, source: UploadSource) -> Result<DriveUpload> {
         let session = self.session_of(source.entry);
         let known = self.read_state(move |view, space| tree::query::session(view, space, session)).await?;
@@ -422,7 +422,8 @@ impl LocalDisk {
     }
 }
 
-/// The bytes of an existing revision are lost. `NotFound` would mean that the drive has changed.
+/// Reports the missing bytes of an existing revision as `Corrupt`, because `NotFound` would mean that the drive has
+/// changed.
 fn lost(error: Error) -> Error {
     match error.kind() {
         ErrorKind::NotFound => Error::caused_by(ErrorKind::Corrupt, "bytes of the file are lost", error),

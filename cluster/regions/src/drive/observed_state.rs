@@ -21,7 +21,7 @@ pub struct ReconcileState {
     pub twins_there: HashMap<EntryId, EntryId>,
     /// The entry that has a folded name in a folder.
     pub at: HashMap<(SideEntry, String), Option<EntryId>>,
-    /// One of the feeds has changes that were not processed yet.
+    /// Whether one of the feeds has changes that were not processed yet.
     pub has_news: bool,
 }
 
@@ -38,7 +38,7 @@ impl Pair {
     }
 }
 
-/// A request for the state at home, where both sides are known.
+/// A request for the state in the home region, which has the records about both sides.
 #[derive(Clone, Debug, Default)]
 pub struct HomeQuery {
     /// Check whether the feed has changes after this position.
@@ -196,7 +196,8 @@ impl ReconcileState {
         entry == EntryId::ROOT || self.live(side, Some(entry)).is_some()
     }
 
-    /// Returns the place of an entry in terms of home. `None`: home does not have its folder.
+    /// Returns the place of an entry by the folder numbers of the home region, or `None` if the home region does not
+    /// have its folder.
     pub fn place_at_home<'s>(&self, side: Side, live: &'s LiveEntry) -> Option<(EntryId, &'s EntryName)> {
         let folder = match side {
             Side::Here => Some(live.parent),

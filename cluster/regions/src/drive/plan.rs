@@ -1,5 +1,5 @@
-//! Decides the next step for an entry and its twin (docs/internals/regions.md).
-//! Owns: every decision. Pure: no disk, no network, no clock.
+//! Decides the next step for an entry and its twin (docs/internals/regions.md). It makes every decision of a
+//! reconciliation, and is pure: it uses no disk, network or clock.
 //! Invariant: an entry that exists on one side only, and was never equal on both sides, is not deleted.
 
 use onggi_metadata::id::EntryId;
@@ -92,7 +92,7 @@ impl PlannedChange {
 pub struct Requirements {
     /// The entry must exist on both sides, even if one side deleted it.
     pub is_wanted: bool,
-    /// Home's place is decisive, because both sides moved folders into each other.
+    /// The place in the home region wins, because both sides moved folders into each other.
     pub is_at_home: bool,
     /// One side was restored from a backup, so the recorded twin does not show what has changed.
     pub is_set_back: bool,
@@ -131,7 +131,8 @@ impl ReconcileState {
         }
     }
 
-    /// An entry that returns later counts as new. Entries below a folder in the trash return with the folder.
+    /// Plans for a pair that is live on neither side. An entry that returns later counts as new. Entries below a folder
+    /// in the trash return with the folder.
     fn step_of_none(&self, pair: Pair, twin: Option<&TwinRecord>) -> Step {
         let went =
             |entry| matches!(self.whereabouts.get(&entry), Some(Whereabouts::Trashed { .. } | Whereabouts::Gone));
@@ -144,7 +145,7 @@ impl ReconcileState {
         }
     }
 
-    /// `live` exists on `side`, and its counterpart does not exist.
+    /// Plans for a pair of which only `live` exists, on `side`.
     fn step_of_one(
         &self,
         side: Side,
@@ -244,7 +245,7 @@ impl ReconcileState {
         self.is_live(on, folder).then(|| Place { folder, name: live.name.clone() })
     }
 
-    /// Returns a step that is necessary if another entry has the name that `mover`, from the other side, needs.
+    /// Returns the step that must come first if another entry has the name that `mover`, from the other side, needs.
     fn make_room(&self, on: Side, at: &Place, mover: &LiveEntry, is_new: bool) -> Option<Step> {
         let occupant = self.occupant(on, at)?;
         let twin_of_occupant = self.counterpart(SideEntry { side: on, entry: occupant.entry });
@@ -258,7 +259,7 @@ impl ReconcileState {
         }
         Some(Step::Do(match (self.is_leaving(on, occupant), on) {
             (true, _) => PlannedChange::StepAside { on, entry: occupant.clone(), is_leaving: true },
-            // Both sides used the name for an entry, and the one at home keeps it.
+            // Both sides used the name for an entry, and the entry in the home region keeps it.
             (false, Side::There) => PlannedChange::StepAside { on, entry: occupant.clone(), is_leaving: false },
             (false, Side::Here) => {
                 PlannedChange::StepAside { on: Side::There, entry: mover.clone(), is_leaving: false }

@@ -1,6 +1,6 @@
-//! Reconciles a drive in this cluster with its counterpart in another region, page by page.
-//! Owns: which entries are checked, and in which order results are recorded.
-//! Does not own: how differences are resolved (`plan`), transfers (`transfer`), when it runs (`sync_job`).
+//! Reconciles a drive in this cluster with its counterpart in another region, page by page. It decides which entries
+//! are checked, and in which order results are recorded. `plan` resolves differences, `transfer` moves the data, and
+//! `sync_job` schedules the runs.
 //! Invariant: feed positions are recorded only together with all entries found up to them, settled or not. A node that
 //! was overtaken records nothing.
 
@@ -38,11 +38,11 @@ const UNSETTLED_MAX: usize = 1_000;
 /// into one answer even with the longest headers and tags.
 const ASKED_MAX: usize = 120;
 const QUERIES_AT_ONCE_MAX: usize = 8;
-/// Each level of nested new folders takes one round.
+/// The most rounds of one job. Each level of nested new folders takes one round.
 const ROUNDS_MAX: usize = 300;
 /// Maximum time for one drive, before others have their turn.
 const TURN: Duration = Duration::from_secs(20);
-/// Twins that one command deletes.
+/// The most twins that one command deletes.
 const FORGOTTEN_AT_ONCE: usize = 500;
 
 pub struct Reconciliation<'a> {
@@ -59,14 +59,15 @@ pub struct Reconciled {
     /// Position up to which each feed was read.
     pub here: u64,
     pub there: u64,
-    /// There is more to do immediately.
+    /// Whether there is more to do immediately.
     pub has_more: bool,
     /// Why entries could not be settled.
     pub problems: Vec<String>,
 }
 
 impl Reconciliation<'_> {
-    /// `retries`: also try again what could not be settled before.
+    /// Reconciles the drive until nothing is left to do or its turn is over. With `retries`, it also tries again what
+    /// could not be settled before.
     pub async fn run(&self, mut retries: bool) -> Result<Reconciled> {
         let created_ms = self.there.query(DriveQuery::default()).await?.created_ms;
         let turn = Turn::new(TURN);
@@ -119,7 +120,7 @@ impl Reconciliation<'_> {
         Ok(Reconciled { has_more: true, ..Reconciled::default() })
     }
 
-    /// `retried`: the last row that was already tried again.
+    /// Reads the recorded state. `retried` is the last unsettled row that was already tried again.
     async fn state<'t>(
         &self,
         other: OtherDriveId,
@@ -165,7 +166,8 @@ impl Reconciliation<'_> {
         self.note(state, ProgressUpdate { reached, is_set_back, comparisons, ..ProgressUpdate::default() }).await
     }
 
-    /// A region that was restored from a backup reuses the numbers of lost entries.
+    /// Deletes the twins whose numbers in the other region are above `last_entry`, because a region that was restored
+    /// from a backup reuses the numbers of lost entries.
     async fn forget_twins_beyond(&self, state: &State<'_>, last_entry: u64) -> Result<()> {
         let other = state.other;
         loop {
@@ -203,8 +205,9 @@ impl Reconciliation<'_> {
         self.settle(state, Job { wanted, comparisons: came_back, quiet: None, reached }).await
     }
 
-    /// If several entries left a place one after the other, the feed knows only the last one. The entry at that place
-    /// on the other side may be the twin of an earlier one.
+    /// Returns the entries on the other side at the places that entries have left. If several entries left a place one
+    /// after the other, the feed knows only the last one, so the entry on the other side may be the twin of an earlier
+    /// one.
     async fn twins_at_left_places(
         &self,
         state: &State<'_>,
@@ -247,7 +250,8 @@ impl Reconciliation<'_> {
         self.settle(state, Job { wanted, ..Job::default() }).await
     }
 
-    /// Runs when nothing else is left to do. Folders are deleted in this step, if they have not changed.
+    /// Tries the unsettled entries again, when nothing else is left to do. Folders are deleted in this step, if they
+    /// have not changed.
     async fn retry_unsettled(&self, state: &State<'_>, record: &RegionDriveRecord, is_all: bool) -> Result<()> {
         let wanted = state.unsettled.iter().map(|(entry, _)| (*entry, Requirements::default())).collect();
         let quiet = Some(*record).filter(|_| is_all);
@@ -371,7 +375,7 @@ fn left_places(seen: &DriveSnapshot) -> Vec<(EntryId, String)> {
     left.collect()
 }
 
-/// Returns the request for the entries that are at these places of `side` on the other side.
+/// Returns the request for the entries that the other side has at these places of `side`.
 fn counterpart_query(observed: &ReconcileState, side: Side, places: Vec<(EntryId, String)>) -> DriveQuery {
     let place = |(entry, key)| Some((observed.counterpart(SideEntry { side, entry })?, key));
     DriveQuery { places: places.into_iter().filter_map(place).collect(), ..DriveQuery::default() }

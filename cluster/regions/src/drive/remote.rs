@@ -29,7 +29,7 @@ pub const READ_BYTES_MAX: u64 = 2 << 20;
 
 const READS_AT_ONCE: usize = 4;
 
-/// Cheap to clone.
+/// A user's drive in another region. Cheap to clone.
 #[derive(Clone)]
 pub struct RemoteDrive {
     pub link: Arc<dyn RegionLink>,
@@ -107,10 +107,10 @@ const USERS_MAX: u64 = 512;
 
 const LOOKED_UP_AT_ONCE: usize = 16;
 
-/// Maximum number of entries, places and folders in one request. It is more than any home asks for.
+/// Maximum number of entries, places and folders in one request. It is more than any home region asks for.
 const LOOKED_AT_MAX: usize = 1_000;
 
-/// Cheap to clone.
+/// Serves the calls with which another region accesses the drives of its users. Cheap to clone.
 #[derive(Clone)]
 pub struct DriveReceiver {
     metadata: MetadataClient,
@@ -123,7 +123,7 @@ impl DriveReceiver {
         Self { metadata, data, names }
     }
 
-    /// Omits drives that were never used.
+    /// Lists the drives of the region's users with their sequence numbers. Drives that were never used are omitted.
     pub async fn list(&self, region: &str, list: ListDrives) -> Result<DriveList> {
         let home = self.home(region).await?;
         let numbers = list.first..=list.last.min(list.first.saturating_add(USERS_MAX - 1));
@@ -201,7 +201,7 @@ impl DriveReceiver {
     }
 }
 
-/// Returns `None` if the user was deleted here.
+/// Returns the local record of a mirrored user, or `None` if the user was deleted here.
 fn user_here(
     view: &dyn MetadataView,
     mirrored: &onggi_metadata::region::MirroredUserRecord,

@@ -33,7 +33,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// `is_last`: nothing else is left to do, so folders may be deleted.
+    /// Plans a round. `is_last` says that nothing else is left to do, so folders may be deleted.
     pub fn plan(observed: &ReconcileState, wanted: &Wanted, is_last: bool) -> Self {
         let (mut round, mut removals) = (Self { requirements: pairs(observed, wanted), ..Self::default() }, Vec::new());
         for (pair, required) in round.requirements.clone() {
@@ -115,7 +115,8 @@ impl Round {
             }
             (PlannedChange::Move { on, .. }, DriveChanged::Circle) => {
                 self.keep(pair);
-                // The entry, or the folder that it was to move into, goes where home has it, whichever side moved it.
+                // The entry, or the folder that it was to move into, goes where the home region has it, whichever side
+                // moved it.
                 let here = observed.live(Side::Here, pair.here);
                 if let Some(here) = here.map(|here| if on == Side::Here { here.entry } else { here.parent }) {
                     self.next.entry(SideEntry::here(here)).or_default().is_at_home = true;
@@ -125,8 +126,8 @@ impl Round {
         }
     }
 
-    /// Runs after all changes. A pair whose folder cannot be created cannot be created either. `left`: entries that
-    /// earlier rounds could not settle.
+    /// Finishes the round after all changes. A pair whose folder cannot be created cannot be created either. `left` has
+    /// the entries that earlier rounds could not settle.
     pub fn end(&mut self, left: &UnsettledEntries) {
         for (pair, folder) in std::mem::take(&mut self.waiting) {
             match self.left.get(&folder).or_else(|| left.get(&folder)) {
@@ -163,7 +164,8 @@ fn known(observed: &ReconcileState, pair: Pair) -> Option<(EntryId, &TwinRecord)
     Some((entry, observed.twins.get(&entry)?))
 }
 
-/// An entry that had changed before still counts as changed.
+/// Returns the twin record after an entry was renamed to free its name. An entry that had changed before still counts
+/// as changed.
 fn stepped_aside(twin: &TwinRecord, entry: &LiveEntry, on: Side, now: LiveEntry) -> TwinRecord {
     let mut twin = TwinRecord { name: now.name, ..twin.clone() };
     let seq = match on {

@@ -19,7 +19,7 @@ const UNSETTLED_MAX: usize = 1_000;
 pub struct DriveInRegion {
     pub user: UserId,
     pub region: String,
-    /// All changes made here have reached the other region.
+    /// Whether all changes made here have reached the other region.
     pub is_in_step: bool,
     /// The sequence number that the drive in the other region is known to have reached.
     pub sequence_there: u64,
@@ -29,7 +29,7 @@ pub struct DriveInRegion {
     pub problems: Vec<(String, String)>,
 }
 
-/// Name and cluster.
+/// A region's name and cluster.
 pub type NamedRegion = (String, ClusterId);
 
 /// Returns the regions that receive accounts of this cluster, and the users concerned.
@@ -79,7 +79,7 @@ pub fn drive_in_regions(
     regions.iter().map(in_region).collect()
 }
 
-/// Returns whether the drive is in step, and its problems.
+/// Returns whether the drive is in sync, and its problems.
 fn status(
     view: &dyn MetadataView,
     space: TreeSpace,

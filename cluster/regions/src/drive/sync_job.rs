@@ -1,7 +1,6 @@
-//! Reconciles the drives of this cluster's users with their counterparts in other regions.
-//! Owns: which drives this node checks, when, and how many at once.
-//! Does not own: how a drive is reconciled (`reconciliation`).
-//! Invariant: works on the drives whose group this node leads. If two nodes believe that they lead it, one of them is
+//! The background job that reconciles the drives of this cluster's users with their counterparts in other regions. It
+//! decides which drives this node checks, when, and how many at once. `reconciliation` reconciles one drive.
+//! Invariant: a node works on the drives whose group it leads. If two nodes believe that they lead it, one of them is
 //! overtaken and stops.
 
 use std::collections::{BTreeSet, HashMap};
@@ -34,7 +33,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const ROSTER_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a drive counts as in use after its last change.
 const ACTIVE: Duration = Duration::from_secs(60);
-/// Limit for each region, so that a slow region delays no other.
+/// The most drives that are reconciled at once with each region. The limit is for each region, so that a slow region
+/// delays no other.
 const DRIVES_AT_ONCE_MAX: usize = 16;
 const DRIVES_LOOKED_UP_AT_ONCE: usize = 16;
 /// User numbers that one call covers.
@@ -47,7 +47,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// Cheap to clone.
+/// The job that reconciles drives with other regions. Cheap to clone.
 #[derive(Clone)]
 pub struct DriveSyncJob {
     metadata: MetadataClient,
@@ -192,7 +192,8 @@ impl DriveSyncJob {
         Ok(found.map(|(_, seq)| seq))
     }
 
-    /// Omits drives that cannot be read. The reconciliation reports the cause.
+    /// Returns the sequence numbers of these drives in this cluster. It omits drives that cannot be read, for which the
+    /// reconciliation reports the cause.
     async fn seqs_here(&self, drives: Vec<(Key, UserRecord)>) -> Vec<(Key, Option<u64>)> {
         let seqs = stream::iter(drives).map(|(key, user)| async move {
             let here = self.seq_here(&user).await;

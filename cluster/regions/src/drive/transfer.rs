@@ -1,5 +1,5 @@
-//! Turns planned steps into changes of a drive, with the bytes that they need from the other side.
-//! Owns: what is sent together, and how much of it is in memory.
+//! Turns planned steps into changes of a drive, with the bytes that they need from the other side. It decides what is
+//! sent together, and how much of it is in memory.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,8 +27,8 @@ const BATCH_CHANGES_MAX: usize = 64;
 const BATCHES_AT_ONCE_MAX: usize = 4;
 /// Small files of one batch that are read at once.
 const READS_AT_ONCE_MAX: usize = 16;
-/// Maximum that has to be sent again after an interruption. It is more for huge files, since an upload has a limited
-/// number of pieces.
+/// The size of a piece, which is the most that has to be sent again after an interruption. Pieces of huge files are
+/// larger, since an upload has a limited number of pieces.
 const PIECE_BYTES: u64 = 16 << 20;
 const PIECES_WANTED_MAX: u64 = 4096;
 
@@ -54,7 +54,8 @@ impl Turn {
         Instant::now() >= self.until
     }
 
-    /// Each turn sends at least one piece of a large file, so that the transfer ends at some point.
+    /// Returns whether another piece of a large file may be sent. Each turn sends at least one, so that the transfer
+    /// ends at some point.
     fn takes_a_piece(&self) -> bool {
         !self.is_over() || !self.has_sent.load(Ordering::Relaxed)
     }
@@ -79,7 +80,7 @@ impl Transfer<'_> {
         Ok(done.into_iter().flatten().collect())
     }
 
-    /// All steps must be for the same side.
+    /// Carries out a batch of steps, which must all be for the same side.
     async fn carry_out_batch(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
         let Some(on) = actions.first().map(|(_, planned)| planned.on()) else { return Ok(Vec::new()) };
         let preparing: Vec<BoxFuture<'_, _>> =
@@ -154,7 +155,7 @@ impl Transfer<'_> {
         Ok(whole.freeze())
     }
 
-    /// Returns `None` if the transfer continues in the next turn.
+    /// Uploads a large file piece by piece. Returns `None` if the transfer continues in the next turn.
     async fn send_pieces(&self, on: Side, from: &LiveEntry, bytes: u64, etag: ETag) -> Result<Option<UploadId>> {
         let (source, target) = (self.side(on.other()), self.side(on));
         if !self.turn.takes_a_piece() {

@@ -11,9 +11,9 @@ use onggi_metadata::tree::query::{News, Whereabouts};
 /// The user whose drive is meant.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct DriveUser {
-    /// The user's number at home.
+    /// The user's number in the home region.
     pub number: UserId,
-    /// Needed because a home that was restored from a backup reuses numbers.
+    /// The user's name. It is needed because a home region that was restored from a backup reuses numbers.
     pub name: String,
 }
 
@@ -21,7 +21,7 @@ pub struct DriveUser {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("list drives")]
 pub struct ListDrives {
-    /// Range of user numbers at home.
+    /// The first user number of the range, in the home region.
     pub first: u64,
     pub last: u64,
 }
@@ -29,11 +29,11 @@ pub struct ListDrives {
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("drive list")]
 pub struct DriveList {
-    /// Each with the sequence number of the drive.
+    /// Each user with the sequence number of the drive.
     pub drives: Vec<(UserId, u64)>,
 }
 
-/// Answered by `DriveSnapshot`.
+/// Reads entries of a drive, and what has changed in it. Answered by `DriveSnapshot`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("look at drive")]
 pub struct LookAtDrive {
@@ -46,7 +46,7 @@ pub struct LookAtDrive {
 #[record("mark drive")]
 pub struct MarkDrive {
     pub user: DriveUser,
-    /// When the drive at home was created.
+    /// When the drive in the home region was created.
     pub home_created_ms: u64,
     /// The previous mark.
     pub mark: u64,
@@ -67,7 +67,7 @@ pub struct DriveQuery {
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("seen of a drive")]
 pub struct DriveSnapshot {
-    /// Differs between any two drives that this user ever had here.
+    /// When the drive was created. It differs between any two drives that this user ever had here.
     pub created_ms: u64,
     pub seq: u64,
     /// Rows of the feed up to here may have been deleted.
@@ -177,7 +177,7 @@ pub struct UploadSource {
     pub entry: EntryId,
     pub rev: u64,
     pub bytes: u64,
-    /// Needed because a drive that was restored from a backup reuses revision numbers.
+    /// The file's ETag. It is needed because a drive that was restored from a backup reuses revision numbers.
     pub etag: ETag,
 }
 
@@ -189,7 +189,7 @@ pub struct DriveUpload {
     pub received: u64,
 }
 
-/// The bytes follow as the body. Answered by `DriveUpload`.
+/// Sends the next piece of a file. The bytes follow as the body. Answered by `DriveUpload`.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("put drive piece")]
 pub struct PutDrivePiece {
@@ -199,7 +199,7 @@ pub struct PutDrivePiece {
     pub bytes: u64,
 }
 
-/// Answered by the bytes themselves.
+/// Reads a range of a file's revision. Answered by the bytes themselves.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("read drive")]
 pub struct ReadDrive {

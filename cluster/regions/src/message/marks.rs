@@ -16,7 +16,7 @@ pub struct BucketPair {
     pub target: Target,
 }
 
-/// Answered by `MarksRead`.
+/// Asks for the marks of these pairs of buckets. Answered by `MarksRead`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("read marks")]
 pub struct ReadMarks {
@@ -49,7 +49,7 @@ pub struct ReverseMarks {
     pub has_lost_versions: bool,
 }
 
-/// Answered by `MarkLeft`.
+/// Replaces the source's mark in the target, after versions were delivered. Answered by `MarkLeft`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("leave mark")]
 pub struct LeaveMark {

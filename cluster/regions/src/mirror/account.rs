@@ -1,5 +1,4 @@
-//! A user with everything that is replicated to another region.
-//! Owns: which fields that are, and their digest.
+//! Defines which fields of a user are replicated to another region, and their digest.
 
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account::{self, AccessKeyRecord, PasswordHash, UserRecord};
@@ -13,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use crate::message::{OpenSecret, SentKey, SentUser};
 
-/// The secrets are encrypted.
+/// A user with everything that is replicated. The secrets of the access keys are still encrypted.
 pub struct Account {
     user: UserRecord,
     password: Option<PasswordHash>,
@@ -35,7 +34,8 @@ impl Account {
             return Ok(None);
         }
         let mut password = account::query::password(view, user.id)?.map(|password| password.hash);
-        // A user whom the directory has adopted still has the hash of an earlier password, which opens nothing here.
+        // A user whom the directory has adopted still has the hash of an earlier password, which no longer signs in
+        // here.
         let person = account::person::of_user(view, user.id)?;
         let is_of_directory = person.is_some_and(|person| person.directory_id().is_some());
         if is_of_directory || account::factor::needs_second_factor(view, user.id)? {
@@ -76,8 +76,8 @@ impl Account {
         })
     }
 
-    /// This encoding must never change: otherwise every user would seem to have changed at home, and changes made
-    /// elsewhere would be undone.
+    /// Encodes the account for its digest. This encoding must never change, or every user would seem to have changed in
+    /// the home region, and changes made elsewhere would be undone.
     fn encode(&self) -> Vec<u8> {
         let UserRecord { id, name, enabled, quota_bytes, created_ms: _, admin: _ } = &self.user;
         let mut encoder = Encoder::new();
@@ -105,9 +105,8 @@ fn unmatchable(hash: &PasswordHash) -> PasswordHash {
     PasswordHash { phc: format!("{terms}${}", "A".repeat(43)) }
 }
 
-// Settings of a bucket that are replicated to another region.
-// Owns: how both sides detect a change, and which user here a number of another region stands for.
-// Does not own: the format of policies (`TranslatePolicy`).
+// The settings of a bucket that are replicated to another region: their digest, by which both sides detect a change,
+// and the translation of user numbers. `TranslatePolicy` knows the format of policies.
 
 /// The policy of a bucket in another region. It contains the bucket's name and the users' numbers of that region.
 pub struct SentPolicy {
@@ -141,7 +140,7 @@ impl TranslatedPolicy {
 /// no policy can be set here.
 pub type TranslatePolicy = fn(&SentPolicy, &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy>;
 
-/// This encoding must never change: otherwise every bucket would seem to have changed.
+/// Encodes the settings for their digest. This encoding must never change, or every bucket would seem to have changed.
 pub fn encode(settings: &MirroredSettings) -> Vec<u8> {
     let mut encoder = Encoder::new();
     settings.write(&mut encoder);

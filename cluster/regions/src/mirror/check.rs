@@ -21,7 +21,7 @@ const HASH_LANES_MAX: u32 = 4;
 /// allows.
 const SETTINGS_BYTES_MAX: usize = 2 << 20;
 
-/// Returns the problem as a sentence.
+/// Checks the name, access keys and password hash of a user. The error is a sentence.
 pub fn check_user(user: &SentUser) -> Result<(), String> {
     check_user_name(&user.name)?;
     user.keys.iter().try_for_each(check_key)?;
@@ -53,7 +53,8 @@ fn check_key(key: &SentKey) -> Result<(), String> {
     Err("the format of an access key is not valid".to_owned())
 }
 
-/// `$argon2id$v=19$m=KIB,t=PASSES,p=LANES$SALT$HASH`
+/// Returns whether the hash has the form `$argon2id$v=19$m=KIB,t=PASSES,p=LANES$SALT$HASH`, with costs within the
+/// limits.
 fn is_sound(hash: &PasswordHash) -> bool {
     let parts: Vec<&str> = hash.phc.split('$').collect();
     let ["", "argon2id", "v=19", costs, salt, output] = parts[..] else { return false };

@@ -1,6 +1,5 @@
-//! Receives users of another region, and the settings of their buckets.
-//! Owns: the validation of the data, and the encryption of secrets with this cluster's master key.
-//! Does not own: whether the region may change this, and what a change does (`apply`).
+//! Receives users of another region, and the settings of their buckets. It validates the data, and encrypts secrets
+//! with this cluster's master key. `apply` decides whether the region may make a change, and what the change does.
 //! Invariant: commands never contain a plain secret.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,10 +35,10 @@ use crate::mirror::check::{check_bucket, check_user};
 const AT_ONCE_MAX: usize = 64;
 /// Maximum range of user numbers in one call, because all of them are read here.
 const NUMBERS_MAX: u64 = 4096;
-/// The digest of a user who no longer follows.
+/// The digest that is stored for a user who is no longer mirrored.
 const SUSPENDED: MirrorDigest = [0; 32];
 
-/// Cheap to clone.
+/// Serves the calls with which other regions mirror users and buckets. Cheap to clone.
 #[derive(Clone)]
 pub struct MirrorReceiver {
     metadata: MetadataClient,
@@ -73,7 +72,8 @@ impl MirrorReceiver {
         Ok(())
     }
 
-    /// Users who are missing on the page are forgotten here before the answer is sent.
+    /// Returns the users whose digests differ here. Users who are missing on the page are forgotten here before the
+    /// answer is sent.
     pub async fn compare_users(&self, region: &str, compare: CompareUsers) -> Result<ComparedUsers> {
         let CompareUsers { revision, first, last, users } = compare;
         if first > last || last - first >= NUMBERS_MAX {
@@ -110,13 +110,13 @@ impl MirrorReceiver {
         Ok(ComparedUsers { wanted: users.iter().filter(|user| is_wanted(user)).map(|(number, _)| *number).collect() })
     }
 
-    /// Ends the access of a user who no longer follows, for example as an administrator, because the home would not
-    /// report a deleted key. The user is restored if it follows again.
+    /// Disables a user who is no longer mirrored, for example after becoming an admin, because the home region would
+    /// not report a deleted key. The user is restored when mirroring resumes.
     async fn suspend(&self, from: HomeRevision, number: UserId, user: UserId) -> Result<()> {
         let Some(user) = self.metadata.read(Route::System, move |view| account::query::user(view, user)).await? else {
             return Ok(());
         };
-        // An administrator of this cluster is not the other region's to change.
+        // The other region may not change an admin of this cluster.
         if user.admin {
             return Ok(());
         }
@@ -141,7 +141,7 @@ impl MirrorReceiver {
         Ok(UsersPut { left_out: decided.try_collect().await? })
     }
 
-    /// Returns what was not taken over.
+    /// Stores a mirrored user. Returns a description of what was not taken over, if anything.
     async fn put_user(&self, from: HomeRevision, user: SentUser) -> Result<Option<String>> {
         if let Err(problem) = check_user(&user) {
             return Ok(Some(problem));
@@ -294,7 +294,8 @@ impl MirrorReceiver {
         }
     }
 
-    /// Returns the cluster that is recorded under this name. `Conflict`: its accounts are not accepted here.
+    /// Returns the cluster that is recorded under this name. Fails with `Conflict` if its accounts are not accepted
+    /// here.
     async fn home(&self, region: &str) -> Result<ClusterId> {
         Ok(self.agreement(region).await?.0)
     }

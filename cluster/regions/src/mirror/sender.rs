@@ -1,6 +1,5 @@
-//! Sends this cluster's users to other regions while this node leads the system group.
-//! Owns: when a region gets something: after a change, and when it is time to compare everything again.
-//! Does not own: what is sent, and in which steps (`AccountSync`).
+//! Sends this cluster's users to other regions while this node leads the system group. A region gets something after a
+//! change, and when it is time to compare everything again. `AccountSync` decides what is sent, and in which steps.
 //! Invariant: while nothing changes, it only offers digests, and neither side writes anything for those that agree.
 
 use std::collections::HashMap;
@@ -41,7 +40,7 @@ const OLDER_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval for telling a region the lineage of this cluster. The answer also shows whether the region was upgraded.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Cheap to clone.
+/// The job that mirrors users to other regions. Cheap to clone.
 #[derive(Clone)]
 pub struct MirrorSender {
     pub(crate) metadata: MetadataClient,
@@ -132,8 +131,8 @@ fn due(syncs: &RegionSyncs) -> Option<Instant> {
     syncs.values().flatten().filter_map(AccountSync::due).min()
 }
 
-// Sends changed users to one region, and remembers what the region has.
-// Owns: pages and their limits; what is remembered between two runs; how long a region that refused is left alone.
+// Sends changed users to one region, page by page, and remembers between runs what the region has. A region that
+// refused is left alone for a while.
 // Invariant: a revision is reported as sent only after each of its pages was confirmed. If the remembered state is
 // lost, more is compared.
 
@@ -154,11 +153,12 @@ const REPORTED_MAX: usize = 100;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// Short, because a region that did not answer may come back with deleted keys.
+/// The longest pause after a failure. It is short, because a region that did not answer may come back with deleted
+/// keys.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
-/// Stands in the report instead of a revision while the region has newer users than this cluster. No revision is
-/// offered meanwhile, because this cluster's would soon pass the one that the region has heard.
+/// Replaces the revision in the report while the region has newer users than this cluster. No revision is offered
+/// meanwhile, because this cluster's would soon pass the one that the region has seen.
 const HELD_BACK: u64 = u64::MAX;
 
 const HELD_BACK_TEXT: &str = "this cluster was rolled back, and the region has newer data about its users, so no changes \
@@ -329,13 +329,14 @@ impl AccountSync {
     }
 }
 
-/// Succeeds once the region has forgotten which revision it has heard. No user has the number 0.
+/// Offers revision 0 without any user, which succeeds once the region has forgotten which revision it has seen. No user
+/// has the number 0.
 async fn offer_nothing(sender: &MirrorSender, region: &str) -> Result<()> {
     let compare = CompareUsers { revision: 0, first: 0, last: 0, users: Vec::new() };
     call::<ComparedUsers>(sender, region, RegionMethod::CompareUsers, &compare).await.map(drop)
 }
 
-/// Returns whether the region has heard a revision that this cluster has not reached. `offered` may also be refused
+/// Returns whether the region has seen a revision that this cluster has not reached. `offered` may also be refused
 /// because another node has sent a later one meanwhile.
 async fn is_rolled_back(sender: &MirrorSender, error: &Error, offered: Option<u64>) -> bool {
     if !RegionFault::StaleAccounts.is_cause_of(error) {

@@ -67,12 +67,10 @@ impl Owner {
 }
 
 // Creates the destination bucket of a rule in a region that receives the accounts, and gives it the settings of the
-// source.
-// Owns: the settings that each destination has confirmed, and how long a destination that refused them is left alone.
-// Does not own: versions (`rows`). Where no settings are sent, versions go to a bucket that somebody has created
-// there.
+// source. It remembers the settings that each destination has confirmed, and backs off from a destination that refused
+// them. Where no settings are sent, versions go to a bucket that somebody has created there.
 
-/// Cheap to clone.
+/// The state of the bucket settings at each destination. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct BucketSettings {
     told: Arc<Mutex<HashMap<Place, LastAttempt>>>,
@@ -166,7 +164,7 @@ impl BucketSettings {
         })
     }
 
-    /// Has the settings sent again to all destinations of the bucket.
+    /// Forgets what the destinations of the bucket have confirmed, so that the settings are sent again.
     pub fn forget(&self, bucket: Bucket) {
         self.with(|told| told.retain(|(known, _), _| *known != bucket));
     }

@@ -33,7 +33,7 @@ pub struct BucketState {
 
 /// A destination, and the changes that it lacks.
 pub struct Backlog {
-    /// `None`: no rule has this destination.
+    /// The destination, or `None` if no rule has it any more.
     pub destination: Option<Destination>,
     pub counts: OutboxCounts,
     oldest_ms: Option<u64>,
@@ -78,7 +78,7 @@ impl BucketState {
 }
 
 impl Backlog {
-    /// Empty for this cluster, or if no rule has this destination.
+    /// Returns the name of the region. It is empty for this cluster, or if no rule has this destination.
     pub fn region(&self) -> &str {
         self.destination.as_ref().map_or("", |destination| &destination.region)
     }
@@ -125,7 +125,7 @@ pub struct Lag {
     pub lag_ms: u64,
 }
 
-/// Cheap to clone.
+/// The last observed lags of all buckets. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Lags(Arc<Mutex<BTreeMap<Bucket, Vec<Lag>>>>);
 
@@ -147,8 +147,8 @@ impl Lags {
     }
 }
 
-// Checks the outbox of a bucket once a second.
-// Owns: to which destinations rows are sent, each independently of the others.
+// Checks the outbox of a bucket once a second, and starts a task for each destination that lacks something. The
+// destinations are independent of each other.
 
 pub struct Outbox {
     pub sender: RegionSender,

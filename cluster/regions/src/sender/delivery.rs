@@ -1,6 +1,5 @@
-//! Delivers versions of one bucket to one destination.
-//! Owns: which versions are sent together, and how many calls are made at once.
-//! Does not own: what happens to their rows (`rows`).
+//! Delivers versions of one bucket to one destination. It decides which versions are sent together, and how many calls
+//! are made at once. `rows` decides what happens to their outbox rows.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -62,7 +61,7 @@ pub struct Delivery<'a> {
 #[derive(Debug, PartialEq)]
 pub enum DeliveryResult {
     Delivered,
-    /// The cause is the version itself. Others may arrive.
+    /// The delivery failed because of the version itself. Other versions may still arrive.
     Failed(String),
     /// The destination accepts nothing at the moment.
     Refused(String),
@@ -77,7 +76,8 @@ fn is_refused(results: &[(u64, DeliveryResult)]) -> bool {
 }
 
 impl Delivery<'_> {
-    /// Versions without a result were not tried, or their result is unknown. They stay in the outbox.
+    /// Delivers the versions, and returns their results by the clocks of their rows. Versions without a result were not
+    /// tried, or their result is unknown, and they stay in the outbox.
     pub async fn deliver(&self, sources: Vec<(u64, Source)>) -> DeliveryResults {
         let aliases: HashMap<u64, SentVersion> =
             sources.iter().filter_map(|(clock, source)| Some((*clock, alias_of(source)?))).collect();
@@ -96,7 +96,8 @@ impl Delivery<'_> {
         results
     }
 
-    /// An imported version is delivered only when its copy has its alias, too.
+    /// Sends the aliases of delivered versions. An imported version counts as delivered only when its copy has its
+    /// alias, too.
     async fn send_aliases(&self, results: &mut [(u64, DeliveryResult)], aliases: &HashMap<u64, SentVersion>) {
         let (mut waiting, mut versions) = (Vec::new(), Vec::new());
         for (clock, result) in results {
@@ -122,8 +123,8 @@ impl Delivery<'_> {
         }
     }
 
-    /// A copy under the same owner key refers to the same bytes. If they are plain and the destination encrypts, they are
-    /// written again, as in another region.
+    /// Returns the copy operations for a destination in this cluster. A copy under the same owner key refers to the
+    /// same bytes. If they are plain and the destination encrypts, they are written again, as in another region.
     async fn copies(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
         let read = self.sender.metadata.find_bucket(self.source.user(self.owner), &self.destination.bucket).await;
         let refusal = match read {
@@ -146,7 +147,8 @@ impl Delivery<'_> {
             .collect()
     }
 
-    /// References never cross owner keys, so the bytes are written again, and encrypted like their source.
+    /// Returns the operations that copy versions to another owner key. References never cross owner keys, so the bytes
+    /// are written again, and encrypted like their source.
     fn rewrites(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
         let mut alike: Vec<(Protection, Vec<(u64, Source)>)> = Vec::new();
         for (clock, source) in sources {
@@ -190,7 +192,7 @@ impl Delivery<'_> {
         let commit = Box::pin(async { self.sender.metadata.commit(change).await.map_err(KeyFault::Failed) });
         match self.sender.keys.commit_under(sealed_key.as_ref(), commit).await {
             Ok(Outcome::ReplicaStands) => DeliveryResult::Delivered,
-            // The next look at the row finds that the version is gone.
+            // The next attempt for this row finds that the version is gone.
             Ok(Outcome::Refused(Refusal::CopySourceGone)) => {
                 DeliveryResult::Failed("the version was deleted".to_owned())
             }
@@ -285,7 +287,8 @@ impl Delivery<'_> {
         Ok(SentVersion::Whole { replica: source.replica, payload })
     }
 
-    /// Reads a range of the version's content, or of a part of it. Without its named key, it counts as lost.
+    /// Reads a range of the version's content, or of a part of it. If its named key cannot be opened, the content
+    /// counts as lost.
     async fn read(&self, source: &SourceVersion, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
         let Some(sealed_key) = &source.sealed_key else { return self.sender.data.read(content, bytes, range) };
         match self.sender.keys.open(sealed_key).await {
@@ -333,7 +336,7 @@ const PIECES_AT_ONCE_MAX: usize = 4;
 pub struct LargeTransfer<'a> {
     delivery: &'a Delivery<'a>,
     source: SourceVersion,
-    /// Why its content cannot be read in this cluster.
+    /// Why the version's content cannot be read in this cluster.
     lost: Arc<OnceLock<String>>,
     is_resting: AtomicBool,
 }
@@ -386,7 +389,8 @@ impl<'a> LargeTransfer<'a> {
         self.delivery.sender.link.call(&self.delivery.destination.region, call).await.map(drop)
     }
 
-    /// Returns the parts of an upload unchanged, so that the copy has the same parts.
+    /// Splits the version into pieces. The parts of a multipart upload are used unchanged, so that the copy has the
+    /// same parts.
     fn pieces(&self) -> Vec<Piece> {
         let SourceVersion { content, parts, .. } = &self.source;
         if !parts.is_empty() {

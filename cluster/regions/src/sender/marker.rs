@@ -1,7 +1,6 @@
 //! Leaves marks at a destination in another region, and notices when either side was rolled back
-//! (docs/internals/regions.md).
-//! Owns: when marks are left and read, and which delivered rows may be settled.
-//! Does not own: what a repair sends (`metadata::replication::apply`).
+//! (docs/internals/regions.md). It decides when marks are left and read, and which delivered rows may be settled.
+//! `metadata::replication::apply` decides what a repair sends.
 //! Invariant: once a destination has a mark, a row is settled only after a mark that was stored after its version.
 
 use std::collections::{HashMap, HashSet};
@@ -34,7 +33,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval grows to this length while the region runs an older release, which logs each call as a failure.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Calls for one mark. A lost answer takes two more, and a rollback one.
+/// The most calls for one mark. A lost answer takes two more calls, and a rollback one.
 const ATTEMPTS_MAX: usize = 5;
 
 /// What this node keeps in memory about destinations. It may be lost at any time. Cheap to clone.
@@ -156,7 +155,7 @@ impl Marker {
         })
     }
 
-    /// Returns whether it is time for `check`, and if so, not again within the interval.
+    /// Returns whether it is time for `check`. If so, it schedules the next check one interval later.
     pub fn take_due_check(&self) -> bool {
         self.queue.schedule.lock().take_due(self.queue.is_unsupported.load(Ordering::Relaxed))
     }
@@ -214,7 +213,8 @@ impl Marker {
         Ok(rows.into_iter().zip(arrived).filter(|(_, has_arrived)| *has_arrived).map(|(row, _)| row.settled).collect())
     }
 
-    /// Returns `None` if no mark was left. Replication must go on with an older release, however it fails to answer.
+    /// Tries to leave the first mark, and returns `None` if none was left. Errors are ignored, because replication must
+    /// continue with an older release, however that fails to answer.
     async fn leave_first_mark(&self, rows: &[DeliveredRow]) -> Option<Vec<bool>> {
         if self.queue.is_unsupported.load(Ordering::Relaxed) || self.sender.metadata.level() < MARKS_LEVEL {
             return None;
@@ -262,7 +262,7 @@ impl Marker {
         Ok(MarkLeft::from_bytes(&self.sender.link.call(&self.destination.region, call).await?)?)
     }
 
-    /// Returns `None` if the destination does not exist, or cannot keep marks.
+    /// Reads the destination's mark. Returns `None` if the destination does not exist, or cannot keep marks.
     async fn find_mark(&self) -> Result<Option<Mark>> {
         let answer = read_marks(&*self.sender.link, &self.destination.region, vec![self.pair.clone()]).await;
         self.queue.is_unsupported.store(answer.as_ref().is_err_and(is_unsupported), Ordering::Relaxed);

@@ -1,6 +1,5 @@
-//! The current state of a destination.
-//! Owns: the result for a row: delivered, dropped, given up, or left for a later attempt.
-//! Does not own: how a version is sent (`delivery`).
+//! Sends outbox rows to one destination, and decides the result of each row: delivered, dropped, given up, or left for
+//! a later attempt. `delivery` sends the versions themselves.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -90,7 +89,7 @@ impl Recipient<'_> {
         })
     }
 
-    /// Returns whether an attempt makes sense.
+    /// Returns whether to attempt a delivery now: the region is not paused, it answers, and the backoff has expired.
     pub async fn is_due(&self) -> Result<bool> {
         if self.bucket_state.is_paused(self.backlog) {
             // Replication continues as soon as the operator resumes the region.
@@ -217,7 +216,7 @@ impl Recipient<'_> {
         (done, refusal)
     }
 
-    /// Adds the reason why the bucket could not be created there, which says more.
+    /// Adds the reason why the bucket could not be created there, which is more informative.
     fn with_settings_refusal(&self, refusal: String) -> String {
         let of_settings = self.mirrored().and_then(|_| self.sender.settings.refusal(self.place));
         match of_settings {
@@ -230,7 +229,7 @@ impl Recipient<'_> {
         Settled { destination: self.place.1, clock, result }
     }
 
-    /// `refusal`: why the destination accepts nothing; otherwise empty.
+    /// Commits the results of rows. `refusal` says why the destination accepts nothing, and is empty otherwise.
     async fn settle(&self, settled: Vec<Settled>, refusal: String) -> Result<()> {
         // No refusal is recorded for a destination that lacks nothing.
         let is_news = refusal != self.backlog.counts.refusal && self.backlog.counts.rows > 0;
@@ -243,7 +242,7 @@ impl Recipient<'_> {
             .map(drop)
     }
 
-    /// Returns `false` if all versions from before the rules have been added to the outbox.
+    /// Adds the next versions from before the rules to the outbox. Returns `false` once all have been added.
     pub async fn refill(&self) -> Result<bool> {
         let refill = RefillOutbox::Step { destination: self.place.1, versions: REFILLED_AT_ONCE };
         let outcome = self.commit(OwnerChange::RefillOutbox { bucket: self.place.0.1, refill }).await?;
@@ -266,21 +265,22 @@ impl Recipient<'_> {
     }
 }
 
-// Decides how long a destination that accepts nothing is left alone, and how often a version is tried.
-// Does not own: what is left to send. All of this state may be lost at any time, and attempts are then made sooner.
+// The backoff decides how long a destination that accepts nothing is left alone, and how often a version is tried. All
+// of its state may be lost at any time, and attempts are then made sooner.
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// For a destination that answers, but accepts nothing. One that does not answer is asked continually (`is_asked`).
+/// The longest pause for a destination that answers but accepts nothing. A destination that does not answer is probed
+/// continually (`is_asked`).
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
-/// Attempts before a version is given up that cannot be read, or does not arrive intact.
+/// How often a version that cannot be read, or does not arrive intact, is tried before it is given up.
 const ATTEMPTS_MAX: u32 = 10;
 
 /// Failing versions that are remembered. If there are more, the others are given up immediately.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// Cheap to clone.
+/// The pauses of destinations, and the failed attempts of versions. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Backoff {
     inner: Arc<Mutex<BackoffState>>,
@@ -295,7 +295,7 @@ struct BackoffState {
 struct Pause {
     until: Instant,
     length: Duration,
-    /// Whether the region has answered since. `None`: it was not asked.
+    /// Whether the region has answered since the pause began. `None` if it was not probed yet.
     answers: Option<bool>,
 }
 
@@ -316,7 +316,7 @@ impl Backoff {
         });
     }
 
-    /// Returns whether to ask if the region answers, before any data is read for it. This happens once in each pause,
+    /// Returns whether to probe if the region answers, before any data is read for it. This happens once in each pause,
     /// and continually while the region does not answer.
     pub fn is_asked(&self, place: Place) -> bool {
         self.with(|inner| inner.pauses.get(&place).is_some_and(|pause| pause.answers != Some(true)))

@@ -1,6 +1,6 @@
-//! Sends what one destination of a bucket lacks, in turns with other buckets.
-//! Owns: when rows are read, how many pages are in progress, and that large versions are sent in parallel to them.
-//! Does not own: the result for a row (`recipient`).
+//! Sends what one destination of a bucket lacks, in turns with other buckets. It decides when rows are read and how
+//! many pages are in progress, and sends large versions in parallel to the pages. `recipient` decides the result of
+//! each row.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -21,7 +21,8 @@ use crate::sender::recipient::Recipient;
 use crate::sender::tasks::SenderTask;
 use crate::sender::{Place, RegionSender};
 
-/// Several pages keep a link with a long round trip busy, while the last answers to one arrive and it is settled.
+/// The most pages in progress. Several pages keep a link with a long round trip busy, while the last answers to one
+/// arrive and it is settled.
 const PAGES_AT_ONCE: usize = 4;
 
 /// After this time others have their turn, if they wait for one.

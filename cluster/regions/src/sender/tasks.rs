@@ -1,4 +1,4 @@
-//! Tasks of the sender, which run concurrently, and each of them only once at a time.
+//! Tracks the sender's tasks, which run concurrently, but never two for the same thing.
 //! Invariant: however a task ends, the same one can start again.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub enum SenderTask {
     Large(Place, u64),
 }
 
-/// Cheap to clone.
+/// The set of running tasks. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct SenderTasks {
     running: Arc<Mutex<BTreeMap<SenderTask, CancellationToken>>>,
@@ -73,7 +73,7 @@ impl SenderTasks {
         self.with(|running| running.range(SenderTask::Large(place, 0)..=SenderTask::Large(place, u64::MAX)).count())
     }
 
-    /// Cancels tasks at whatever point they are.
+    /// Cancels the tasks for which `is_over` is true, at whatever point they are.
     pub fn end(&self, is_over: impl Fn(&SenderTask) -> bool) {
         self.with(|running| running.iter().filter(|(task, _)| is_over(task)).for_each(|(_, stop)| stop.cancel()));
     }

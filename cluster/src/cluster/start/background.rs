@@ -92,7 +92,7 @@ impl Starting {
             let _ = level.heard(level.newest());
         }
         replicas.send_replace(Arc::new(replica_map(&placement.now())));
-        // It ends at once if nothing publishes placements.
+        // This job ends at once if nothing publishes placements.
         jobs.spawn_finite("replica map", placement, move |placement, stop| {
             follow_replicas(placement, replicas.clone(), stop)
         });
@@ -114,7 +114,7 @@ impl Starting {
     }
 }
 
-/// Starts the jobs that move groups to their places.
+/// Starts the jobs that move, split and rebalance groups.
 fn move_groups(
     jobs: &Jobs,
     options: &ClusterOptions,
@@ -139,7 +139,8 @@ fn move_groups(
     jobs.spawn_resumable("rebalancer", rebalancer, Rebalancer::run);
 }
 
-/// A learner has the bytes of a group when it has everything that is named in the log as of the first question.
+/// Returns the check whether a learner has a group's data: all blobs that the log referenced when the check was first
+/// made.
 fn has_bytes(groups: Arc<GroupSet>, backfills: Backfills) -> HasBytes {
     Arc::new(move |node, group| {
         let last_index = groups.find(group).and_then(|group| group.status().last_log_index);
@@ -159,7 +160,7 @@ fn finish_recoding(node: NodeId, metadata: MetadataClient) -> FinishRecoding {
     })
 }
 
-// Determines what the data path must know for certain about a group: its current state, or that it is elsewhere.
+// Gives the data path authoritative answers about a group: its current state, or that it is on other nodes.
 
 pub(crate) struct CurrentGroupStates {
     node: NodeId,

@@ -1,6 +1,6 @@
-//! Which replicas of each node work, as of the last seconds (docs/internals/safety.md).
-//! Owns: asking other nodes (`DISK_CONDITION`), telling them that they missed a write, and whether this node may have.
-//! Does not own: fetching what was missed (`volume_sync`), and what follows for the cluster (`placement::safety`).
+//! Tracks which replicas of each node work, as of the last seconds (docs/internals/safety.md). It polls other nodes
+//! (`DISK_CONDITION`), notifies them if they missed a write, and tracks whether this node may have missed one.
+//! `volume_sync` fetches what was missed, and `placement::safety` derives what follows for the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,12 +25,14 @@ use crate::peer::{Caller, Handler, Method, Payload, Peers};
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-/// Small bodies in a database never move to a disk that is added, so it takes one part in this many of the store's space.
+/// The database takes small bodies until it has 1/N of the store's space. The limit exists because they never move to a
+/// disk that is added.
 const DATABASE_PART: u64 = 8;
-/// Below this size, it is mostly logs.
+/// A database below this size never counts as large, because it is mostly logs.
 const DATABASE_BYTES_MIN: u64 = 32 << 20;
 
-/// The default is all that is known of a node of an earlier release.
+/// The state of a node's disk, as the node reports it. A node of an earlier release cannot report it, and gets the
+/// default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("condition of a disk")]
 pub struct Condition {
@@ -39,29 +41,29 @@ pub struct Condition {
     pub is_complete: bool,
     pub damaged_volumes: Vec<VolumeId>,
     pub failed_groups: Vec<GroupId>,
-    /// `None`: the directory counts as a disk of its own.
+    /// The device of the data directory. With `None`, the directory counts as a separate disk.
     pub device: Option<Device>,
-    /// The database has its share of the disk, so further small bodies should go to volumes.
+    /// The database has reached its share of the disk, so further small bodies should go to volumes.
     pub has_large_database: bool,
 }
 
-/// What a data directory lies on. The numbers compare only within a host.
+/// The device and file system of a data directory. The numbers are comparable only within a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct Device {
-    /// Directories on one disk fail together.
+    /// Identifies the disk. Directories on one disk fail together.
     pub disk: u64,
-    /// Directories on one file system share their free space.
+    /// Identifies the file system. Directories on one file system share their free space.
     pub file_system: u64,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for the condition of a disk")]
 struct Question {
-    /// The node that asks has acknowledged a body that the other one lacks.
+    /// The caller has acknowledged a body that the called node lacks.
     has_missed: bool,
 }
 
-/// Cheap to clone; all clones share their state.
+/// The conditions of all disks, as this node knows them. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Conditions {
     parts: Arc<ConditionsParts>,
@@ -83,11 +85,11 @@ pub struct ConditionsParts {
 #[derive(Default)]
 struct State {
     others: BTreeMap<NodeId, Condition>,
-    /// The nodes that have not been told yet that they missed a write, and how many they missed.
+    /// The nodes that have not been notified yet that they missed a write, and how many writes they missed.
     to_tell: BTreeMap<NodeId, u64>,
-    /// How often this node had a reason to think that it missed a write.
+    /// How often this node learned that it may have missed a write.
     doubts: u64,
-    /// That number at the start of the last comparison that left nothing missing.
+    /// The value of `Conditions::doubts` at the start of the last comparison that left nothing missing.
     compared: Option<u64>,
     has_large_database: bool,
 }
@@ -97,7 +99,7 @@ impl Conditions {
         Self { parts: Arc::new(parts), state: Arc::default() }
     }
 
-    /// Returns `None` for a node that is down, or has not answered since it came up.
+    /// Returns the condition of a node, or `None` if it is down or has not answered since it came up.
     pub fn of(&self, node: NodeId) -> Option<Condition> {
         if node == self.parts.node {
             return Some(self.here());
@@ -149,7 +151,7 @@ impl Conditions {
         self.parts.repairs.dropped() + self.parts.chunks.extents_lost() + self.state.lock().doubts
     }
 
-    /// `doubts`: at the start of the comparison.
+    /// Records a comparison that left nothing missing. `doubts` is the count at the start of that comparison.
     pub(crate) fn note_compared(&self, doubts: u64) {
         self.state.lock().compared = Some(doubts);
     }

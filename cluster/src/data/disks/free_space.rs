@@ -1,6 +1,5 @@
-//! How much free space the disks of the cluster have, as of the last seconds.
-//! Owns: asking other nodes (`DISK_SPACE`), and the encoding of the answer.
-//! Does not own: measuring it (`Health` of the disk), and who gets new bytes (`volume_choice`).
+//! Tracks how much free space the disks of the cluster have, as of the last seconds, by polling other nodes
+//! (`DISK_SPACE`). Each disk's `Health` measures the space, and `volume_choice` decides which disks get new bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::id::{NodeId, VolumeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
-/// Interval for asking. A disk that fills up is avoided after this time.
+/// The polling interval. A disk that fills up is avoided after this time.
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
@@ -39,15 +38,15 @@ pub struct DiskSpace {
     pub incoming: Incoming,
 }
 
-/// The replicas and shards that a disk is getting and whose blobs it has counted, and what it still has to fetch for
-/// them.
+/// Data that is moving to a disk: the number of incoming replicas and shards whose blobs it has counted, and the bytes
+/// that it still has to fetch for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub struct Incoming {
     pub replicas: u64,
     pub bytes: u64,
 }
 
-/// Cheap to clone; all clones share their state.
+/// The free space of all disks, as this node knows it. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct DiskSpaces {
     node: NodeId,
@@ -56,9 +55,9 @@ pub struct DiskSpaces {
     peers: Peers,
     replicas: ReplicaMapWatch,
     others: Arc<RwLock<BTreeMap<NodeId, DiskSpace>>>,
-    /// This node's own figure is kept, because counting looks at each extent, which takes too long for each upload.
+    /// The cached used bytes of this node. Counting them visits each extent, which takes too long for each upload.
     used_bytes: Arc<AtomicU64>,
-    /// What is left to fetch of each volume that this node is joining, and the last sum of that.
+    /// The bytes left to fetch for each volume that this node is joining. `incoming` is their last sum.
     missing: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
     incoming: Arc<Mutex<Incoming>>,
 }
@@ -73,7 +72,7 @@ impl DiskSpaces {
         self.missing.lock().contains_key(&volume)
     }
 
-    /// Notes what this node lacks in volumes that it is joining.
+    /// Records how many bytes this node lacks in volumes that it is joining.
     pub(crate) fn expect(&self, bytes: BTreeMap<VolumeId, u64>) {
         self.missing.lock().extend(bytes);
     }
@@ -106,7 +105,7 @@ impl DiskSpaces {
         if node == self.node { self.disk.poison().cause().is_none() } else { self.peers.is_up(node) }
     }
 
-    /// Returns whether this disk is too full even for records of bodies that lie elsewhere.
+    /// Returns whether this disk is too full even for the metadata of bodies that are stored elsewhere.
     pub fn refuses_references(&self) -> bool {
         self.disk.admit(WriteFor::Naming).is_err_and(|error| error.kind == EngineErrorKind::Full)
     }

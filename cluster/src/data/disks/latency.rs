@@ -1,9 +1,9 @@
-//! Finds out whether this node's disk is slow, and tells the other nodes (docs/internals/storage.md, "Slow disks").
-//! Owns: when a disk is suspected, the comparison with other disks (`DISK_LATENCY`), the report (`DISK_SLOW`), and how
-//! long a disk stays slow.
-//! Does not own: avoiding it (whoever asks `Transport::is_slow`), and marking it failed (`Health` of the disk).
-//! Invariants: a disk is slow only if most of the disks that were asked are much faster at that moment, and a hard
-//! disk is never compared with an SSD. While no call waits for a disk, no disk is touched and no node is called.
+//! Detects whether this node's disk is slow, and reports it to the other nodes (docs/internals/storage.md, "Slow
+//! disks"). A suspected disk is compared with other disks (`DISK_LATENCY`), reported (`DISK_SLOW`), and then counts as
+//! slow for a while. Callers of `Transport::is_slow` avoid it, and its `Health` may mark it failed.
+//!
+//! Invariants: a disk is slow only if most of the disks that were asked are much faster at that moment, and a hard disk
+//! is never compared with an SSD. While no call waits for a disk, no disk is touched and no node is called.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,17 +25,18 @@ use crate::peer::{Caller, Handlers, Method, Payload, SlowDisks, Transport, Way};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A disk is suspected once a write has waited so long, or twice as long if the disk is busy.
+/// A disk is suspected once a write has waited this long, or twice as long if the disk is busy.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
-/// A write that waits so long counts even if the disk ends a probe quickly.
+/// A write that waits this long confirms the suspicion even if the disk completes a probe quickly.
 const HANGS_AFTER: Duration = Duration::from_secs(3);
-/// A disk that ends so many calls between two samples is busy. A hard disk that only seeks ends 30.
+/// A disk that completes this many calls between two samples is busy. A hard disk that only seeks completes 30.
 const BUSY_CALLS: u32 = 8;
-/// A disk is also suspected if it is not busy, and writes take so long in `SLUGGISH_SAMPLES` of the last `SAMPLES`.
+/// A disk is also suspected if it is not busy, and writes take this long in `SLUGGISH_SAMPLES` of the last `SAMPLES`.
 const SLUGGISH_WRITE: Duration = Duration::from_millis(250);
 const SLUGGISH_SAMPLES: usize = 8;
 const SAMPLES: usize = 12;
-/// A read that is pending in so many samples starts a probe. Its own time says little: it may wait for other reads.
+/// A read that is pending in this many samples starts a probe. Its own duration says little, because it may wait for
+/// other reads.
 const READ_AGE_MAX: u32 = 2;
 
 /// How many disks are asked, and how many times faster most of them must be.
@@ -44,20 +45,21 @@ const FASTER: u32 = 4;
 /// Other disks are asked no more often than this about a disk that is known to be slow.
 const RECHECK_AFTER: Duration = Duration::from_secs(2);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
-/// The result of a probe is used for so long, so that probes add little to the load of a machine that is slow throughout.
+/// How long the result of a probe is reused, so that probes add little to the load of a machine that is slow
+/// throughout.
 const PROBE_VALID_FOR: Duration = Duration::from_secs(1);
 
 /// How long a disk stays slow after the last comparison. The time doubles with each relapse, so that leaders do not flap.
 const HOLD_MIN: Duration = Duration::from_secs(5);
 const HOLD_MAX: Duration = Duration::from_secs(160);
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
-/// How long other nodes believe a report, which is repeated with each sample.
+/// How long other nodes trust a report. The report is repeated with each sample.
 const REPORT_VALID_FOR: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for the latency of a disk")]
 struct Question {
-    /// A disk that knows that it takes longer needs no probe.
+    /// The latency that the caller is interested in. A disk that already knows that it is slower skips the probe.
     limit_ms: u64,
 }
 
@@ -69,7 +71,7 @@ struct Answer {
 
 type WriteProbe = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
-/// Cheap to clone; all clones share their state.
+/// Watches the latency of this node's disk. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct LatencyMonitor {
     node: NodeId,
@@ -133,7 +135,7 @@ impl LatencyMonitor {
         nodes
     }
 
-    /// With fewer than three disks, every write needs all of them.
+    /// Returns whether at least two other nodes are up. With fewer than three disks, every write needs all of them.
     fn has_others(&self) -> bool {
         self.others().len() >= 2
     }
@@ -144,8 +146,8 @@ impl LatencyMonitor {
         }
     }
 
-    /// Returns the disks to compare with: those of its kind. Hard disks count for an SSD that has no like, but never
-    /// the other way round.
+    /// Returns the disks to compare with, which are those of the same kind. The only SSD is compared with hard disks,
+    /// but never the other way round.
     fn comparable(&self) -> Vec<NodeId> {
         let map = self.replicas.borrow().clone();
         let is_solid = |node: NodeId| map.is_ssd(node);
@@ -154,7 +156,8 @@ impl LatencyMonitor {
         if alike.is_empty() && is_solid(self.node) { rest } else { alike }
     }
 
-    /// A node that gives no answer in time, like one of an earlier release, is not faster.
+    /// Returns whether most comparable disks are much faster than `latency`. A node that does not answer in time, like
+    /// one of an earlier release, does not count as faster.
     async fn others_are_faster(&self, latency: Duration) -> bool {
         let compared = self.comparable();
         if compared.is_empty() || !self.has_others() {
@@ -172,8 +175,8 @@ impl LatencyMonitor {
         is_confirmed && 2 * latencies.filter(|answer| answer.latency_ms < limit_ms).count() > answers.len()
     }
 
-    /// Returns whether this disk is slow at the work that the others are timed with, too. Otherwise, a large sync or a
-    /// thread without a processor would be compared with their small probes, even on the same device.
+    /// Returns whether this disk is also slow at the probe with which the others are timed. Otherwise, a large sync or
+    /// a thread without a processor would be compared with their small probes, even on the same device.
     async fn confirms(&self, latency: Duration) -> bool {
         if latency >= HANGS_AFTER {
             return true;
@@ -193,7 +196,7 @@ impl LatencyMonitor {
         {
             return Ok(took);
         }
-        // The task keeps the lock, so that a disk that hangs holds only one thread.
+        // The task holds the lock until the probe ends, so that a hung disk ties up only one thread.
         let write = (self.write_probe)();
         let timed = spawn(async move {
             let begun = Instant::now();
@@ -241,7 +244,8 @@ fn probe_panicked(panic: JoinError) -> Error {
     Error::caused_by(ErrorKind::Internal, "probe the disk", panic)
 }
 
-/// `last`: how long ago the disk was last found slow, and for how long that held.
+/// Returns how long the disk now counts as slow. `last` is how long ago it was last found slow, and for how long that
+/// held.
 fn next_hold(last: Option<(Duration, Duration)>) -> Duration {
     match last {
         Some((ago, hold)) if ago < hold => hold,
@@ -254,12 +258,12 @@ fn next_hold(last: Option<(Duration, Duration)>) -> Duration {
 #[derive(Default)]
 struct History {
     latencies: VecDeque<Duration>,
-    /// The highest recent latency. It counts half after a second.
+    /// The highest recent latency. It decays by half in a second.
     peak: Duration,
 }
 
 impl History {
-    /// Returns the latency of the disk, if it is suspected.
+    /// Adds a sample. Returns the latency of the disk if it is suspected of being slow.
     fn add(&mut self, activity: Activity) -> Option<Duration> {
         let waited = SAMPLE_INTERVAL * activity.write_age.saturating_sub(1);
         let (latency, is_busy) = (waited.max(activity.longest_write), activity.served >= BUSY_CALLS);

@@ -1,6 +1,5 @@
-//! How many bytes each volume has on a disk, as a copy or one shard.
-//! Owns: counting them regularly, and the call by which other nodes get the sums (`VOLUME_SIZES`, `LARGE_BLOB_SIZES`).
-//! Does not own: who moves volumes because of it (`placement`).
+//! How many bytes each volume has on a disk, as a copy or one shard. This module counts them regularly, and serves the
+//! sums to other nodes (`VOLUME_SIZES`, `LARGE_BLOB_SIZES`). `placement` uses them to move volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,7 +46,7 @@ impl Blobs {
     }
 }
 
-/// Cheap to clone; all clones share their state.
+/// The sizes of the volumes on this disk. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct VolumeSizes {
     node: NodeId,
@@ -92,8 +91,9 @@ impl VolumeSizes {
         }
     }
 
-    /// Returns after the interval, or when the disk has a tenth more or less than `counted_bytes`. A machine that is added
-    /// would otherwise get nothing of what was stored in the last hour. A switch of the code changes a volume's size, too.
+    /// Waits until the next count is due: after the interval, when the disk has a tenth more or less than
+    /// `counted_bytes`, or when a volume has switched its code, which changes its size. With only the interval, a
+    /// machine that is added would get nothing of what was stored in the last hour.
     async fn wait_for_change(&self, counted_bytes: u64, switches: usize, took: Duration) {
         let end = Instant::now() + self.interval;
         while Instant::now() < end {
@@ -114,7 +114,7 @@ impl VolumeSizes {
     }
 
     async fn count(&self) -> Result<BTreeMap<Blobs, Sizes>> {
-        // A disk with two shards of a volume has twice as much of it as others.
+        // Count each shard separately, because a disk with two shards of a volume has twice as much of it as others.
         let (mut sizes, mut after) = (BTreeMap::<(VolumeId, Option<u8>), u64>::new(), None);
         let mut large = Sizes::new();
         loop {

@@ -1,7 +1,8 @@
-//! Frees the blobs of deleted objects and broken uploads, as soon as nobody reads them (docs/internals/space.md).
-//! Owns: what keeps such a blob, and telling the disks that have it.
-//! Invariant: a blob is kept while a node reports a download of it. A node that cannot say is waited for: a silent one for
-//! half a minute, one of an older release for the grace period.
+//! Frees the blobs of deleted objects and aborted uploads as soon as nobody reads them (docs/internals/space.md), and
+//! notifies the other disks that have them.
+//!
+//! Invariant: a blob is kept while a node reports a download of it. A node that cannot report is waited for: one that
+//! does not answer for half a minute, and one of an older release for the grace period.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -16,24 +17,26 @@ use crate::data::replica_map::ReplicaMap;
 use crate::error::Result;
 use crate::id::{BlobId, NodeId};
 
-/// Blobs in one question to the other nodes, and batches between two looks at the notes.
+/// The most blobs in one request to the other nodes, and the most batches in one tick.
 const BATCH_BLOBS: usize = 4096;
 const TICK_BATCHES_MAX: usize = 16;
 
-/// After so long, the reads of a node that is cut off have failed anyway.
+/// How long a node that does not answer is waited for. After this time, the reads of a node that is cut off have failed
+/// anyway.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// A disk that could not be told is tried again for so long, which covers a restart. Later, its own pass finds the blobs.
+/// How long the notification of an unreachable disk is retried, which covers a restart. After that, the disk's own pass
+/// finds the blobs.
 const TELL_FOR: Duration = Duration::from_secs(300);
 
-/// Where reading the notes in the store goes on.
+/// The position of the scan over the freed-blob notes in the metadata store.
 enum Notes {
     Done,
     After(Option<BlobId>),
 }
 
 impl Sweeper {
-    /// Never returns.
+    /// Frees deleted blobs in a loop. Never returns.
     pub(super) async fn free_deleted(&self) {
         let mut notes = Notes::Done;
         loop {
@@ -47,7 +50,7 @@ impl Sweeper {
         }
     }
 
-    /// Queues blobs that a restart or an overflow left only in the store.
+    /// Queues the freed blobs that are only noted in the metadata store, after a restart or an overflow of the queue.
     async fn queue_notes(&self, notes: &mut Notes) -> Result<()> {
         let parts = &self.parts;
         for _ in 0..TICK_BATCHES_MAX {
@@ -108,20 +111,21 @@ impl Sweeper {
         let is_awaited = self.note_silent(silent, now).is_some_and(|since| now < since + SILENCE_MAX.min(grace));
         due.into_iter().partition(|Freed { blob, since, is_abandoned }| {
             let is_unknown = is_awaited || has_old_node;
-            // A backup that misses a blob reads the records again, so it gives way to uploads.
+            // A backup that misses a blob reads the records again, so it does not hold blobs on a full disk.
             let is_used = read.contains(blob) || backed_up.contains(blob) && !self.is_on_full_disk(map, *blob);
             !is_abandoned && (is_used || is_unknown && now < *since + grace)
         })
     }
 
-    /// Returns since when the last of these nodes has been silent.
+    /// Records which nodes do not answer. Returns the latest time at which one of them stopped answering.
     fn note_silent(&self, silent: BTreeSet<NodeId>, now: Instant) -> Option<Instant> {
         let mut known = self.silent.lock();
         *known = silent.into_iter().map(|node| (node, known.get(&node).copied().unwrap_or(now))).collect();
         known.values().copied().max()
     }
 
-    /// While nobody is asked, a node may return and fall silent again. Or it may be down long before the next delete.
+    /// Refreshes the list of unresponsive nodes while no blobs are queued. In that time a node may return and fail
+    /// again, or be down long before the next delete.
     fn note_answering(&self) {
         if self.parts.freed.len() == 0 {
             let nodes = self.parts.replicas.borrow().nodes().to_vec();
@@ -136,7 +140,8 @@ impl Sweeper {
         map.set_of_blob(blob).is_ok_and(|set| set.voters.iter().any(is_full))
     }
 
-    /// Tells the disks that do not know. Returns the blobs of which one could not be told.
+    /// Asks the disks that do not know of the delete to free their parts. Returns the blobs for which a disk could not
+    /// be reached.
     async fn tell(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeSet<BlobId> {
         let remote = &self.parts.remote;
         let tell = async |(node, parts): (NodeId, Vec<BlobId>)| {
@@ -147,8 +152,9 @@ impl Sweeper {
         untold.into_iter().flatten().map(|part| part.whole()).collect()
     }
 
-    /// Returns the blobs in volumes on nodes that have no replica of the owner's group, and so do not know that the last
-    /// reference is gone. One replica of the group tells them. Of an abandoned blob, its writer tells all.
+    /// Returns the parts to free on each node that has no replica of the owner's group, and so does not know that the
+    /// last reference is gone. Only one replica of the group notifies them. For an abandoned blob, its writer notifies
+    /// all holders.
     fn to_tell(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeMap<NodeId, Vec<BlobId>> {
         let (here, mut to_tell) = (self.parts.node, BTreeMap::<NodeId, Vec<BlobId>>::new());
         for Freed { blob, is_abandoned, .. } in unused {
@@ -165,7 +171,7 @@ impl Sweeper {
         to_tell
     }
 
-    /// Frees this node's parts of all these blobs, and forgets those that are `done`.
+    /// Frees this node's parts of all these blobs, and removes the notes of those that are `done`.
     async fn free_here(&self, map: &ReplicaMap, again: &[Freed], done: &[Freed]) -> Result<()> {
         let parts_here = |freed: &Freed| match map.set_of_blob(freed.blob) {
             Ok(set) => set.parts_on(self.parts.node, freed.blob).collect(),

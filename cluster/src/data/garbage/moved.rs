@@ -1,7 +1,8 @@
-//! Frees this disk's copy of a volume that has moved away, as soon as its successors have it.
-//! Does not own: unreferenced blobs. The regular pass frees them after the grace period.
-//! Invariant: a blob is freed here only if it is referenced, and so complete, if every disk that took this one's place has
-//! all chunks that this one has, and if the system group then says that this node has no part in it.
+//! Frees this disk's copy of a volume that has moved away, as soon as its new disks have it. Unreferenced blobs are
+//! left to the regular pass, which frees them after the grace period.
+//!
+//! Invariant: a blob is freed here only if it is referenced, and so complete, if every disk that took this one's place
+//! has all chunks that this one has, and if the system group then says that this node has no part in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,15 +16,15 @@ use crate::data::replica_map::ReplicaMap;
 use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
 
-/// By then, all nodes have heard of the move and read from the new disk.
+/// The time after a move by which all nodes know of it and read from the new disk.
 const HEARD_AFTER: Duration = Duration::from_secs(5);
 
-/// A pass that had to leave blobs is repeated after this pause, so many times.
+/// The pause before a pass that had to leave blobs is repeated, and how often it is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(20);
 const RETRIES_MAX: usize = 3;
 
 impl Sweeper {
-    /// Never returns.
+    /// Frees the blobs of moved volumes in a loop. Never returns.
     pub(super) async fn free_moved(&self) {
         let departed = Departed::new(self.parts.clock.clone(), HEARD_AFTER);
         // When passes are due, and how often each may be repeated.
@@ -46,7 +47,8 @@ impl Sweeper {
         }
     }
 
-    /// Returns whether nothing is left of the volumes and shards that are gone.
+    /// Makes one pass over the chunk index, and frees the blobs of the volumes and shards that have moved away. Returns
+    /// whether none of them is left.
     async fn pass_of_moved(&self, is_gone: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
         let (mut after, mut is_whole) = (None, true);
         loop {
@@ -71,8 +73,9 @@ impl Sweeper {
         self.not_ours(map, self.handed_over(map, moved).await?).await
     }
 
-    /// Returns the blobs that are referenced, and on all their successors. Successors that lack one are told: an upload
-    /// that began before the move may have ended on the old disks only, or the volume was rebuilt from a copy without it.
+    /// Returns the blobs that are referenced, and complete on all their new disks. A new disk that lacks a blob is
+    /// notified: an upload that began before the move may have ended on the old disks only, or the volume was rebuilt
+    /// from a copy without it.
     pub(super) async fn handed_over(&self, map: &ReplicaMap, moved: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let mut referenced: BTreeSet<BlobId> = moved.iter().copied().collect();
         for (group, blobs) in self.parts.references.by_group(moved) {
@@ -84,7 +87,8 @@ impl Sweeper {
         let mut asked: BTreeMap<NodeId, Vec<(BlobId, BlobId, u64)>> = BTreeMap::new();
         for (blob, bytes) in blobs.into_iter().zip(own) {
             let set = map.set_of_blob(blob)?;
-            // After a recoding, all new shards succeed an old one. They were complete at the switch, and have another size.
+            // After a recoding, an old shard is replaced by all new shards together. They were complete at the switch,
+            // and have another size.
             let is_recoded = !set.is_of_code(blob);
             for member in set.members().filter(|member| is_recoded || member.shard == blob.shard_number()) {
                 asked.entry(member.node).or_default().push((
@@ -113,7 +117,7 @@ impl Sweeper {
         let chunks = self.parts.chunks.chunks_of(vec![blob]).await?.pop().unwrap_or_default();
         let bytes = chunks.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
         let layout = chunks.first().map(|(_, chunk_bytes)| BlobLayout { blob, bytes, chunk_bytes: *chunk_bytes });
-        // With a gap, this copy does not tell the size of the blob.
+        // If this copy has a gap, the size of the blob cannot be derived from it.
         if let Some(layout) = layout.filter(|layout| layout.missing(&chunks).is_empty())
             && let Err(error) = self.parts.remote.tell_lack(node, layout).await
         {

@@ -1,7 +1,6 @@
-//! Blobs that have lost their last reference, or will never get one, until they are freed.
-//! Owns: the queue in memory between `apply` and the sweep, and when each blob is looked at.
-//! Does not own: durability. `apply` also notes each blob in the store, from where the queue is filled again after a
-//! restart or an overflow.
+//! The in-memory queue between `apply` and the sweep. It holds blobs that have lost their last reference, or will never
+//! get one, and schedules when each is checked. It is not durable: `apply` also notes each blob in the store, from
+//! where the queue is filled again after a restart or an overflow.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,23 +14,23 @@ use crate::id::BlobId;
 /// Maximum length. Each entry has 56 bytes, so this is at most 28 MiB.
 const QUEUE_MAX: usize = 512 * 1024;
 
-/// A request that read the record just before the delete has pinned the blob after this time. If it is later, it is
-/// refused before it has sent anything, and reads the record again.
+/// The delay before a freed blob is first checked for readers. A request that read the record just before the delete
+/// has pinned the blob by then. A later request is refused before it has sent anything, and reads the record again.
 pub(super) const FIRST_LOOK_AFTER: Duration = Duration::from_millis(250);
 
-/// Time between two looks at a blob that had to be kept.
+/// The time between two checks of a blob that had to be kept.
 const NEXT_LOOK_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freed {
     pub blob: BlobId,
     pub since: Instant,
-    /// Its upload broke off, so only this node knows.
+    /// The blob's upload was aborted, so only this node knows that it is garbage.
     pub is_abandoned: bool,
 }
 
-/// Cheap to clone. An entry that is replayed queues its blobs again, which is harmless: blob IDs are never reused, and
-/// freeing a blob twice has no further effect.
+/// The queue of blobs to free. Cheap to clone. An entry that is replayed queues its blobs again, which is harmless:
+/// blob IDs are never reused, and freeing a blob twice has no further effect.
 #[derive(Clone)]
 pub struct FreedQueue {
     clock: Arc<dyn Clock>,
@@ -39,7 +38,7 @@ pub struct FreedQueue {
     lists: Arc<Mutex<Lists>>,
 }
 
-/// Both lists are in the order of the next looks.
+/// The queued blobs. Both lists are ordered by the time of the next check.
 struct Lists {
     new: VecDeque<(Instant, Freed)>,
     kept: VecDeque<(Instant, Freed)>,
@@ -53,14 +52,14 @@ impl FreedQueue {
         Self { clock, grace, lists: Arc::new(Mutex::new(lists)) }
     }
 
-    /// Nothing refers to these blobs any more.
+    /// Queues blobs that have lost their last reference.
     pub fn send(&self, blobs: Vec<BlobId>) {
         if !blobs.is_empty() {
             self.add(blobs, false);
         }
     }
 
-    /// The writer of this blob gave up before it was complete, so nothing can refer to it.
+    /// Queues a blob whose writer gave up before it was complete, so that nothing can refer to it.
     pub fn abandon(&self, blob: BlobId) {
         self.add(vec![blob], true);
     }
@@ -73,7 +72,7 @@ impl FreedQueue {
         lists.new.extend(blobs.into_iter().take(room).map(|blob| (at, Freed { blob, since, is_abandoned })));
     }
 
-    /// Returns up to `limit` blobs whose look is due, and removes them.
+    /// Removes and returns up to `limit` blobs whose check is due.
     pub fn take_due(&self, limit: usize) -> Vec<Freed> {
         let (now, lists, mut due) = (self.clock.now(), &mut *self.lists.lock(), Vec::new());
         for list in [&mut lists.new, &mut lists.kept] {
@@ -89,12 +88,12 @@ impl FreedQueue {
         self.lists.lock().kept.extend(kept.into_iter().map(|freed| (at, freed)));
     }
 
-    /// Returns whether the notes in the store must be read from their beginning.
+    /// Returns whether the notes in the store must be read from their beginning, and resets that flag.
     pub fn take_incomplete(&self) -> bool {
         std::mem::take(&mut self.lists.lock().is_incomplete)
     }
 
-    /// Returns whether a blob waits for its first look.
+    /// Returns whether a blob waits for its first check.
     pub fn has_new(&self) -> bool {
         !self.lists.lock().new.is_empty()
     }

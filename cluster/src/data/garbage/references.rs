@@ -1,6 +1,6 @@
-//! Finds out which blobs are referenced by the record of a version, part or file. The group of the owner knows,
-//! and a node that has a blob may have no replica of it.
-//! Owns: the question to another node (`BLOB_REFERENCES`), and its encoding.
+//! Finds out which blobs are referenced by the record of a version, part or file. Only the owner's group knows that. A
+//! node that has a blob may have no replica of the group, and then asks another node (`BLOB_REFERENCES`).
+//!
 //! Invariant: a blob is reported as unreferenced only if the *current* state of its owner's group has no reference to
 //! it.
 
@@ -25,7 +25,7 @@ use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
-/// Cheap to clone.
+/// Looks up which blobs are referenced. Cheap to clone.
 #[derive(Clone)]
 pub struct BlobReferences {
     node: NodeId,
@@ -89,7 +89,7 @@ impl BlobReferences {
         Err(failure)
     }
 
-    /// Answers the questions of other nodes.
+    /// Returns the handler for `BLOB_REFERENCES`.
     pub fn handler(&self) -> impl Handler {
         let states = self.states.clone();
         move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {

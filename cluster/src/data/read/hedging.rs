@@ -1,6 +1,6 @@
 //! Hedged reads: asks one source after the other until enough have returned their data, and asks the next one early if
-//! the previous ones are slow.
-//! Does not own: which sources there are, their order, and whether another one is likely to be faster.
+//! the previous ones are slow. The caller chooses the sources and their order, and decides whether another one is
+//! likely to be faster.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub struct Fault {
 }
 
 pub struct Answers<T> {
-    /// Fewer than were needed if all sources have been asked.
+    /// The successful answers. There are fewer than needed only if all sources have been asked.
     pub found: Vec<(NodeId, T)>,
     /// The sources that had failed by then.
     pub faults: Vec<Fault>,

@@ -1,8 +1,9 @@
-//! Readers: which blobs are being read through this node, so that the sweep frees all others at once after a delete.
-//! Owns: the pins of downloads, the leases of backups, and the question to other nodes (`BLOB_READERS`).
-//! Does not own: what follows from a node that does not answer (`sweep`).
-//! Invariants: a blob is reported from before its first byte is read until the stream is dropped. Once a deleted blob was
-//! reported as unread, no download of it begins here.
+//! Tracks which blobs are being read through this node, so that the sweep can free all others at once after a delete.
+//! Downloads hold pins, backups hold leases, and other nodes ask for both with `BLOB_READERS`. The sweep decides what
+//! follows from a node that does not answer.
+//!
+//! Invariants: a blob is reported from before its first byte is read until the stream is dropped. Once a deleted blob
+//! was reported as unread, no download of it begins here.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -24,18 +25,19 @@ use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 const CALL_LIMIT: Duration = Duration::from_secs(5);
 
-/// A backup counts as running for so long after its last request for an owner.
+/// A backup counts as running for this long after its last request for an owner.
 const BACKUP_LEASE: Duration = Duration::from_secs(60);
 
-/// Blobs have the time of the node that received them, whose clock may be ahead.
+/// The allowance for clock skew. A blob's id has the time of the node that received it, whose clock may be ahead.
 const CLOCKS_APART_MS: u64 = 10_000;
 
-/// The disks have freed a deleted blob within this time after the question. Later readers find it gone by themselves.
+/// How long new downloads of a released blob are refused. The disks have freed it by then, so later readers find it
+/// gone by themselves.
 const RELEASED_FOR: Duration = Duration::from_secs(10);
-/// Each takes about 100 bytes.
+/// The most released blobs that are remembered. Each takes about 100 bytes.
 const RELEASED_MAX: usize = 64 * 1024;
 
-/// Cheap to clone; all clones share their state.
+/// The downloads and backups of this node. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Readers(Arc<State>);
 
@@ -91,7 +93,7 @@ pub struct ReadPin {
 #[record("question for readers of blobs")]
 struct Question {
     blobs: Vec<BlobId>,
-    /// They will never be referenced again.
+    /// The blobs are deleted, and will never be referenced again.
     are_deleted: bool,
 }
 
@@ -102,15 +104,15 @@ struct Answer {
     backed_up: Vec<BlobId>,
 }
 
-/// What all nodes together say about some blobs.
+/// The combined answers of all nodes about which blobs are in use.
 #[derive(Debug, Default)]
 pub struct InUse {
     pub read: BTreeSet<BlobId>,
-    /// A backup may still want to copy these.
+    /// Blobs that a running backup may still copy.
     pub backed_up: BTreeSet<BlobId>,
     /// Nodes that are down, or gave no answer.
     pub silent: BTreeSet<NodeId>,
-    /// A node runs a release that does not know its readers.
+    /// A node runs a release that does not track its readers.
     pub has_old_node: bool,
 }
 
@@ -130,7 +132,8 @@ impl Readers {
         ReadPin { readers: self.clone(), blobs, is_late }
     }
 
-    /// A backup reads the records of this owner and its user's further keys now, and will copy the blobs that they refer to.
+    /// Starts a lease for a backup that now reads the records of this owner and of its user's other keys, and will copy
+    /// the blobs that they refer to.
     pub fn backup_begins(&self, owner: OwnerKey) {
         let (now, mut backups) = (self.0.clock.now(), self.0.backups.lock());
         backups.retain(|_, lease| now < lease.until);
@@ -143,18 +146,20 @@ impl Readers {
         for (_, lease) in self.0.backups.lock().range_mut(covering(owner)).filter(|(_, lease)| now < lease.until) {
             (lease.until, is_renewed) = (now + BACKUP_LEASE, true);
         }
-        // A load balancer may have sent its earlier requests to another node.
+        // There may be no lease here, because a load balancer may have sent the backup's earlier requests to another
+        // node.
         if !is_renewed {
             self.backup_begins(spread::user_key_at(owner).unwrap_or(owner));
         }
     }
 
-    /// Asks this node and `nodes`. `blobs` are whole ones, not shards.
+    /// Asks this node and `nodes` which of the blobs are in use. `blobs` are whole blobs, not shards.
     pub async fn in_use(&self, nodes: &[NodeId], blobs: &[BlobId]) -> InUse {
         self.ask(nodes, Question { blobs: blobs.to_vec(), are_deleted: false }).await
     }
 
-    /// Like `in_use`, for blobs that are about to be freed. A node that does not read one begins no download of it.
+    /// Like `in_use`, for blobs that are about to be freed. A node that is not reading such a blob refuses new
+    /// downloads of it.
     pub async fn release(&self, nodes: &[NodeId], deleted: Vec<BlobId>) -> InUse {
         self.ask(nodes, Question { blobs: deleted, are_deleted: true }).await
     }
@@ -207,7 +212,7 @@ impl Readers {
     }
 }
 
-/// Returns the keys whose leases cover `owner`: that of its user is among them.
+/// Returns the range of keys whose leases cover `owner`. The key of its user is among them.
 fn covering(owner: OwnerKey) -> RangeInclusive<OwnerKey> {
     OwnerKey(owner.0.saturating_sub(spread::KEYS_MAX))..=owner
 }
@@ -218,7 +223,7 @@ impl ReadPin {
         self.is_late
     }
 
-    /// Returns the stream, which then has this pin.
+    /// Attaches the pin to a stream, so that it lasts until the stream is dropped.
     pub fn during(self, stream: ContentStream) -> ContentStream {
         if self.blobs.is_empty() {
             return stream;

@@ -1,7 +1,7 @@
-//! Reads data from the best replica that has it.
-//! Owns: the order in which replicas are asked, when to stop waiting for a slow one, and what it means if none has the
-//! data.
-//! Does not own: verification. The local store verifies what it reads, and `remote_chunks` what other nodes send.
+//! Reads data from the best replica that has it. This module orders the replicas, hedges slow reads, and decides which
+//! error to return if none has the data. The local store verifies what it reads, and `remote_chunks` what other nodes
+//! send.
+//!
 //! Invariant: a replica without the data never proves that it was deleted, while other replicas were not asked.
 
 mod loads;
@@ -33,17 +33,17 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
 use crate::id::{BlobId, ChunkId, NodeId};
 
-/// A read that takes longer than this, and than so many round trips, is slow.
+/// A read is hedged once it has taken longer than this time and than this many round trips.
 const PATIENCE_MIN: Duration = Duration::from_millis(50);
 const PATIENCE_ROUND_TRIPS: u32 = 4;
 
-/// Maximum number of sources that are asked early at the same time. If everything is slow, more requests make it worse.
+/// The most hedged requests at the same time. If everything is slow, more requests make it worse.
 const HEDGES_MAX: usize = 32;
 
 /// A first chunk below this size is a whole body, unless the operator has chosen smaller chunks.
 const SINGLE_READ_BYTES_MAX: u32 = 256 * 1024;
 
-/// Cheap to clone.
+/// Reads chunks and inline payloads from their replicas. Cheap to clone.
 #[derive(Clone)]
 pub struct ReplicaReads {
     inner: Arc<Sources>,
@@ -126,13 +126,13 @@ impl ReplicaReads {
         }
     }
 
-    /// Returns `None` if the volume is not known, which the read then reports.
+    /// Returns the replicas of a blob, or `None` if its volume is not known, which the read then reports.
     pub fn set_of(&self, blob: BlobId) -> Option<Arc<ReplicaSet>> {
         self.inner.replicas.borrow().set_of_blob(blob).ok()
     }
 
-    /// Returns where a chunk is best read, if its parity may be needed: a disk with a data shard is down or busy, or was at
-    /// the last read.
+    /// Returns the best sources for a chunk if its parity may be needed, because a disk with a data shard is down or
+    /// busy, or was at the last read.
     pub fn row_sources(&self, chunk: ChunkId) -> Option<RowSources> {
         let set = self.inner.replicas.borrow().set_of_blob(chunk.blob()).ok()?;
         self.inner.row_sources(set, chunk)
@@ -150,17 +150,19 @@ impl ReplicaReads {
         if set.is_only(inner.node) {
             return inline_here(inner.metadata.clone(), blob).await;
         }
-        // To rank the replicas takes longer than a read from memory.
+        // Try the cache first, because ranking the replicas takes longer than a read from memory.
         if let Some(payload) = set.contains(inner.node).then(|| inner.metadata.cached_inline_payload(blob)).flatten() {
             return Ok(payload);
         }
         let seeks = inner.chunks.rotates() || inner.is_on_hard_disks(&set);
         let mut attempts = inner.attempts(&set, |node| {
             let read = inner.inline_at(node, blob);
-            // Without its times, a disk would count as idle, and get a hedge for every read that queues at another one.
+            // Time the reads. Otherwise a disk would count as idle, and get a hedge for every read that queues at
+            // another disk.
             if seeks { inner.loads.timed(node, read) } else { read }
         });
-        // A payload never changes, so any replica that has it will do. Asking a neighbour pays only if it saves a seek.
+        // A payload never changes, so any replica that has it will do. Asking another disk of this process pays only if
+        // it saves a seek.
         if seeks {
             inner.share_here(&mut attempts, blob, true);
         }
@@ -172,7 +174,7 @@ impl ReplicaReads {
 }
 
 impl Sources {
-    /// Asks this node first, then the others by how soon they are likely to answer.
+    /// Returns one attempt for each replica: this node first, then the others by how soon they are likely to answer.
     fn attempts<T>(&self, set: &ReplicaSet, work: impl Fn(NodeId) -> BoxFuture<'static, Result<T>>) -> Vec<Attempt<T>> {
         let here = set.contains(self.node).then_some(self.node);
         let others = set.members().map(|member| member.node).filter(|node| *node != self.node);
@@ -185,8 +187,8 @@ impl Sources {
         attempts
     }
 
-    /// Reorders the first attempts, as far as they go to disks of this process. `by_load`: a shorter queue counts more
-    /// than the disk that may have the blob in its cache.
+    /// Spreads reads over the disks of this process by reordering the leading attempts that go to them. With `by_load`,
+    /// a shorter queue wins over the disk that may have the blob in its cache.
     fn share_here<T>(&self, attempts: &mut [Attempt<T>], blob: BlobId, by_load: bool) {
         let is_here = |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_neighbour(attempt.node);
         let here = attempts.iter().take_while(is_here).count();
@@ -196,8 +198,8 @@ impl Sources {
         }
     }
 
-    /// SSDs are on record, but hard disks not always. So the other disks count as hard disks if this one is a hard disk,
-    /// too, or an SSD whose like would be on record.
+    /// Returns whether the replicas are probably on hard disks. SSDs are on record, but hard disks not always. So disks
+    /// that are not recorded as SSDs count as hard disks if this node is a hard disk too, or is a recorded SSD.
     fn is_on_hard_disks(&self, set: &ReplicaSet) -> bool {
         let map = self.replicas.borrow();
         (self.chunks.rotates() || map.is_ssd(self.node)) && !set.voters.iter().any(|node| map.is_ssd(*node))
@@ -221,7 +223,8 @@ impl Sources {
         }
     }
 
-    /// `helps`: whether it is worth asking that node, too, after such a time.
+    /// Runs hedged reads until `needed` attempts have succeeded. `helps` decides whether it is worth also asking a node
+    /// after the given wait.
     async fn hedged<T>(
         &self,
         attempts: Vec<Attempt<T>>,
@@ -240,7 +243,8 @@ impl Sources {
         first_good(attempts, needed, patience, may_hurry).await
     }
 
-    /// `faults`: of a read that others could answer. `chunk`: as this node stores it.
+    /// Queues a repair if this node's copy was missing or damaged. `faults` are from a read that other nodes could
+    /// answer, and `chunk` is the ID under which this node stores it.
     fn repair_if_bad_here(&self, faults: &[Fault], chunk: ChunkId) {
         let is_bad = |fault: &Fault| matches!(fault.error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
         if faults.iter().any(|fault| fault.node == self.node && is_bad(fault)) {
@@ -297,7 +301,8 @@ fn failure(set: &ReplicaSet, faults: Vec<Fault>, what: impl Fn() -> String) -> E
     }
 }
 
-/// Pure. Says `NotFound` only if so many voters do not have the data that it must have been deleted.
+/// Chooses the kind of error for a read that no replica answered. Returns `NotFound` only if so many voters lack the
+/// data that it must have been deleted.
 fn verdict(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
     let has_not = |voter: &&NodeId| faults.contains(&(**voter, ErrorKind::NotFound));
     if set.voters.iter().filter(has_not).count() >= set.absent_on() {

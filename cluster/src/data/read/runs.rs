@@ -1,7 +1,7 @@
 //! Runs: keeps hard disks reading ahead of a download, several chunks at a time. Pieces alone would cost a seek each
-//! whenever a disk serves two downloads.
-//! Owns: the size of a run, and how far ahead a download is.
-//! Does not own: which disks read a run (`replica_reads`).
+//! whenever a disk serves two downloads. This module decides the size of a run and how far ahead to read, and
+//! `replica_reads` which disks read it.
+//!
 //! Invariant: runs lie in the page caches of their disks, and take no memory of this process.
 
 use std::collections::VecDeque;
@@ -18,13 +18,15 @@ use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::replica_map::ReplicaSet;
 use crate::id::BlobId;
 
-/// Of each disk, which then spends a seventh of its time on seeks, and lets a small request wait for 55 ms.
+/// The size of a run on each disk. The disk then spends a seventh of its time on seeks, and a small request waits for
+/// 55 ms.
 const RUN_BYTES: u32 = 8 << 20;
 
 /// The disks read one run while the download sends the other.
 const RUNS_AHEAD: usize = 2;
 
-/// A download that needs longer for its runs leaves them to faster ones. The page cache might lose its bytes meanwhile.
+/// A download that needs longer than this for a run stops prefetching, and leaves the runs to faster downloads. The
+/// page cache might evict its bytes meanwhile.
 const RUN_TIME_MAX: Duration = Duration::from_secs(8);
 
 pub(super) struct Runs {
@@ -42,13 +44,14 @@ pub(super) struct Runs {
 struct Run {
     chunks: Range<u32>,
     begun: Instant,
-    /// `None` once the disks are known to have ended.
+    /// Signals the end of the prefetch. `None` once it is known to have ended.
     prefetch: Option<oneshot::Receiver<()>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Runs {
-    /// `chunks`: those that are read completely. Returns `None` if runs would gain nothing.
+    /// Prepares runs for `chunks`, which are the chunks that are read completely. Returns `None` if runs would gain
+    /// nothing.
     pub fn new(
         replicas: &ReplicaReads,
         budget: &ReadBudget,
@@ -68,7 +71,8 @@ impl Runs {
         })
     }
 
-    /// Notes that this chunk is read next. Returns `false` if its run has not ended, and the caller may not wait.
+    /// Advances to the chunk that is read next, and starts further runs. Returns `false` if its run is still being
+    /// prefetched and the caller may not wait.
     pub async fn reach(&mut self, chunk: u32, may_wait: bool) -> bool {
         if self.started.front().is_some_and(|run| run.begun.elapsed() > RUN_TIME_MAX) {
             self.started.clear();
@@ -89,7 +93,7 @@ impl Runs {
         true
     }
 
-    /// Returns `false` at the end, and if other downloads have all runs.
+    /// Starts the next run. Returns `false` at the end, and if other downloads hold all permits for runs.
     fn start_next(&mut self) -> bool {
         if self.rest.is_empty() {
             return false;

@@ -1,6 +1,5 @@
-//! Restores shards of a chunk from those of other nodes.
-//! Owns: which of them are asked, and what it means if there are too few.
-//! Does not own: the arithmetic (`code`), and the order of the nodes.
+//! Restores shards of a chunk from those of other nodes, and decides which error to return if there are too few.
+//! `erasure` does the arithmetic, and the caller orders the nodes.
 
 use std::time::Duration;
 
@@ -19,8 +18,9 @@ use crate::id::NodeId;
 /// The number of a shard, and some of its bytes.
 pub type Shard = (u8, Bytes);
 
-/// Returns the part of the shard `wanted` that `read` returns of the others: it gets a node and the number of its shard.
-/// `nodes` are asked in this order; one may be named for each of its shards. Fails with `NotFound` if nobody has anything.
+/// Reconstructs a range of the shard `wanted` from other shards. `read` gets a node and a shard number, and returns
+/// that range of the shard. `nodes` are asked in this order; a node may be listed once for each of its shards. Fails
+/// with `NotFound` if no node has anything.
 pub async fn restore(
     set: &ReplicaSet,
     wanted: u8,
@@ -33,7 +33,7 @@ pub async fn restore(
     computed(enough(set, answers)?, set.data_shards, wanted).await
 }
 
-/// Returns the same part of all data shards, from any shards that are as many.
+/// Returns the same range of all data shards, from any `data_shards` shards in `answers`.
 pub async fn row(set: &ReplicaSet, answers: Answers<Shard>) -> Result<Vec<Bytes>> {
     let found = enough(set, answers)?;
     let mut row = Vec::with_capacity(found.len());
@@ -66,8 +66,8 @@ fn enough(set: &ReplicaSet, Answers { found, faults }: Answers<Shard>) -> Result
 }
 
 async fn computed(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Result<Bytes> {
-    // A sum takes no longer than a copy. The second parity takes a millisecond, for which small requests must not wait,
-    // and so does new memory for a shard that fits no kept buffer.
+    // A plain sum takes no longer than a copy, so it runs here. The second parity takes a millisecond, for which small
+    // requests must not wait, and so does new memory for a shard that fits no pooled buffer.
     let is_sum = found.iter().all(|(shard, _)| *shard <= data_shards) && wanted <= data_shards;
     let is_quick = is_sum && found.iter().all(|(_, bytes)| bytes.len() <= BUFFER_BYTES);
     let restore = move || Ok(erasure::restore(&found, data_shards, wanted));
@@ -84,7 +84,8 @@ fn places(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
     places.into_iter().map(|(_, node, shard)| (node, shard)).collect()
 }
 
-/// A node that did not answer may have the shard.
+/// Combines the errors of two shard reads. The result is `Unavailable` if a node did not answer, because it may have
+/// the shard.
 fn worse(before: Option<ErrorKind>, kind: ErrorKind) -> ErrorKind {
     match (before, kind) {
         (None | Some(ErrorKind::NotFound), ErrorKind::NotFound) => ErrorKind::NotFound,

@@ -1,7 +1,5 @@
-//! Asks a new replica whether it has all bytes of its group. The group's leader does this.
-//! Owns: the request (`BLOB_MISSING`), its encoding, and which log entry the answer must include.
-//! Does not own: fetching the bytes, which the asked node does by itself (`passes`); the consequences of the answer
-//! (`placement::mover`).
+//! Lets a group's leader ask a new replica whether it has all bytes of the group (`BLOB_MISSING`), up to a fixed log
+//! entry. The replica fetches the bytes by itself (`passes`), and `placement::mover` acts on the answer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,17 +18,16 @@ use crate::id::{GroupId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
-// Reports how much a node has, and lacks, of each of its groups, so that operators can follow a move.
-// Owns: the encoding of `Method::GROUP_STATUS`, and the call.
-// Does not own: whether a replica may vote, which is a different question (`backfills`).
+// Fill reports (`Method::GROUP_STATUS`) say how much a node has, and lacks, of each of its groups, so that operators
+// can follow a move. They do not decide whether a replica may vote, which `Backfills` asks separately.
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-/// A node that was not asked for this long is asked for everything up to then, because it may have left the group and
-/// come back.
+/// If a node was not asked for this long, the next request is for everything up to then, because the node may have left
+/// the group and come back.
 const QUESTION_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The asking side. Cheap to clone.
+/// The client that asks for the progress of backfills. Cheap to clone.
 #[derive(Clone)]
 pub struct Backfills {
     peers: Peers,
@@ -56,8 +53,8 @@ impl Backfills {
         Self { peers, asked: Arc::default() }
     }
 
-    /// Returns whether `node` has all bytes that the group's records name. `last_index`: last entry of the log here.
-    /// Call this repeatedly.
+    /// Returns whether `node` has all bytes that the group's records reference. `last_index` is the last entry of the
+    /// local log. Call this repeatedly.
     pub fn is_complete(&self, node: NodeId, group: GroupId, last_index: u64) -> BoxFuture<'static, Result<bool>> {
         if group == GroupId::SYSTEM {
             // The system group has no blobs.
@@ -74,7 +71,8 @@ impl Backfills {
         Box::pin(async move { Ok(BackfillProgress::from_bytes(&answer.await?)?) })
     }
 
-    /// Returns the same entry in repeated calls, so that the answer can become `true` under load.
+    /// Returns the log entry to ask for. It stays the same in repeated calls, so that the answer can become `true`
+    /// under load.
     fn wanted(&self, node: NodeId, group: GroupId, last_index: u64, now: Instant) -> u64 {
         let mut asked = self.asked.lock();
         asked.retain(|_, question| now.duration_since(question.asked) < QUESTION_AGE_MAX);
@@ -84,7 +82,7 @@ impl Backfills {
     }
 }
 
-/// Answers the requests of other nodes.
+/// Returns the handler for `BLOB_MISSING`.
 pub(crate) fn handler(passes: Passes, states: Arc<dyn GroupStates>) -> impl Handler {
     move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
         let (passes, states) = (passes.clone(), states.clone());
@@ -116,9 +114,9 @@ pub struct FillReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct GroupFill {
     pub group: GroupId,
-    /// Size of all blobs that the records name.
+    /// Size of all blobs that the records reference.
     pub referenced_bytes: u64,
-    /// Size of those that are not here yet.
+    /// Size of the referenced data that is not on the node yet.
     pub missing_bytes: u64,
 }
 

@@ -1,5 +1,6 @@
-//! Holdings: how much of some blobs the disks really have, whatever the records of volumes say.
-//! Owns: the question to another node (`BLOB_STORED`), and dropping shards that can restore nothing (`DROP_REMNANTS`).
+//! Holdings: how much of some blobs the disks really have, whatever the records of volumes say (`BLOB_STORED`). This
+//! module also drops shards from which nothing can be restored (`DROP_REMNANTS`).
+//!
 //! Invariant: a shard is dropped only if every disk of its volume that was not declared lost has answered, and fewer of
 //! them have anything of the blob than a chunk needs.
 
@@ -19,10 +20,10 @@ use crate::peer::{Caller, Handlers, Method, Payload, Peers};
 
 const CALL_LIMIT: Duration = Duration::from_secs(20);
 
-/// Blobs in one question, and in one step of dropping.
+/// The most blobs in one request, and in one step of dropping.
 const PAGE_BLOBS: usize = 4096;
 
-/// Cheap to clone.
+/// Asks disks which blobs they store. Cheap to clone.
 #[derive(Clone)]
 pub struct Holdings {
     pub(crate) node: NodeId,
@@ -35,7 +36,8 @@ pub struct Holdings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Held {
     Whole,
-    /// Enough disks have some of it, but too few all. Only reading it can tell.
+    /// Enough disks have part of the blob, but too few have their complete copy or shard. Only a read can show whether
+    /// it is recoverable.
     Scattered,
     TooLittle,
 }
@@ -66,7 +68,7 @@ struct Dropped {
     next: Option<BlobId>,
 }
 
-/// The bytes of each copy or shard of a blob, at the disk that has most.
+/// The stored bytes of each copy or shard of a blob, on the disk that has the most of it.
 type Parts = BTreeMap<Option<u8>, u64>;
 
 impl Holdings {
@@ -93,7 +95,7 @@ impl Holdings {
         Ok(bytes)
     }
 
-    /// Fails if a disk that is up does not answer.
+    /// Returns for each blob whether the disks that are up have enough of it. Fails if one of them does not answer.
     pub async fn held(&self, layouts: &[BlobLayout]) -> Result<Vec<Held>> {
         let map = self.replicas.borrow().clone();
         let sets = layouts.iter().map(|layout| Ok((layout.blob, ReplicaSet::clone(&*map.set_of_blob(layout.blob)?))));
@@ -130,8 +132,8 @@ impl Holdings {
         Ok(parts)
     }
 
-    /// Lets a node drop some of its shards that can restore nothing without the `lost` disks. A new disk would try to
-    /// restore them for ever, and never take its place. Returns where the next step begins.
+    /// Makes a node drop one page of its shards from which nothing can be restored without the `lost` disks. Otherwise
+    /// a new disk would try to restore them for ever, and never join the placement. Returns where the next step begins.
     pub async fn drop_remnants(&self, node: NodeId, lost: &[NodeId], after: Option<BlobId>) -> Result<Option<BlobId>> {
         if node != self.node {
             let request = DropRequest { lost: lost.to_vec(), after }.to_bytes();
@@ -139,7 +141,7 @@ impl Holdings {
             return Ok(Dropped::from_bytes(&answer)?.next);
         }
         let (page, map) = (self.chunks.blobs(after, PAGE_BLOBS).await?, self.replicas.borrow().clone());
-        // With no more disks left than that, a volume takes no uploads, so no blob is still being written.
+        // A volume with no more disks left than data shards accepts no uploads, so no blob is still being written.
         let is_short = |set: &ReplicaSet| {
             let left = set.voters.iter().filter(|voter| !lost.contains(voter)).count();
             set.data_shards > 0 && left <= usize::from(set.data_shards)

@@ -1,10 +1,9 @@
-//! Compares the records of each group with the chunks on this replica, and fetches the missing ones.
-//! Owns: the regular walk over the records, also after a snapshot, after a start, and for the back-fill of a new
-//! replica.
-//! Does not own: how a chunk is fetched (`repair`); blobs that were referenced a moment ago, which the repair queue
-//! handles.
-//! Invariant: a back-fill is complete only when a walk over one state, which began after the wanted entry, found
-//! nothing missing.
+//! Compares the records of each group with the chunks on this replica, and fetches the missing ones. A pass runs
+//! regularly, after a snapshot, after a start, and for the backfill of a new replica. `repair` fetches each chunk, and
+//! the repair queue handles blobs that were referenced a moment ago.
+//!
+//! Invariant: a backfill is complete only when a walk over one state, which began after the wanted entry, found nothing
+//! missing.
 
 mod schedule;
 mod walk;
@@ -36,16 +35,16 @@ pub use schedule::{BackfillProgress, PassSchedule};
 
 pub use walk::Walk;
 
-/// Groups that are processed at once.
+/// The most groups that are processed at once.
 const PASSES_MAX: usize = 2;
-/// Missing blobs that one walk remembers, with about 60 bytes each. The next walk finds the rest.
+/// The most missing blobs that one walk remembers, with about 60 bytes each. The next walk finds the rest.
 const MISSING_MAX: usize = 64 * 1024;
 /// Pause between two pages of a walk, so that it takes only part of one core.
 const PAGE_PAUSE: Duration = Duration::from_millis(5);
 /// Interval for checking whether the map of replicas has changed.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Cheap to clone.
+/// Runs the repair passes over the records of groups. Cheap to clone.
 #[derive(Clone)]
 pub struct Passes {
     parts: Arc<PassesParts>,
@@ -114,7 +113,7 @@ impl Passes {
         }
     }
 
-    /// Returns `false` if no group is due.
+    /// Runs a pass for the next group that is due. Returns `false` if none is.
     pub(crate) async fn pass_of_next_group(&self, stop: &CancellationToken) -> bool {
         let parts = &self.parts;
         let groups = self.shared_groups();
@@ -141,8 +140,8 @@ impl Passes {
         true
     }
 
-    /// Returns the groups here that have bytes with them, which other nodes have, too. If only this node has a group,
-    /// nothing can be fetched.
+    /// Returns the local groups that store blobs outside volumes and have replicas on other nodes. If only this node
+    /// has a group, nothing can be fetched.
     fn shared_groups(&self) -> Vec<GroupId> {
         let map = self.parts.replicas.borrow();
         let is_shared = |group: &GroupId| {

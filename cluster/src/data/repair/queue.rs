@@ -1,6 +1,6 @@
-//! The repairs that this replica should make, and when.
-//! Owns: the limit of the queue, one entry for each blob or chunk, and the pause after each failed attempt.
-//! Does not own: durability. The pass over the records finds again what is dropped, or lost at a restart.
+//! The queue of repairs that this replica should make. It is bounded, has one entry for each blob or chunk, and backs
+//! off after each failed attempt. It is not durable: the pass over the records finds again what is dropped, or lost at
+//! a restart.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -19,7 +19,7 @@ const JOBS_MAX: usize = 256 * 1024;
 /// Time from the log entry that references a blob to the check whether all of it is here. Slow replicas get this long
 /// to receive it from the writer.
 const REFERENCED_DELAY: Duration = Duration::from_secs(2);
-/// A blob that was not checked this long after that does not count as just referenced.
+/// If a blob is still unchecked this long after `REFERENCED_DELAY`, it no longer counts as just referenced.
 const REFERENCED_AGE_MAX: Duration = Duration::from_secs(5);
 /// Pause after the first failed attempt. It doubles with each further one.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub struct Job {
     tries: u32,
 }
 
-/// Cheap to clone.
+/// The queue of repairs. Cheap to clone.
 #[derive(Clone)]
 pub struct RepairQueue {
     clock: Arc<dyn Clock>,
@@ -56,9 +56,9 @@ struct Jobs {
     /// Everything in `due`, and all jobs that were taken and not returned, with the time until which a blob counts as
     /// just referenced.
     known: HashMap<(BlobId, Option<u32>), Instant>,
-    /// The jobs whose blob had no reference at the last attempt. Most of these were deleted.
+    /// The jobs whose blob had no reference at the last attempt. Most of these blobs were deleted.
     unreferenced: HashSet<(BlobId, Option<u32>)>,
-    /// Jobs that were given up or did not fit, although their blob may have a reference.
+    /// The number of jobs that were given up or did not fit, although their blob may have a reference.
     dropped: u64,
     numbered: u64,
     overflowed: bool,
@@ -108,7 +108,7 @@ impl RepairQueue {
         self.added.notify_one();
     }
 
-    /// Returns when the queue is not empty, whether a job is due or not.
+    /// Waits until the queue is not empty, whether a job is due or not.
     pub async fn filled(&self) {
         while self.jobs.lock().due.is_empty() {
             self.added.notified().await;
@@ -154,12 +154,12 @@ impl RepairQueue {
         self.jobs.lock().forget(job);
     }
 
-    /// Queues the job again with a pause. Returns `false` if there were enough attempts.
+    /// Queues the job again after a backoff. Returns `false` if it has used up its attempts.
     pub fn again(&self, job: Job) -> bool {
         self.retry(job, false)
     }
 
-    /// Like `again`, for a blob that nothing refers to. Its commit may be on its way.
+    /// Like `again`, for a blob that nothing refers to. Its commit may still be in flight.
     pub fn again_unreferenced(&self, job: Job) {
         self.retry(job, true);
     }
@@ -182,13 +182,13 @@ impl RepairQueue {
         true
     }
 
-    /// Returns whether a job is for a blob that a record refers to, or may do so.
+    /// Returns whether any job is for a blob that a record refers to, or may refer to.
     pub fn has_needed_jobs(&self) -> bool {
         let jobs = self.jobs.lock();
         jobs.known.len() > jobs.unreferenced.len()
     }
 
-    /// Returns how many such jobs were dropped since the start.
+    /// Returns how many jobs for possibly referenced blobs were dropped since the start.
     pub fn dropped(&self) -> u64 {
         self.jobs.lock().dropped
     }

@@ -1,6 +1,5 @@
-//! The bandwidth limit for everything that other nodes send to complete the copies on this one: chunks of objects, and
-//! snapshots of groups.
-//! Owns: which rate holds. Does not own: when hosts are idle, and which share of the rate their clients allow (`hosts`).
+//! The bandwidth limit for everything that other nodes send to complete the copies on this node: chunks of objects, and
+//! snapshots of groups. `hosts` knows when hosts are idle, and which share of the rate their clients allow.
 
 use onggi_storage_engine::chunk_store::RateLimit;
 use parking_lot::{Mutex, MutexGuard};
@@ -30,7 +29,7 @@ impl RepairRate {
         Self::new(&options, Hosts::default())
     }
 
-    /// Returns the limit that holds at this moment if clients are served.
+    /// Returns the current limit for times when clients are served.
     pub fn bytes_per_second(&self) -> u64 {
         let percent = if self.is_adaptive { self.hosts.repair_percent() } else { 100 };
         self.bytes_per_second.saturating_mul(percent.into()).div_ceil(100)
@@ -42,13 +41,14 @@ impl RepairRate {
         self.bytes_per_second().max(measured)
     }
 
-    /// Waits until the data so far is within the limit.
+    /// Charges `bytes`, and waits until the data so far is within the limit.
     pub async fn keep_pace(&self, bytes: u64) {
         let free_at = self.limit().charge(bytes, Instant::now());
         sleep_until(free_at).await;
     }
 
-    /// The same for data that must not wait beyond `latest`. Other data does not wait for it, either.
+    /// Like `keep_pace`, for data that must not wait beyond `latest`. Other data does not make up for the time that was
+    /// skipped.
     pub async fn keep_pace_until(&self, bytes: u64, latest: Instant) {
         let free_at = self.limit().charge_until(bytes, Instant::now(), latest);
         sleep_until(free_at).await;

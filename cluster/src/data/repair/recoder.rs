@@ -1,5 +1,6 @@
-//! Computes this node's shards for volumes that change their erasure code (docs/internals/safety.md).
-//! Does not own: which volumes are recoded, and when they switch (`placement`).
+//! Computes this node's shards for volumes that change their erasure code (docs/internals/safety.md). `placement`
+//! decides which volumes are recoded, and when they switch.
+//!
 //! Invariant: a node reports a volume as finished only after it has synced its shard of everything that any old replica
 //! listed after the seal, except blobs that no record can refer to and nobody reads.
 
@@ -27,12 +28,12 @@ use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::volume::recoding::NextCode;
 
 const TICK: Duration = Duration::from_millis(500);
-/// A rebuild that has fetched nothing for so long is not waited for.
+/// Recoding does not wait for a rebuild that has fetched nothing for this long.
 const REBUILD_STALL: Duration = Duration::from_secs(10);
 /// The pause after a round that failed doubles up to this, because each round reads the index of every old replica.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// Puts on record that this node has its shards of a volume, for the target of this step.
+/// A callback that records that this node has its new shards of a volume, for the target of the given step.
 pub type FinishRecoding = Arc<dyn Fn(VolumeId, u64) -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
 #[derive(Clone)]
@@ -51,7 +52,7 @@ pub struct Recoder {
 struct Job {
     old: Arc<ReplicaSet>,
     next: NextCode,
-    /// The place of this node's shard in the new code.
+    /// The index of this node's shard in the new code.
     place: u16,
 }
 
@@ -129,13 +130,13 @@ impl Recoder {
         jobs.filter(|(_, job)| job.old.voters.iter().all(is_up)).collect()
     }
 
-    /// A rebuild has the rate of repairs for itself, unless it is stuck.
+    /// Returns whether this node is rebuilding a volume and making progress. Such a rebuild gets the whole repair rate.
     fn is_rebuilding(&self) -> bool {
         self.repairer.has_brought_within(REBUILD_STALL)
             && self.replicas.borrow().volumes().any(|(_, set)| set.learners().any(|learner| learner.node == self.node))
     }
 
-    /// Returns the volumes that are not finished.
+    /// Runs all jobs once, and returns the volumes that are not finished.
     async fn round(&self, jobs: &Jobs, stop: &CancellationToken) -> BTreeSet<VolumeId> {
         let mut sources: BTreeMap<NodeId, Vec<VolumeId>> = BTreeMap::new();
         for (volume, job) in jobs {
@@ -172,7 +173,7 @@ impl Recoder {
             };
             let errors: Vec<_> = stream::iter(missing).map(recode).buffer_unordered(FETCHES_MAX).collect().await;
             let errors: Vec<(Missing, Error)> = errors.into_iter().flatten().collect();
-            // An upload that broke off may have left too few shards.
+            // An aborted upload may have left too few shards.
             let is_final = |error: &Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
             let unreadable = errors.iter().filter(|(_, error)| is_final(error)).map(|(missing, _)| missing.blob);
             let unreferenced = self.references.all_unreferenced(unreadable.collect()).await?;
@@ -212,7 +213,7 @@ impl Recoder {
         let closed = missing.iter().filter(|missing| !missing.is_open).map(|missing| missing.blob);
         let mut unreferenced = self.references.all_unreferenced(closed.collect()).await?;
         if !unreferenced.is_empty() {
-            // A download of a deleted object goes on with the new shards.
+            // Keep blobs that are being read, because a download of a deleted object continues with the new shards.
             let used = self.readers.in_use(map.nodes(), &Vec::from_iter(unreferenced.iter().copied())).await;
             unreferenced.retain(|blob| !used.read.contains(blob) && !used.backed_up.contains(blob));
         }

@@ -1,5 +1,4 @@
-//! The lists of blobs that nodes give each other, to compare or recode volumes.
-//! Owns: the calls `VOLUME_BLOBS` and `SEALED_BLOBS`, their encoding, and the size of a page.
+//! The paged lists of blobs that nodes exchange to compare or recode volumes (`VOLUME_BLOBS` and `SEALED_BLOBS`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,10 +17,10 @@ use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Handlers, Method, Payload, Peers};
 
 const CALL_LIMIT: Duration = Duration::from_secs(20);
-/// Blobs on one page of a list, and how many the asked node looks at for it.
+/// The most blobs on one page of a list, and the most index entries that the asked node scans for it.
 const PAGE_BLOBS: usize = 256;
 const PAGE_LOOKS: usize = 16 * 1024;
-/// Chunks on one page. A page ends after the blob with which it has more.
+/// The most chunks on one page. A page ends after the blob with which it exceeds this.
 const PAGE_CHUNKS: usize = 64 * 1024;
 
 #[derive(Clone)]
@@ -36,7 +35,7 @@ pub struct VolumeLists {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Listing {
-    /// What the node has now.
+    /// Lists what the node has now.
     Current,
     /// Fails unless the node knows that the volumes are sealed, and is fetching none of their blobs. No upload that it
     /// confirms is missing from the list then.
@@ -53,7 +52,7 @@ struct ListRequest {
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("list of blobs")]
 pub struct List {
-    /// May have copies or shards of an earlier or a later code.
+    /// The blobs. They may include copies or shards of an earlier or a later code.
     pub blobs: Vec<ListedBlob>,
     /// Where the next page begins. `None`: this was the last one.
     pub next: Option<BlobId>,
@@ -64,7 +63,7 @@ pub struct ListedBlob {
     pub blob: BlobId,
     /// Numbers and sizes of the chunks that are durable.
     pub chunks: Vec<StoredChunk>,
-    /// The blob may become referenced, because its writer is or was at work a short time ago.
+    /// The blob may still become referenced, because it is being written or was written a short time ago.
     pub is_open: bool,
 }
 
@@ -134,7 +133,8 @@ impl VolumeLists {
     }
 }
 
-/// Fails if this node has not heard of one of the volumes. Old blobs do not name theirs, so they would be left out.
+/// Fails if this node does not know one of the volumes. Old blobs do not name their volume, so they would be left out
+/// of the list.
 fn check_known(map: &ReplicaMap, listing: Listing, volumes: &BTreeSet<VolumeId>) -> Result<()> {
     for volume in volumes {
         let set = map.set_of(Holder::Volume(*volume))?;

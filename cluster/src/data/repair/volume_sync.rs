@@ -1,8 +1,7 @@
 //! Compares this node with the other holders of its volumes, and fetches what it lacks: to join a placement, after a
-//! start, and regularly.
-//! Owns: when this node is complete.
-//! Does not own: the lists (`volume_lists`), how a chunk is fetched (`repair`), and who should hold a volume
-//! (`placement`).
+//! start, and regularly. It decides when this node is complete. `volume_lists` provides the lists, `repair` fetches
+//! each chunk, and `placement` decides who should hold a volume.
+//!
 //! Invariant: a node asks to join only after it has the lists of so many holders that every acknowledged blob was on
 //! one of them, and after it has fetched everything on these lists that is referenced or may become so.
 
@@ -33,7 +32,8 @@ use crate::peer::Peers;
 const TICK: Duration = Duration::from_secs(1);
 /// Pause after a comparison that could not be completed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Blobs that are remembered as not fetchable. Only uploads that were under way when a disk failed are such.
+/// The most blobs that are remembered as not fetchable. Only uploads that were in progress when a disk failed leave
+/// such blobs.
 const UNFETCHABLE_MAX: usize = 4096;
 
 #[derive(Clone)]
@@ -58,15 +58,15 @@ pub struct VolumeSyncParts {
     pub join_placement: JoinPlacement,
 }
 
-/// Puts on record that this node has everything in a volume, unless its nodes have changed since.
+/// A callback that records that this node has everything in a volume, unless the volume's nodes have changed since.
 pub type JoinPlacement = Arc<dyn Fn(VolumeId, Arc<ReplicaSet>) -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
-/// The end of a comparison.
+/// The result of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Compared {
     /// Nothing is missing here.
     Complete,
-    /// Too many of the other replicas are down to know that.
+    /// Nothing was found missing, but too many of the other replicas are down to be sure.
     Partly,
     /// Something could not be fetched or asked.
     Failed,
@@ -83,7 +83,8 @@ impl VolumeSync {
         let tolerance = || replicas.borrow().failures_to_tolerate();
         let (mut due, mut away, mut failures, mut doubts) = (Instant::now(), BTreeSet::new(), tolerance(), 0);
         while !stop.is_cancelled() {
-            // A writer that was away could not say who missed its last bodies, and one for fewer failures did not wait.
+            // A node that was down could not report who missed its last writes, and writes under a lower tolerance
+            // waited for fewer replicas.
             let (still_away, failures_now) = (self.away(), tolerance());
             if away.difference(&still_away).next().is_some() || failures_now > failures {
                 conditions.note_missed(*node);
@@ -121,7 +122,7 @@ impl VolumeSync {
         others.filter(|node| *node != self.parts.node && !self.parts.peers.is_up(*node)).collect()
     }
 
-    /// Returns the volumes that this node is joining, or all of those that other nodes have, too.
+    /// Returns the volumes that this node is joining, or with `all`, every volume that it shares with other nodes.
     fn volumes(&self, all: bool) -> BTreeMap<VolumeId, Arc<ReplicaSet>> {
         let map = self.parts.replicas.borrow();
         let node = self.parts.node;
@@ -175,7 +176,7 @@ impl VolumeSync {
                 sources.entry(*holder).or_default().push(*volume);
             }
         }
-        // A node with two shards is named twice, and its list counts for both.
+        // A node with two shards is listed twice, and its list counts for both.
         let (mut seen, mut whole): (BTreeMap<VolumeId, usize>, bool) = (BTreeMap::new(), true);
         for (source, shared) in sources {
             if !self.parts.peers.is_up(source) {
@@ -216,8 +217,9 @@ impl VolumeSync {
         }
     }
 
-    /// Returns whether `seen` lists are those of all replicas that are up, and no more are down than the cluster tolerates.
-    /// Replies waited for one of these, so the last of three copies can be copied again.
+    /// Returns whether the `seen` lists cover all replicas that are up, and no more are down than the cluster
+    /// tolerates. Every acknowledged write waited for one of these replicas, so the last of three copies can be copied
+    /// again.
     fn has_listed_survivors(&self, set: &ReplicaSet, seen: usize) -> bool {
         let VolumeSyncParts { node, peers, replicas, .. } = &*self.parts;
         let up = set.voters.iter().filter(|voter| *voter != node && peers.is_up(**voter)).count();
@@ -244,7 +246,8 @@ impl VolumeSync {
         }
     }
 
-    /// Returns this node's part of each listed blob that it lacks something of, whether the blob is open, and the chunks.
+    /// Returns this node's incomplete parts of the listed blobs, each with whether the blob is open, and the missing
+    /// chunks.
     async fn missing(
         &self,
         map: &ReplicaMap,
@@ -310,7 +313,7 @@ impl VolumeSync {
         if matches!(failure, ErrorKind::NotFound | ErrorKind::Corrupt) {
             return true;
         }
-        // A node that is down may have the rest, and the commit may be on its way.
+        // A node that is down may have the rest, and the commit may still be in flight.
         let mut unfetchable = self.unfetchable.lock();
         let may_remember = unfetchable.len() < UNFETCHABLE_MAX || unfetchable.contains_key(&blob);
         may_remember && unfetchable.entry(blob).or_insert_with(Instant::now).elapsed() >= COMMIT_TIME_MAX

@@ -1,6 +1,6 @@
-//! Handles requests of other nodes for chunks on this one: to store them, to sync them, and to read them.
-//! Owns: the handlers of the chunk methods, and how many of them run at once.
-//! Does not own: why a chunk is sent here (the writer on the other node), and who may call (`peer`).
+//! Handles the requests of other nodes to store, sync and read chunks on this node, and limits how many run at once.
+//! The writer on the other node decides why a chunk is sent here, and `peer` who may call.
+//!
 //! Invariant: an append is acknowledged only after its bytes were verified, and a sync only if every chunk of the blob
 //! is durable here.
 
@@ -21,13 +21,13 @@ use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::error::{Error, ErrorKind, Result};
 use crate::peer::{Caller, Handler, Handlers, InPieces, Method, Payload, Way, concatenate, payload_bytes};
 
-/// Concurrent appends. Each one holds its chunk in memory, so further ones are refused rather than queued. The limits
-/// of the senders (`remote_chunks`) keep a few nodes far below this.
+/// The most concurrent appends. Each holds its chunk in memory, so further ones are refused rather than queued. The
+/// limits of the senders (`remote_chunks`) keep a few nodes far below this.
 const APPENDS_MAX: usize = 256;
-/// Concurrent reads. Further ones wait, and hold no memory.
+/// The most concurrent reads. Further ones wait, and hold no memory.
 const READS_MAX: usize = 64;
 
-/// Cheap to clone.
+/// The handlers for chunk requests. Cheap to clone.
 #[derive(Clone)]
 pub struct Inbound {
     inner: Arc<InboundParts>,
@@ -90,7 +90,7 @@ impl Inbound {
 }
 
 impl InboundParts {
-    /// Idempotent: a chunk that is here with its full length is not written again.
+    /// Stores a chunk. This is idempotent: a chunk that is here with its full length is not written again.
     async fn append(self: Arc<Self>, way: Way, request: Payload) -> Result<Payload> {
         let Ok(_permit) = self.appends.try_acquire() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many chunks are being received"));
@@ -104,7 +104,7 @@ impl InboundParts {
         let appended = self.chunks.append(chunk, payload).await?;
         self.received.appended(appended);
         self.intakes.note_received(bytes);
-        // This is repeated because the disk may have been slow.
+        // Restart the grace period again, because the disk may have been slow.
         self.received.touch(chunk.blob())?;
         self.counters.count_received_chunk(bytes as u64);
         Ok(Vec::new())
@@ -113,7 +113,7 @@ impl InboundParts {
     /// Returns whether the chunk was written before a restart of this node, or synced early.
     async fn is_durable(&self, chunk: crate::id::ChunkId, bytes: usize) -> Result<bool> {
         if chunk.number() == 0 || !self.received.unsynced(chunk.blob()).is_empty() {
-            // This is the usual case and needs no look at the index: the chunks of a blob arrive in order, and each one
+            // This is the usual case and needs no index lookup: the chunks of a blob arrive in order, and each one
             // once.
             return Ok(false);
         }
@@ -140,14 +140,14 @@ impl InboundParts {
         Ok(Vec::new())
     }
 
-    /// The writer of a blob tells that this node did not get all of it.
+    /// Queues a repair after the writer of a blob has reported that this node did not get all of it.
     async fn note_lack(self: Arc<Self>, request: Bytes) -> Result<Payload> {
         self.repairs.add_referenced([message::read_sync_request(&request)?]);
         Ok(Vec::new())
     }
 
-    /// A replica of the owners' group tells that nothing references or reads these blobs, or their writer that it
-    /// abandoned them. That is final, because the IDs of blobs are not used again.
+    /// Frees blobs. The request comes from a replica of the owners' group when nothing references or reads them, or
+    /// from their writer when it abandoned them. That is final, because the IDs of blobs are not reused.
     async fn free(self: Arc<Self>, request: Bytes) -> Result<Payload> {
         let blobs = message::read_free_request(&request)?;
         blobs.iter().for_each(|blob| self.received.close(*blob));

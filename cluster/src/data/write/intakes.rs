@@ -1,8 +1,7 @@
-//! How fast each disk takes the chunks of all bodies, which tells a busy disk from a slow one. The time of one append does
-//! not: when disks limit the uploads, the whole queue is at the one with the most work.
-//! Owns: counting what this node stores on each disk, which disks gave it no answer, and asking a disk what all nodes store
-//! there (`DISK_INTAKE`).
-//! Does not own: how long a body waits for either (`writer::replicated_blob`).
+//! Tracks the write throughput of each disk over all bodies, which distinguishes a busy disk from a slow one. The time
+//! of one append does not: when disks limit the uploads, the whole queue is at the disk with the most work. This module
+//! counts what this node stores on each disk, remembers which disks did not answer, and asks a disk what all nodes
+//! store there (`DISK_INTAKE`). `replicated_blob` decides how long a body waits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,19 +18,21 @@ use crate::id::NodeId;
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
-/// A sound hard disk takes more, even while it seeks.
+/// The write rate from which a disk counts as busy instead of slow. A healthy hard disk writes more, even while it
+/// seeks.
 const BUSY_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 
-/// A disk that stops is not busy after this time, however much it took before.
+/// A disk that stops writing no longer counts as busy after this time, however much it wrote before.
 const BUSY_FOR_MAX: Duration = Duration::from_secs(1);
 
-/// A disk is asked when it counts as busy for less than this, and the answer may take as long.
+/// A disk is asked when it has less than this left of being busy. This is also the timeout of the call.
 const ASK_AHEAD: Duration = Duration::from_millis(250);
 
-/// A disk that has just become busy must be known as such before the patience of a body ends.
+/// The least time between two requests to a disk. It is short, because a disk that has just become busy must be known
+/// as such before a body stops waiting for it.
 const ASK_PAUSE: Duration = Duration::from_millis(20);
 
-/// A disk that gave no answer counts as silent for so long. If it hangs, its host has marked it failed by then.
+/// A disk that did not answer counts as unresponsive for this long. If it hangs, its host has marked it failed by then.
 const SILENT_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, PartialEq, Field, Record)]
@@ -40,7 +41,7 @@ struct Answer {
     busy_for_ms: u64,
 }
 
-/// Cheap to clone; all clones share their state.
+/// The write throughput of each disk. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Intakes {
     node: NodeId,
@@ -84,8 +85,8 @@ impl Intakes {
         self.disks.lock().get(&node).map_or(Duration::ZERO, |disk| disk.busy_for(Instant::now()))
     }
 
-    /// Asks the disk in the background, if that is due. Without an answer, as from an older release, only the bytes of this
-    /// node count.
+    /// Asks the disk for its throughput in the background, if that is due. Without an answer, as from an older release,
+    /// only the bytes of this node count.
     pub fn refresh(&self, node: NodeId) {
         if node == self.node || !self.disks.lock().entry(node).or_default().begin_asking(Instant::now()) {
             return;
@@ -118,7 +119,8 @@ impl Intake {
         self.busy_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
     }
 
-    /// Returns `false` if the disk was asked lately, or is known to be busy for a while.
+    /// Returns whether the disk should be asked now, and records that it is. Returns `false` if it was asked recently,
+    /// or is known to be busy for a while.
     fn begin_asking(&mut self, now: Instant) -> bool {
         let is_due = self.busy_for(now) < ASK_AHEAD && self.asked_at.is_none_or(|at| now >= at + ASK_PAUSE);
         if is_due {

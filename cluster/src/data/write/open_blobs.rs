@@ -1,13 +1,12 @@
-//! Blobs that are being written by this node or to it, or were finished so recently that their commit may be in
-//! progress.
-//! Owns: the guarantee that the sweep does not take these for orphans.
+//! Tracks blobs that are being written by this node or to it, or were finished so recently that their commit may be in
+//! progress, so that the sweep does not mistake them for orphans.
 //!
-//! The sweep takes a blob for an orphan if nothing references it and it is older than the grace period, counted from
+//! The sweep treats a blob as an orphan if nothing references it and it is older than the grace period, counted from
 //! the arrival of its first bytes. An upload may take longer than that. So a blob is protected while its writer exists,
 //! and after a slow upload for one more grace period from the last byte. Other blobs are younger than the grace period
 //! anyway, as far as clocks agree: the age of a blob is determined by the clock of the node that received it, and a
-//! clock may jump. So they, too, are protected here until their commit must have ended. Only the monotonic clock is
-//! used for this.
+//! clock may jump. So they too are protected here until their commit must have ended. Only the monotonic clock is used
+//! for this.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -38,7 +37,7 @@ struct OpenBlobsState {
 
 #[derive(Clone, Copy)]
 enum Protection {
-    /// By so many. A restore that is repeated writes the same ID again.
+    /// The blob is open this many times. A restore that is repeated writes the same ID again.
     Open(usize),
     Until(Instant),
 }
@@ -85,7 +84,7 @@ impl OpenBlobs {
         self.inner.writers.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a commit may still name `blob`.
+    /// Returns whether a commit may still reference `blob`.
     pub fn protects(&self, blob: BlobId) -> bool {
         let young = self.inner.clock.unix_ms() < blob.created_ms().saturating_add(self.grace_ms());
         young
@@ -146,15 +145,14 @@ impl Drop for OpenBlob {
     }
 }
 
-// Bodies that other nodes are writing to this one.
-// Owns: which of their chunks have to be synced, and their protection from this node's sweep until the writer has
-// finished or is silent.
-// Invariant: a blob is protected before its first chunk is written, and for a grace period after the last call for it.
+// Tracks the bodies that other nodes are writing to this node: which of their chunks have to be synced, and their
+// protection from this node's sweep until the writer has finished or gone silent. Invariant: a blob is protected before
+// its first chunk is written, and for a grace period after the last call for it.
 
 /// Maximum number of bodies, with a few hundred bytes each.
 const BLOBS_MAX: usize = 64 * 1024;
 
-/// Cheap to clone.
+/// The bodies that other nodes are writing to this node. Cheap to clone.
 #[derive(Clone)]
 pub struct ReceivedBlobs {
     inner: Arc<ReceivedBlobsInner>,

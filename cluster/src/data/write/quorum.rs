@@ -1,5 +1,6 @@
-//! Tracks the progress of each replica with one body, and what that means for the body. Pure.
-//! Owns: which replicas a majority is counted from, and when none is possible. A replica that was lost stays lost.
+//! Tracks the progress of each replica with one body, and derives whether the body is durable or can no longer become
+//! so. The code is pure. A replica that was lost stays lost.
+//!
 //! Invariant: a body is durable when enough nodes of every relevant set of voters have synced all of it: a majority, or
 //! one more than the data shards.
 
@@ -18,7 +19,7 @@ pub struct Quorum {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Replica {
     node: NodeId,
-    /// How many of these chunks it has stored. They may arrive in any order.
+    /// How many of the sent chunks it has stored. They may arrive in any order.
     stored: u32,
     fate: Fate,
 }
@@ -81,7 +82,7 @@ impl Quorum {
         self.sent - self.replicas[replica].stored
     }
 
-    /// Returns the smallest number such that enough of each voter set have at most this many chunks on their way.
+    /// Returns the smallest number such that enough of each voter set have at most this many chunks in flight.
     pub fn on_their_way_to_majority(&self) -> u32 {
         let of_set = |(voters, needed): &(Vec<NodeId>, usize)| {
             let mut on_their_way: Vec<u32> = self.of(voters).map(|replica| self.sent - replica.stored).collect();
@@ -134,7 +135,8 @@ impl Quorum {
             .all(|(voters, needed)| self.of(voters).filter(|other| other.node != node).count() >= *needed)
     }
 
-    /// Returns those of `laggards` without which fewer than `wanted` of the first voters would be left.
+    /// Returns the voters among `laggards` if fewer than `wanted` of the original voters would be left without them,
+    /// and otherwise nothing.
     pub fn indispensable(&self, laggards: &[usize], wanted: usize) -> Vec<usize> {
         let (voters, needed) = &self.voter_sets[0];
         let voting = laggards.iter().copied().filter(|replica| voters.contains(&self.replicas[*replica].node));
@@ -142,7 +144,8 @@ impl Quorum {
         if wanted > *needed && self.of(voters).count() < wanted + voting.len() { voting } else { Vec::new() }
     }
 
-    /// Returns why fewer than `wanted` of the first voters are left, if one of them works and has refused the body.
+    /// Returns the error of a voter that is up but has refused the body, if fewer than `wanted` of the original voters
+    /// are left.
     pub fn refusal(&self, wanted: usize) -> Option<ErrorKind> {
         let (voters, _) = &self.voter_sets[0];
         let mut kinds = voters.iter().filter_map(|voter| self.loss_of(*voter));

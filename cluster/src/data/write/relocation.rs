@@ -1,8 +1,9 @@
-//! Moves a body in mid-upload to another volume, when it cannot become durable without a slow or lost disk.
-//! Owns: the body's new ID, and copying the chunks that were sent, in turns with those that the client still sends.
-//! Does not own: when it moves (`replicated_blob`).
-//! Invariants: a body is copied once at most. Its first ID is freed, so it must never get that ID again. It is not synced
-//! while it has a backlog.
+//! Moves a body in mid-upload to another volume, when it cannot become durable without a slow or lost disk. The body
+//! gets a new ID, and copying the chunks that were sent alternates with receiving more from the client.
+//! `replicated_blob` decides when it moves.
+//!
+//! Invariants: a body is copied once at most. Its first ID is freed, so it must never get that ID again. It is not
+//! synced while it has a backlog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::data::write::{BlobWriter, Destination, Way, volume_choice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 
-/// How long the copy and the client each keep the other waiting.
+/// The time slice for which the copy and the client each keep the other waiting.
 pub(super) const TURN: Duration = Duration::from_millis(250);
 
 /// Protects the chunks that are being copied, and has them freed when it is dropped. Those of a restore, which has no
@@ -43,14 +44,14 @@ pub(super) struct Backlog {
     sent: BlobLayout,
     from: Arc<ReplicaSet>,
     copied: u32,
-    /// When the client last got its turn, and how many chunks the body had then.
+    /// When the copy last paused for the client, and how many chunks the body had then.
     paused_at: Instant,
     paused_with: u32,
 }
 
 // The futures are boxed, because they are rare, and would enlarge that of every upload.
 impl BlobWriter {
-    /// Sends further chunks to `to`. The earlier ones follow with `copy_backlog`.
+    /// Switches the body to the volume `to`, which gets all further chunks. `copy_backlog` copies the earlier ones.
     pub(super) fn relocate(&mut self, to: Arc<ReplicaSet>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let (Some(Way::Replicated(mut old)), Holder::Volume(volume)) = (self.way.take(), to.holder) else {
@@ -73,14 +74,15 @@ impl BlobWriter {
         })
     }
 
-    /// The client's turn is short, because the reply has to wait for whatever is left to copy at the end of the body.
+    /// Returns whether the backlog should be copied now. The client's time slice is short, because the reply has to
+    /// wait for whatever is left to copy at the end of the body.
     pub(super) fn is_copy_due(&self) -> bool {
         self.backlog
             .as_ref()
             .is_some_and(|backlog| self.next_chunk > backlog.paused_with || backlog.paused_at.elapsed() >= TURN)
     }
 
-    /// Copies one chunk after the other, until all are on their way or `time` is over.
+    /// Copies one chunk after the other, until all have been sent or `time` is over.
     pub(super) fn copy_backlog(&mut self, time: Duration) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let (Some(backlog), Some(Way::Replicated(new))) = (&mut self.backlog, &mut self.way) else {
@@ -93,7 +95,7 @@ impl BlobWriter {
                     backlog.paused_with = self.next_chunk;
                     return Ok(());
                 }
-                // Before the read, so that the body holds no more chunks in memory than any other.
+                // Wait before the read, so that this body holds no more chunks in memory than any other.
                 new.make_room().await?;
                 let (number, bytes) = (backlog.copied, backlog.sent.bytes_of_chunk(backlog.copied));
                 let (chunk, part_bytes) = (backlog.first.blob.id().chunk(number), backlog.from.part_bytes(bytes));

@@ -1,8 +1,7 @@
-//! Sends one body to all replicas at once.
-//! Owns: which replicas it waits for and how long, which ones it drops, and what continues after a majority has the
-//! body.
-//! Does not own: what a majority is (`quorum`), and how a chunk gets to a replica (`replica`).
-//! Invariant: at most `APPENDS_IN_FLIGHT_MAX` chunks are on their way to each replica, so a body of any size holds that
+//! Sends one body to all replicas at once. This module decides which replicas to wait for and how long, which ones to
+//! drop, and what continues after a quorum has the body. `quorum` defines the quorum.
+//!
+//! Invariant: at most `APPENDS_IN_FLIGHT_MAX` chunks are in flight to each replica, so a body of any size holds that
 //! many.
 
 use std::sync::{Arc, OnceLock};
@@ -28,14 +27,14 @@ use crate::peer::payload_bytes;
 /// How often a waiting writer checks whether the replicas are still up.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// A replica that is slower than the majority may delay the body by one part in this many of the time so far. This
-/// absorbs variations, but not a permanently slow replica.
+/// A replica that is slower than the majority may delay the body by 1/N of the time so far. This absorbs variations,
+/// but not a permanently slow replica.
 const PATIENCE_PART: u32 = 4;
 
-/// Minimum of this time, so that a body can wait at its start.
+/// The least time that slower replicas are granted, so that a body can also wait at its start.
 const PATIENCE_MIN: Duration = Duration::from_millis(100);
 
-/// Maximum time of one wait.
+/// Maximum time of one wait for slower replicas.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum time of one wait for a busy disk. Eight nodes can queue half a GiB at it, which a hard disk writes in this time.
@@ -48,7 +47,7 @@ const WANTED_STALL_MAX: Duration = Duration::from_secs(5);
 /// A body waits for a slow disk as long as it takes to copy it to another volume at this rate.
 const COPY_BYTES_PER_SECOND: f64 = (200 << 20) as f64;
 
-/// Limit of that wait, which adds to the time of the copy if the disk hangs.
+/// The longest wait for a slow disk before the body moves. It adds to the time of the copy if the disk hangs.
 const HELD_MAX: Duration = Duration::from_secs(1);
 
 /// Time that replicas beyond the majority get after the reply.
@@ -58,9 +57,9 @@ pub struct ReplicatedBlob {
     destination: Arc<Destination>,
     set: Arc<ReplicaSet>,
     quorum: Quorum,
-    /// The voters that should have the body before the reply, if they work.
+    /// How many voters should have the body before the reply, as long as they are healthy.
     wanted: usize,
-    /// In the order of the quorum's replicas.
+    /// The state of each replica, in the order of the quorum's replicas.
     parts: Vec<Part>,
     steps: JoinSet<(usize, Result<Step>)>,
     begun: Instant,
@@ -95,9 +94,9 @@ enum Step {
 }
 
 impl ReplicatedBlob {
-    /// Returns `Unavailable` immediately if no majority is up.
+    /// Starts writing a body. Fails with `Unavailable` immediately if no majority is up.
     pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>, may_move: bool) -> Result<Self> {
-        // No node is named twice, because volumes where one has two shards take no new blobs.
+        // No node is listed twice, because volumes in which a node has two shards accept no new blobs.
         let quorum = Quorum::new(set.voters.clone(), set.needed(), set.learners().map(|member| member.node));
         let part = |member: Member| {
             let replica = destination.replica(member.node);
@@ -124,7 +123,7 @@ impl ReplicatedBlob {
         Ok(blob)
     }
 
-    /// Sends a chunk, after `make_room`.
+    /// Sends a chunk to all replicas. Call `make_room` first.
     pub fn append(&mut self, chunk: ChunkId, payload: Vec<Bytes>) {
         self.sent_bytes += payload_bytes(&payload) as u64;
         let chunks = match self.set.data_shards {
@@ -190,7 +189,8 @@ impl ReplicatedBlob {
         }
     }
 
-    /// Returns the nodes on which the body is durable, after `sync`. The others continue for a while.
+    /// Ends the write after `sync`, and returns the nodes on which the body is durable. The others continue in the
+    /// background for a while.
     pub fn finish(self, layout: BlobLayout) -> Vec<NodeId> {
         let synced_on = self.quorum.synced_on();
         self.note_if_short(&synced_on);
@@ -249,8 +249,8 @@ impl ReplicatedBlob {
         self.quorum.writing().into_iter().filter(is_slow).collect()
     }
 
-    /// Gives up the slow disks, and lets the others sync the chunks that were sent, which makes them readable. Returns
-    /// their layout and their volume. At least one chunk must have been sent.
+    /// Prepares a move: drops the slow disks, and lets the others sync the chunks that were sent, which makes them
+    /// readable. Returns the layout of those chunks and their volume. At least one chunk must have been sent.
     pub async fn settle(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
         let layout = BlobLayout { blob, bytes: self.sent_bytes, chunk_bytes };
         let why = Error::new(ErrorKind::Unavailable, "the disk is slow");
@@ -263,7 +263,7 @@ impl ReplicatedBlob {
         (layout, self.set.clone())
     }
 
-    /// Waits while too many chunks are on their way to a majority, and a little for the other replicas.
+    /// Waits while too many chunks are in flight to a majority, and a little for the other replicas.
     pub async fn make_room(&mut self) -> Result<Waited> {
         let in_flight_max = APPENDS_IN_FLIGHT_MAX as u32;
         let mut stalled = Duration::ZERO;
@@ -299,13 +299,13 @@ impl ReplicatedBlob {
         }
     }
 
-    /// Returns the replicas to which at least so many chunks are on their way.
+    /// Returns the replicas to which at least `chunks` chunks are in flight.
     fn behind_by(&self, chunks: u32) -> Vec<usize> {
         self.quorum.writing().into_iter().filter(|replica| self.quorum.on_their_way(*replica) >= chunks).collect()
     }
 
-    /// Waits if the body needs these replicas to survive as many failures as the cluster promises, and returns whether it
-    /// did. One that has lately let a body wait in vain is not waited for again.
+    /// Waits if the body needs these replicas to survive as many failures as the cluster promises, and returns whether
+    /// it did. A replica that has recently timed out such a wait is not waited for again.
     async fn wait_for_wanted(&mut self, laggards: &[usize], stalled: &mut Duration) -> bool {
         let intakes = &self.destination.intakes;
         let awaited = self.quorum.indispensable(laggards, self.wanted).into_iter();
@@ -324,7 +324,8 @@ impl ReplicatedBlob {
         true
     }
 
-    /// Lowers the status before the reply, if the body is on fewer of the volume's current voters than it should be.
+    /// Lowers the reported fault tolerance before the reply, if the body is on fewer of the volume's current voters
+    /// than it should be.
     fn note_if_short(&self, synced_on: &[NodeId]) {
         let (Holder::Volume(_), Ok(set)) = (self.set.holder, self.destination.set_of(self.set.holder)) else { return };
         let lacking = || set.voters.iter().filter(|node| !synced_on.contains(node));
@@ -333,8 +334,9 @@ impl ReplicatedBlob {
         }
     }
 
-    /// Waits if one of these replicas gets a shard and is only busy, and returns whether it did. This takes no patience:
-    /// the repair would write as much to that disk, and read several times as much from the others.
+    /// Waits if one of these replicas gets a shard and is only busy, and returns whether it did. This does not count
+    /// against the budget for slow replicas, because a repair would write as much to that disk, and read several times
+    /// as much from the others.
     async fn wait_for_busy(&mut self, laggards: &[usize], stalled: &mut Duration) -> bool {
         let busy_for = self.with_shards(laggards).map(|node| self.destination.intakes.busy_for(node)).max();
         let limit = busy_for.unwrap_or_default().min(BUSY_STALL_MAX.saturating_sub(*stalled));
@@ -351,7 +353,7 @@ impl ReplicatedBlob {
         replicas.iter().map(|replica| self.parts[*replica].member).filter(|to| to.shard.is_some()).map(|to| to.node)
     }
 
-    /// Returns how long it waited.
+    /// Waits for slower replicas, charges the time to this body's budget, and returns how long it waited.
     async fn wait_for_laggards(&mut self, patience: Duration) -> Duration {
         let since = Instant::now();
         self.wait(patience.min(LOOK_EVERY)).await;
@@ -403,7 +405,8 @@ impl ReplicatedBlob {
 
     /// Waits until a step has ended, or for `limit`.
     async fn wait(&mut self, limit: Duration) {
-        // The answers arrive while the majority is waited for, so they are there when it is known who is behind.
+        // Ask for the disks' throughput now, so that the answers are there by the time the majority is done and the
+        // laggards are known.
         self.with_shards(&self.behind_by(1)).for_each(|node| self.destination.intakes.refresh(node));
         match tokio::time::timeout(limit, self.steps.join_next()).await {
             Ok(Some(ended)) => self.take_in(ended),
@@ -436,7 +439,7 @@ impl ReplicatedBlob {
         }
     }
 
-    /// Also drops slow disks that the body does not need.
+    /// Drops replicas that are down, and slow disks that the body does not need.
     fn drop_those_down(&mut self) {
         for replica in self.quorum.writing() {
             if !self.parts[replica].replica.is_up() {
@@ -458,14 +461,14 @@ impl ReplicatedBlob {
         self.quorum.lose(replica, why.kind());
         self.destination.counters.count_dropped_replica();
         let part = &mut self.parts[replica];
-        // This releases the bytes that are on their way.
+        // Aborting the steps releases the memory of the chunks in flight.
         part.on_their_way.drain(..).for_each(|step| step.abort());
         let node = part.member.node.0;
         tracing::debug!(holder = ?self.set.holder, node, error = %why, "left a replica out of a write");
     }
 
-    /// Lets slow replicas finish. The holders of a volume that lack something in the end are told; a group's replicas
-    /// find out from its log.
+    /// Lets slow replicas finish in the background. The holders of a volume that still lack something are then
+    /// notified; a group's replicas find out from its log.
     fn go_on_in_background(mut self, layout: BlobLayout) {
         if self.quorum.writing().is_empty() {
             if !self.lacking().is_empty() {
@@ -513,8 +516,7 @@ impl ReplicatedBlob {
     }
 }
 
-// Sends one body to one replica.
-// Owns: access to its chunk store, local or remote, and one retry where that is harmless.
+// Sends one body to one replica, local or remote, with one retry where that is harmless.
 
 /// Pause before a chunk is sent again. An append is idempotent at the other node, and a second one helps after a broken
 /// connection.
@@ -526,7 +528,7 @@ pub enum Replica {
     Remote { node: NodeId, chunks: RemoteChunks },
 }
 
-/// A chunk on its way to several replicas, which share its bytes.
+/// A chunk that is sent to several replicas, which share its bytes.
 pub struct Chunk {
     id: ChunkId,
     payload: Vec<Bytes>,
@@ -545,7 +547,7 @@ impl Chunk {
 }
 
 impl Replica {
-    /// Returns what a local replica needs for its sync. A remote one keeps that itself.
+    /// Appends a chunk. Returns the handle that a local replica needs for its sync; a remote replica keeps that itself.
     pub async fn append(self, chunk: Arc<Chunk>) -> Result<Option<Appended>> {
         match self {
             Self::Local(chunks) => Ok(Some(chunks.append(chunk.id, chunk.payload.clone()).await?)),
@@ -563,7 +565,7 @@ impl Replica {
         }
     }
 
-    /// `appended`: the results of `append` for all chunks.
+    /// Makes the body durable on this replica. `appended` are the results of `append` for all chunks.
     pub async fn sync(self, layout: BlobLayout, appended: Vec<Appended>) -> Result<()> {
         match self {
             Self::Local(chunks) => Ok(chunks.sync(&appended).await?),

@@ -1,6 +1,7 @@
-//! Chooses the volume of a new blob. Pure, but for the dice.
+//! Chooses the volume of a new blob. The code is pure, and the caller supplies the random numbers.
+//!
 //! Invariant: a volume is chosen only if a majority of its holders is up, and enough of these have space for the
-//! failures to tolerate. A whole one is preferred.
+//! failures to tolerate. A volume whose holders can all take the blob is preferred.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{NodeId, VolumeId};
 
-/// How often a volume is drawn before all of them are looked at.
+/// How many volumes are sampled at random before all of them are examined.
 const DRAWS: usize = 8;
 
 /// Returns whether a disk is up, and its last known free space.
@@ -23,12 +24,13 @@ enum Fitness {
     Full,
     /// Not all holders can take the blob now, so repair would have to complete it.
     Partial { free_bytes: u64 },
-    /// `free_bytes`: of the fullest disk.
+    /// All holders can take the blob. `free_bytes` is that of the fullest disk.
     Whole { free_bytes: u64 },
 }
 
-/// Returns the volume for a new blob, or `None` if there are no volumes yet. It has the most data shards, up to
-/// `shards_max`, and then the most parity that are possible at the moment. `random`: independent random numbers.
+/// Returns the volume for a new blob, or `None` if there are no volumes yet. Of the codes that are possible at the
+/// moment, it prefers the most data shards, up to `shards_max`, and then the most parity. `random` must return
+/// independent random numbers.
 pub fn choose(
     map: &ReplicaMap,
     shards_max: u64,
@@ -46,9 +48,10 @@ pub fn choose(
     result
 }
 
-/// Returns the volume for a body that its owner's group could also take, or `None` if that is better. `group`: its
-/// members. The body goes to a volume if a disk of the group is more than half full, and one of the volume has more than
-/// twice as much free space. So most bodies need only one sync, and one user can still fill all disks.
+/// Returns the volume for a body that could also be stored inline in its owner's group, or `None` if inline is better.
+/// `group` has the members of that group. The body goes to a volume if a disk of the group is more than half full, and
+/// a disk of the volume has more than twice as much free space. So most bodies need only one sync, and one user can
+/// still fill all disks.
 pub fn choose_for_small(
     map: &ReplicaMap,
     group: &ReplicaSet,
@@ -72,13 +75,14 @@ pub fn choose_for_small(
     let draws = (0..DRAWS).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
     let drawn = draws.filter_map(|volume| map.set_of(Holder::Volume(volume)).ok()).find(is_better);
     match drawn {
-        // The group may refuse the body, so every volume counts.
+        // The group may refuse the body, so any volume will do.
         None if !fullest.takes_objects => choose_of(map, volumes, look, &mut random).ok(),
         drawn => drawn,
     }
 }
 
-/// Small bodies are what a metadata disk is for, so it keeps them until a quarter of it is left for other metadata.
+/// Returns whether `node` is a metadata disk that still stores small bodies. They are what such a disk is for, so it
+/// takes them until only a quarter of it is left for other metadata.
 pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: Look<'_>) -> bool {
     map.metadata_disks().contains(&node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
 }

@@ -1,6 +1,7 @@
-//! Thinning: which old revisions stay: all of the last day, then one an hour, after a month one a day, after a year one
-//! a month.
-//! Pure. A revision that is kept or has a label stays for ever; heads are not considered.
+//! Thinning decides which old revisions are kept: all of the last day, then one an hour, after a month one a day, after
+//! a year one a month. A revision that is marked to be kept or has a label stays for ever, and current revisions are
+//! not considered. The code is pure.
+//!
 //! Invariant: a second pass shortly after the first one removes nothing more.
 
 use crate::id::EntryId;
@@ -11,10 +12,10 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 const MONTH_MS: u64 = 30 * DAY_MS;
 const YEAR_MS: u64 = 365 * DAY_MS;
 
-/// Takes the revisions of all files, by file and then newest first.
+/// Decides which revisions to keep. It must get the revisions of all files, ordered by file and then newest first.
 pub(crate) struct Thinning {
     now_ms: u64,
-    /// The file and the span of time that already have their revision.
+    /// The file and the span of time for which a revision was already kept.
     taken: Option<(EntryId, Span)>,
 }
 
@@ -49,7 +50,7 @@ pub(crate) fn is_marked(revision: &RevisionRecord) -> bool {
     revision.keep || !revision.label.is_empty()
 }
 
-/// The length of the spans in which one revision stays, by age. `None`: all stay.
+/// Returns the length of the spans in which one revision of this age is kept, or `None` if all are kept.
 fn span_at(age_ms: u64) -> Option<u64> {
     match age_ms {
         0..DAY_MS => None,

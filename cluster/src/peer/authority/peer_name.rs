@@ -13,7 +13,7 @@ pub struct PeerName {
 }
 
 impl PeerName {
-    /// Returns `None` if this is not a name that our authorities issue.
+    /// Parses a DNS name. Returns `None` if it is not a name that an Onggi authority issues.
     pub fn parse(name: &str) -> Option<Self> {
         let (bearer, cluster) = name.strip_suffix(".onggi")?.split_once('.')?;
         let cluster = TokenId::parse(cluster)?.0;
@@ -36,7 +36,7 @@ impl fmt::Display for PeerName {
     }
 }
 
-/// Accepts only the form that we write, because two names must not mean the same node.
+/// Parses a number only in the form that Onggi writes, because two names must not mean the same node.
 fn canonical(number: &str) -> Option<u64> {
     number.parse().ok().filter(|parsed: &u64| parsed.to_string() == number)
 }
@@ -48,7 +48,7 @@ fn canonical(number: &str) -> Option<u64> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegionName {
     pub cluster: ClusterId,
-    /// `None`: the region itself.
+    /// The region token that the bearer holds, or `None` for the region itself.
     pub token: Option<TokenId>,
 }
 
@@ -57,7 +57,7 @@ impl RegionName {
         Self { cluster, token: None }
     }
 
-    /// Returns `None` if this is not a name that our authorities issue.
+    /// Parses a DNS name. Returns `None` if it is not a name that an Onggi authority issues.
     pub fn parse(name: &str) -> Option<Self> {
         let (bearer, cluster) = name.strip_suffix(".onggi")?.split_once('.')?;
         let cluster = TokenId::parse(cluster)?.0;

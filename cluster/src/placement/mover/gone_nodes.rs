@@ -1,5 +1,5 @@
-//! Nodes that count as gone, so that their replicas are created elsewhere. This list is for progress reports.
-//! Owns: the encoding of `Method::GONE_NODES`, and the call. Does not own: when a node counts as gone (`rebalancer`).
+//! The nodes that count as gone, so that their replicas are created elsewhere. `rebalancer` decides that, and this list
+//! serves it for progress reports (`Method::GONE_NODES`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -18,7 +18,8 @@ use crate::placement::planner::{GroupView, NodeState, NodeView};
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-/// Empty on a node that does not lead the system group. Cheap to clone; all clones share their state.
+/// The list of gone nodes. It is empty on a node that does not lead the system group. Clones are cheap and share their
+/// state.
 #[derive(Clone, Default)]
 pub struct GoneNodes {
     nodes: Arc<Mutex<Vec<NodeId>>>,
@@ -59,10 +60,10 @@ impl GoneNodes {
 // disks and the network of the other nodes for nothing. An operator who knows better drains the dead nodes, which then
 // do not count.
 
-/// If more than one node in this many looks gone, something else is assumed to have failed.
+/// If more than one node in this many looks gone, a shared cause such as a switch is assumed.
 const GONE_ONE_IN: usize = 3;
 
-/// Returns why nothing should be moved at the moment. `nodes` are up unless they count as gone.
+/// Returns why nothing should be moved at the moment, if that is so. In `nodes`, a node is up unless it counts as gone.
 pub fn reason(nodes: &[NodeView], groups: &[GroupView]) -> Option<String> {
     let holds = |node: &NodeView| {
         groups.iter().any(|group| group.voters.contains(&node.node) || group.target.contains(&node.node))

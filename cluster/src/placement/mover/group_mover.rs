@@ -1,6 +1,5 @@
-//! Makes the next step for each group that this node leads.
-//! Owns: finding out how far a group is, and acting on it, with one step at a time for each group.
-//! Does not own: which step is next (`step`).
+//! Carries out the next step of a move for each group that this node leads. It observes the state of the group and acts
+//! on it, one step at a time for each group. `step` decides which step is next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,21 +25,21 @@ use crate::raft::Group;
 
 /// Interval for checking the groups that this node leads, while any group is moving.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The same while no group is moving. The start of a move is noticed immediately, so only steps without a move have to
-/// wait, as after an operator declared voters lost.
+/// Interval for checking while no group is moving. The start of a move is noticed immediately, so only steps without a
+/// move have to wait, as after an operator declared voters lost.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for distributing leaders evenly.
 const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
-/// Groups that are handed over each time, one after the other, because each hand-over interrupts its group for a
+/// The most leadership transfers in one round. They run one after the other, because each interrupts its group for a
 /// moment.
 const SPREAD_GROUPS_MAX: usize = 8;
 /// After this time a step is given up and the group checked again, because its members and leader may have changed.
 const STEP_TIME_MAX: Duration = Duration::from_secs(5);
-/// A full disk keeps its groups for so long, until the others have measured and reported their space. They may share its
-/// file system, and a hand-over to a disk that is too full to vote would leave the group without a leader.
+/// A full disk keeps leading its groups for this long, until the others have measured and reported their space. They
+/// may share its file system, and a transfer to a disk that is too full to vote would leave the group without a leader.
 const SPACE_KNOWN_AFTER: Duration = Duration::from_secs(3);
 
-/// Returns whether a node has every byte that a group's records name.
+/// A callback that returns whether a node has every byte that a group's records reference.
 pub type HasBytes = Arc<dyn Fn(NodeId, GroupId) -> BoxFuture<'static, Result<bool>> + Send + Sync>;
 
 type Leaders = Arc<BTreeMap<GroupId, NodeId>>;
@@ -98,8 +97,8 @@ impl GroupMover {
         }
     }
 
-    /// Returns whether there is nothing to do. This is checked before `carry`, which takes much memory for each of many
-    /// groups.
+    /// Returns whether the group needs no step. This is checked before `carry`, whose future takes much memory for each
+    /// of many groups.
     fn is_there(&self, group: &Group, placement: &Placement) -> bool {
         let record = placement.groups.get(&group.id());
         record.is_none_or(|record| next_step(record, &self.look(group, placement)) == Step::Nothing)
@@ -135,7 +134,8 @@ impl GroupMover {
         progress
     }
 
-    /// Omits the progress of learners, which only decides how long to wait for them.
+    /// Returns the current members of a group. It omits the progress of learners, which only decides how long to wait
+    /// for them.
     fn look(&self, group: &Group, placement: &Placement) -> Seen {
         let audience = if group.id() == GroupId::SYSTEM { members(placement) } else { BTreeSet::new() };
         Seen {
@@ -149,8 +149,9 @@ impl GroupMover {
         }
     }
 
-    /// Hands over groups that another node should lead. Every leader makes the same plan from the records, so it need
-    /// not know who leads the other groups. If the planned node is down, the current leader continues.
+    /// Transfers the leadership of groups that another node should lead. Every leader makes the same plan from the
+    /// records, so it need not know who leads the other groups. If the planned node is down, the current leader
+    /// continues.
     async fn spread_leaders(&mut self, placement: &Arc<Placement>) -> Result<()> {
         if placement.has_moves() {
             return Ok(());
@@ -173,8 +174,9 @@ impl GroupMover {
         Ok(())
     }
 
-    /// Hands over every group that has a successor. That is better than not to stand for election: this node may be the
-    /// only one with the whole log. `is_better` gets the voters of a group, and one of them.
+    /// Transfers the leadership of every group that has a suitable successor. That is safer than not standing for
+    /// election, because this node may be the only one with the whole log. `is_better` gets the voters of a group, and
+    /// one candidate among them.
     async fn step_down(&self, placement: &Placement, is_better: impl Fn(&BTreeSet<NodeId>, NodeId) -> bool) {
         let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
         let handed_over = led.filter_map(|group| {
@@ -189,8 +191,8 @@ impl GroupMover {
         }
     }
 
-    /// A disk that has used up its reserve reports all its replicas as failed. So does one with a damaged database, which
-    /// its free space tells apart.
+    /// Tells the groups which disks still have their reserve of free space. A disk that has used it up reports all its
+    /// replicas as failed. So does a disk with a damaged database, but that one is not full.
     fn note_reserves(&self, placement: &Placement) {
         let reserve = |node: &NodeId| {
             let has_failed_replicas = self.conditions.has_failed_group(*node, GroupId::SYSTEM)?;

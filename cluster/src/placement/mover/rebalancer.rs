@@ -1,7 +1,7 @@
-//! Decides where groups should be, on the node that leads the system group.
-//! Owns: when a node counts as gone, and recording the planner's targets, a few at a time.
-//! Does not own: which place is good (`planner`), moving groups there (`group_mover`), and when so much is gone that it
-//! waits (`gone_nodes`).
+//! Decides where groups should be, on the node that leads the system group. It decides when a node counts as gone, and
+//! records the targets of `planner`, a few at a time. `group_mover` moves the groups there, and `gone_nodes` suspends
+//! this when too many nodes are gone.
+//!
 //! Invariant: two rebalancers at once do no harm, because a target is only accepted if the record that it was made from
 //! has not changed.
 
@@ -32,14 +32,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// After this time, volumes on a disk that does not answer are not counted on for new data.
 const AWAY_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a disk is away while others of its host are up, before its replicas are created elsewhere, unless the
-/// host has marked it failed. The disks of a host do not start at the same moment.
+/// How long a disk may be down while others of its host are up, before its replicas are created elsewhere, unless the
+/// host has marked it failed. The delay exists because the disks of a host do not start at the same moment.
 const DISK_GONE_AFTER: Duration = Duration::from_secs(30);
 
 /// Interval for repeating the warning that nothing is moved, because too many nodes look gone.
 const HOLD_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// Groups that move at the same time. Their data moves with them.
+/// The most groups that move at the same time. Their data moves with them.
 const MOVES_MAX: usize = 4;
 
 type Targets = BTreeMap<GroupId, Vec<NodeId>>;
@@ -57,7 +57,7 @@ pub struct Rebalancer {
     hosts: Hosts,
     /// How long a node is down before its replicas are created elsewhere.
     gone_after: Duration,
-    /// The result, for other nodes that ask.
+    /// The nodes that count as gone, for other nodes that ask.
     gone: GoneNodes,
     /// Since when each node that is down has been down.
     down: BTreeMap<NodeId, Instant>,
@@ -69,8 +69,8 @@ pub struct Rebalancer {
 }
 
 impl Rebalancer {
-    /// `is_held`: set while nothing is moved because too many nodes look gone. Always `false` on a node that does not
-    /// lead the system group.
+    /// Creates the rebalancer. It sets `is_held` while nothing is moved because too many nodes look gone. That flag is
+    /// always `false` on a node that does not lead the system group.
     pub fn new(
         parts: Parts,
         volumes: VolumeRebalancer,
@@ -132,12 +132,13 @@ impl Rebalancer {
         let mut room = MOVES_MAX.saturating_sub(on_the_way);
         for (group, target) in targets.iter() {
             let Some(record) = placement.groups.get(group).filter(|record| record.target != *target) else { continue };
-            // A node that was lost a moment ago is planned with until it counts as gone.
+            // The plan still includes a node that went down a moment ago, until it counts as gone. Do not move a group
+            // there.
             let is_silent = |node: &NodeId| !record.target.contains(node) && self.down.contains_key(node);
             if target.iter().any(is_silent) {
                 continue;
             }
-            // A group that is already moving takes no additional place when its target changes.
+            // A group that is already moving does not count against the limit again when its target changes.
             let starts = record.is_settled();
             if starts && room == 0 {
                 continue;
@@ -213,10 +214,10 @@ impl Rebalancer {
     }
 }
 
-// Plans where every group should be, from the records and the nodes that are up.
-// Owns: how many replicas each group has. It runs in its own thread, because planning takes seconds in a large cluster.
+// Plans where every group should be, from the records and the nodes that are up, and decides how many replicas each
+// group has. It runs on a blocking thread, because planning takes seconds in a large cluster.
 
-/// Voters of the system group, if there are enough nodes. It is small, and everything depends on it.
+/// The voters of the system group, if there are enough nodes. The group is small, and everything depends on it.
 const SYSTEM_VOTERS_MAX: usize = 5;
 const SYSTEM_VOTERS_MIN: usize = 3;
 
@@ -224,7 +225,7 @@ pub async fn targets(mut nodes: Vec<NodeView>, groups: Vec<GroupView>, placement
     // Only groups without bytes may have replicas on several disks of a host.
     let (in_volumes, voters) = (placement.groups_in_volumes(), 2 * placement.failures_to_tolerate + 1);
     if groups.iter().any(|view| !in_volumes.contains(&view.group)) {
-        // Such a group would take its large objects along to a fast disk.
+        // A group with blobs outside volumes would take its large objects along to a fast disk.
         for node in &mut nodes {
             node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
         }
@@ -246,8 +247,8 @@ pub async fn targets(mut nodes: Vec<NodeView>, groups: Vec<GroupView>, placement
     blocking::run("plan the placement of groups", plan_all).await
 }
 
-/// With fewer nodes, the system group has three voters. Otherwise none of five nodes could ever
-/// leave.
+/// Returns how many voters the system group should have: five, or three if fewer than five nodes take replicas.
+/// Otherwise none of five nodes could ever leave.
 fn system_voters(nodes: &[NodeView]) -> usize {
     if nodes.iter().filter(|node| node.takes_replicas()).count() < SYSTEM_VOTERS_MAX {
         SYSTEM_VOTERS_MIN

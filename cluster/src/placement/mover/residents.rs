@@ -1,9 +1,10 @@
-//! The groups that this node has.
-//! Owns: opening a group that this node should have, and retiring one that it should not have, also after a crash in
-//! between.
-//! Invariant: the states of different groups on this node never overlap (docs/internals/consensus.md). A group is retired only
-//! if it is settled elsewhere at this moment: its voters are its target, and this node is not among them. An outdated
-//! view is not enough, because the group may be coming back, with this node's promises in its log.
+//! Manages the groups on this node: opens a group that this node should have, and retires one that it should not have,
+//! also after a crash in between.
+//!
+//! Invariant: the states of different groups on this node never overlap (docs/internals/consensus.md). A group is
+//! retired only if it is settled elsewhere at this moment: its voters are its target, and this node is not among them.
+//! An outdated view is not enough, because the group may be coming back and rely on entries that this node has
+//! acknowledged.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,8 +23,8 @@ use crate::placement::Parts;
 
 /// Interval for trying again to open or retire a group.
 const RETRY: Duration = Duration::from_secs(1);
-/// Interval while a group is being split, or waits until its keys are free. Commands of its owners cannot be decided
-/// before it is open.
+/// Interval for checking while a group is being split, or waits until its keys are free. Commands of its owners cannot
+/// be committed before it is open.
 const WAITING: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
@@ -70,8 +71,7 @@ impl LocalGroups {
         // There are many groups, and opening one takes much memory, so nothing is started for a group that needs no
         // change.
         let of_owners = of_owners.filter(|group| !self.is_at_rest(&placement, *group));
-        // Each one is completed, even if another one fails. A group that is dropped while it opens could be opened
-        // twice.
+        // Run each to completion, even if another fails. A group whose opening is cancelled could be opened twice.
         let settled = join_all(of_owners.map(|group| self.settle_one(group, &placement))).await;
         let settled: Vec<Settled> = settled.into_iter().collect::<Result<_>>()?;
         Ok(settled.into_iter().find(|one| *one == Settled::Waiting).unwrap_or(Settled::All))
@@ -92,14 +92,14 @@ impl LocalGroups {
         if is_open && self.lives_elsewhere(placement, group) && self.lives_elsewhere_now(group).await? {
             self.retire(group, placement).await?;
         }
-        // A split may not be published, and not be applied here.
+        // The group may still come here: its split may be neither published nor applied on this node yet.
         let comes_perhaps = !is_open && !placement.groups.contains_key(&group);
         Ok(if comes_perhaps { Settled::Waiting } else { Settled::All })
     }
 
     async fn open(&self, group: GroupId, placement: &Placement) -> Result<Settled> {
         let keys = placement.keys_of(group);
-        // Without any split, no group can be in the way of another.
+        // Without any split, the keys of two groups cannot overlap.
         let others = placement.known_groups().map(|other| placement.keys_of(other));
         if !placement.splits.is_empty() && !self.parts.groups.has_space_for(&keys, others).await? {
             tracing::debug!(group = group.0, "a group waits for the one that it was split from");
@@ -133,7 +133,7 @@ impl LocalGroups {
         Ok(voters.is_some_and(|voters| voters.contains(&self.parts.node)))
     }
 
-    /// Each group that has moved away is checked until nothing of it is left.
+    /// Checks each group that has moved away until nothing of it is left on this node.
     async fn finish_retirements(&mut self) -> Result<()> {
         let placement = self.parts.placement.now();
         let elsewhere: BTreeSet<GroupId> = placement

@@ -1,7 +1,6 @@
-//! Takes a split through its steps, on the node that leads the group that is being split.
-//! Owns: the order of the steps: first the log of the group, then the map (docs/internals/consensus.md). Does not own: opening
-//! the new group (`residents`).
-//! It keeps no state: the leader checks how far the split is, and makes the next step. Each step may be repeated.
+//! Takes a split through its steps, on the node that leads the group that is being split: first in the log of the
+//! group, then in the map (docs/internals/consensus.md). `residents` opens the new group. The splitter keeps no state:
+//! the leader checks how far the split is, and makes the next step. Each step may be repeated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +18,8 @@ use crate::placement::{GroupLoad, LoadReporter, Parts, SplitPoint};
 use crate::raft::work::{Middle, SMALLER_HALF_PART, Work};
 use crate::raft::{Group, GroupSet};
 
-// Begins to split a group that has grown too large, or has been too busy for long, on the node that leads it.
-// Owns: when a group is too large or too busy, and when a split would help.
-// Does not own: the split (`splitter`), and the rule that there is one at a time (`apply`).
+// `AutoSplit` begins to split a group that has grown too large, or has been too busy for long, if a split would help.
+// It runs on the node that leads the group. `apply` enforces that there is one split at a time.
 
 /// Interval for checking a split in progress. A new one starts with a change of the placement.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -103,9 +101,10 @@ fn is_divided(parent: &Group, split: &SplitRecord) -> bool {
 /// owners.
 const BUSY_LOOKS: u32 = 10;
 
-/// While spread users have fewer groups than this for each node, a split within a user needs only one part in
-/// `SPREAD_LIMIT_PART` of the limits. By default that is 100 operations a second, which a hard disk feels, or 200,000
-/// entries: a user who keeps a few nodes busy should use the idle ones long before a group reaches its limit.
+/// While spread users have fewer than `SPREAD_GROUPS_PER_NODE` groups for each node, a split within a user needs only
+/// 1/`SPREAD_LIMIT_PART` of the limits. By default that is 100 operations a second, which is noticeable on a hard disk,
+/// or 200,000 entries: a user who keeps a few nodes busy should use the idle ones long before a group reaches its
+/// limit.
 const SPREAD_GROUPS_PER_NODE: usize = 2;
 const SPREAD_LIMIT_PART: u64 = 50;
 
@@ -186,8 +185,8 @@ fn active_nodes(placement: &Placement) -> usize {
     placement.nodes.values().filter(|record| record.state == NodeState::Active).count()
 }
 
-/// The smaller half must have a part of the limit. So a half has to grow much before it is split again, and a group in
-/// which one key has nearly everything is not split.
+/// Returns whether a group should be split for its size. The smaller half must have a minimum share of the limit. So a
+/// half has to grow much before it is split again, and a group in which one key has nearly everything is not split.
 fn is_too_large(load: &GroupLoad, entries_max: u64) -> bool {
     load.entries() > entries_max && load.smaller_half() >= entries_max / SMALLER_HALF_PART
 }
@@ -203,8 +202,8 @@ struct BusyGroups {
 }
 
 impl BusyGroups {
-    /// `led`: every group that this node leads. The count of any other group, and of one that is not too busy, starts
-    /// again.
+    /// Records one check. `led` has every group that this node leads. The count of any other group, and of one that is
+    /// not too busy, starts again.
     fn look(&mut self, led: impl Iterator<Item = (GroupId, Work)>, limit: impl Fn(&Work) -> u64) {
         let busy = led.filter(|(_, work)| is_too_busy(work, limit(work)));
         self.looks = busy.map(|(group, _)| (group, self.looks.get(&group).map_or(1, |looks| looks + 1))).collect();

@@ -1,7 +1,8 @@
-//! Decides the next step for a group that is not in its place. Pure.
-//! Owns: the order: learner, log, bytes, vote, hand-over, record.
-//! Invariant: a node gets a vote only after it has the log and the bytes. The record follows the group, never the other
-//! way round.
+//! Decides the next step for a group that is moving. The order is: add a learner, wait for the log and the bytes, make
+//! it a voter, transfer leadership, record the result. The code is pure.
+//!
+//! Invariant: a node becomes a voter only after it has the log and the bytes. The record follows the group, never the
+//! other way round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +20,12 @@ pub struct Seen {
     pub learners: BTreeSet<NodeId>,
     /// No change of members is in progress.
     pub settled: bool,
-    /// Set if only the joint membership of a change was committed, because the node that requested it is gone. These
-    /// are the voters after the change.
+    /// The voters after a change, if only its joint membership was committed because the node that requested it is
+    /// gone.
     pub half_changed: Option<BTreeSet<NodeId>>,
     /// The progress of the learners.
     pub progress: BTreeMap<NodeId, Progress>,
-    /// Nodes that get the log without a vote while they are members: all nodes in the system group, none in other
+    /// Nodes that should be permanent learners while they are members: all nodes for the system group, none for other
     /// groups.
     pub audience: BTreeSet<NodeId>,
 }
@@ -33,7 +34,7 @@ pub struct Seen {
 pub struct Progress {
     /// `None`: the node has not received anything yet.
     pub entries_behind: Option<u64>,
-    /// Every byte that the group's records name is there.
+    /// The node has every byte that the group's records reference.
     pub has_bytes: bool,
 }
 
@@ -47,7 +48,7 @@ pub enum Step {
     ChangeVoters(BTreeSet<NodeId>),
     /// This node will lose its vote, so a node that keeps its vote takes over.
     TransferLeader(NodeId),
-    /// The group is in its place, which has to be recorded.
+    /// The group has reached its target, which has to be recorded.
     Record(GroupRecord),
 }
 
@@ -72,8 +73,8 @@ pub fn next_step(record: &GroupRecord, seen: &Seen) -> Step {
             return Step::Wait(*node);
         }
         if !target.contains(&seen.leader) {
-            // The group goes to a node that already has a vote. If there is none, the first change gives votes to the
-            // new nodes.
+            // Leadership goes to a target node that is already a voter. If there is none, the first change makes the
+            // new nodes voters.
             return match target.intersection(&seen.voters).next() {
                 Some(successor) => Step::TransferLeader(*successor),
                 None => Step::ChangeVoters(seen.voters.union(&target).copied().collect()),
@@ -90,8 +91,8 @@ pub fn next_step(record: &GroupRecord, seen: &Seen) -> Step {
     Step::Nothing
 }
 
-/// On the way to a target, the voters never get fewer. If they did, some were lost, and an operator declared them lost
-/// (docs/internals/consensus.md).
+/// Returns whether some of the voters have taken over the group. On the way to a target, the voters never get fewer. If
+/// they did, some were lost, and an operator declared them lost (docs/internals/consensus.md).
 fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, seen: &Seen) -> bool {
     let voters: BTreeSet<NodeId> = record.voters.iter().copied().collect();
     seen.voters.len() < voters.len() && seen.voters.is_subset(&voters) && seen.voters != *target

@@ -1,6 +1,6 @@
-//! Creates volumes and gives them their nodes, on the node that leads the system group.
-//! Owns: carrying out what the planner decides (`placement::volumes`), and making volumes of the bytes that lie with
-//! groups since an earlier release.
+//! Creates volumes and assigns their nodes, on the node that leads the system group. It carries out what the planner
+//! decides (`placement::volumes`), and turns the bytes that an earlier release stored with groups into volumes.
+//!
 //! Invariant: two rebalancers at once do no harm, because each change names the record that it was made from.
 
 use std::collections::BTreeSet;
@@ -26,12 +26,12 @@ use crate::placement::volumes::{
 };
 use crate::placement::{LoadReporter, Parts, Tolerance};
 
-/// The format level that has volumes.
+/// The first format level that has volumes.
 const LEVEL: Level = Level(2);
-/// The format level that has the failures to tolerate, and recoding.
+/// The first format level that records the failures to tolerate, and has recoding.
 const SAFETY_LEVEL: Level = Level(3);
 
-/// Targets that are set in one turn.
+/// The most targets that are set in one round.
 const TARGETS_MAX: usize = 64;
 
 /// A group with more bytes than this gets several volumes, so that they can be spread over many disks.
@@ -60,7 +60,8 @@ impl VolumeRebalancer {
         Self { load_reporter: LoadReporter::new(parts.clone()), parts, spaces, sizes, code, tolerance, host }
     }
 
-    /// Makes the next changes. `nodes` are all nodes, up unless they count as gone. `away` did not answer for some seconds.
+    /// Commits the next changes of volumes. `nodes` are all nodes, which are up unless they count as gone. `away` are
+    /// the nodes that have not answered for some seconds.
     pub async fn direct(&self, placement: &Placement, nodes: &[NodeView], away: &BTreeSet<NodeId>) -> Result<()> {
         let nodes = with_unreported_kinds(nodes, placement, &self.host);
         let held = placement.groups.values().map(|record| record.target.as_slice());
@@ -117,7 +118,7 @@ impl VolumeRebalancer {
             self.commit(change).await?;
         }
         if volumes.is_empty() {
-            // Until all nodes know the first volumes, they write beside the groups.
+            // Until all nodes know the first volumes, they store new blobs with the groups.
             return Ok(());
         }
         let in_volumes = placement.groups_in_volumes();
@@ -133,7 +134,7 @@ impl VolumeRebalancer {
         if is_moving || placement.split_under_way().is_some() {
             return Ok(());
         }
-        // A group whose replicas cannot be asked waits.
+        // If the group's replicas cannot be asked, try again later.
         let Ok(survey) = self.load_reporter.survey(group).await else { return Ok(()) };
         let parts = if survey.load.totals.bytes > OLD_VOLUME_BYTES { OLD_PARTS_MAX } else { 1 };
         self.commit(SystemChange::DetachBytes { group, owners, parts }).await
@@ -147,9 +148,9 @@ impl VolumeRebalancer {
     }
 }
 
-/// Returns the nodes with the roles that they get once the disks of this process have reported their kinds. Until then, a
-/// new SSD would count as a hard disk, and neither a wider code nor more failures to tolerate are ever taken back. From
-/// three hosts on, only hosts count.
+/// Returns the nodes with the roles that they will get once the disks of this process have reported their kinds. Until
+/// then, a new SSD would count as a hard disk, and neither a wider code nor more failures to tolerate are ever taken
+/// back. With three or more hosts this does not matter, because only hosts count.
 fn with_unreported_kinds(nodes: &[NodeView], placement: &Placement, host: &ThisHost) -> Vec<NodeView> {
     if member_hosts(nodes) >= HOSTS_MIN {
         return nodes.to_vec();

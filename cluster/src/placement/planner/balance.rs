@@ -1,12 +1,14 @@
-//! Moves replicas from nodes above their share to nodes below it, with as few moves as possible.
-//! Owns: the order in which moves are tried: those that need no copy first, and direct ones before chains.
-//! Invariant: each step improves one node and makes none worse, so it ends.
+//! Moves replicas from nodes above their share to nodes below it, with as few moves as possible. Moves that need no
+//! copy are tried first, and direct moves before chains.
+//!
+//! Invariant: each step improves one node and makes none worse, so the balancing ends.
 
 use std::collections::VecDeque;
 
 use super::layout::Layout;
 
-/// Each search without a result has looked at every node. With 1,000 nodes, this many take about a second.
+/// The most failed searches in `reclaim`. Each has visited every node, so with 1,000 nodes this many take about a
+/// second.
 const FAILED_RECLAIMS_MAX: usize = 256;
 
 struct Step {
@@ -15,10 +17,11 @@ struct Step {
     to: usize,
 }
 
-/// Gives every node a whole number of replicas next to its share.
+/// Balances the layout, so that every node has its share rounded up or down.
 pub fn level(layout: &mut Layout<'_>) {
     for disk in 0..layout.disk_count() {
-        // Nodes below their share come first, then nodes that have room. `false`: the rules permit no move.
+        // Nodes below their share come first, then nodes that may take one more. The loop ends if the rules permit no
+        // move.
         while layout.count(disk) > layout.share(disk).ceil {
             let lacking = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).floor);
             let roomy = emptiest_first(layout, |layout, to| layout.count(to) < layout.share(to).ceil);
@@ -91,7 +94,7 @@ fn shift_freely(layout: &mut Layout<'_>, from: &[usize], to: &[usize]) -> bool {
     direct(layout, &loose, to, free) || chained(layout, &loose, to, free)
 }
 
-/// The group that may move from one node to another.
+/// The group that may move from one node to another, if there is one.
 type Edge = Option<usize>;
 
 fn direct(
@@ -116,8 +119,8 @@ fn chained(
     shortest_chain(layout, from, to, edge).is_some_and(|chain| follow(layout, chain))
 }
 
-/// Breadth-first search over nodes. Nearly all nodes are one step from each other, so few remain unvisited after a
-/// short time.
+/// Finds the shortest chain of moves by a breadth-first search over nodes. Nearly all nodes are one step from each
+/// other, so few remain unvisited after a short time.
 fn shortest_chain(
     layout: &Layout<'_>,
     from: &[usize],
@@ -151,8 +154,8 @@ fn chain_to(end: usize, by: &[Option<(usize, usize)>]) -> Vec<Step> {
     chain
 }
 
-/// Makes the moves of a chain, beginning with the last one. If a group occurs twice and is in its own way, nothing is
-/// changed.
+/// Makes the moves of a chain, beginning with the last one. If a group occurs twice and blocks its own move, nothing is
+/// changed and the result is `false`.
 fn follow(layout: &mut Layout<'_>, chain: Vec<Step>) -> bool {
     for (done, step) in chain.iter().enumerate() {
         if !layout.may_move(step.group, step.from, step.to) {

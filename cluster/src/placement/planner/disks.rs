@@ -1,5 +1,5 @@
-//! Places the replicas of groups on the disks of one host, while there are fewer than three hosts.
-//! Only for groups whose bytes are in volumes: others would have a copy of all their bytes on each of these disks.
+//! Places the replicas of groups on the disks of one host, while there are fewer than three hosts. This is only for
+//! groups whose bytes are in volumes: others would have a copy of all their bytes on each of these disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,8 +37,8 @@ pub fn on_disks(nodes: &[NodeView], groups: &[GroupView], replication: usize) ->
     targets
 }
 
-/// Both disks have a voter, so either has everything that was acknowledged. When one fails, the process makes the other
-/// one the only voter (`onggi`'s `node::takeover`).
+/// Returns the target on a host with two disks. Both disks have a voter, so either has everything that was
+/// acknowledged. When one fails, the process makes the other one the only voter (`onggi`'s `node::takeover`).
 fn on_two(one: &NodeView, other: &NodeView, group: &GroupView) -> Vec<NodeId> {
     let both: Vec<&NodeView> = if one.node < other.node { vec![one, other] } else { vec![other, one] };
     let stays = |view: &&NodeView| view.state == NodeState::Active && view.weight > 0;
@@ -46,8 +46,8 @@ fn on_two(one: &NodeView, other: &NodeView, group: &GroupView) -> Vec<NodeId> {
     if staying.is_empty() { group.target.clone() } else { staying }
 }
 
-/// Where five voters are wanted and the host has four disks, each has one. Any two have everything that was acknowledged, and
-/// can take over like one of two.
+/// Returns all four disks of the host as the target, if it has exactly four and five voters are wanted. Any two of them
+/// have everything that was acknowledged, and can take over like one of two.
 fn on_four(nodes: &[NodeView], host: HostId, replication: usize) -> Option<Vec<NodeId>> {
     let holds = |view: &&NodeView| view.host == host && view.state == NodeState::Active && view.weight > 0;
     let disks: BTreeMap<NodeId, bool> = nodes.iter().filter(holds).map(|view| (view.node, view.up)).collect();

@@ -1,6 +1,5 @@
-//! Which nodes have which groups while a plan is made.
-//! Owns: the rules for every placement: a group is on a host once, and in a zone at most `per_zone_max` times.
-//! Does not own: which of the permitted moves are useful (`balance`).
+//! The working state of a plan: which nodes have which groups. It enforces the rules for every placement: a group is on
+//! a host once, and in a zone at most `per_zone_max` times. `balance` chooses among the permitted moves.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +16,8 @@ pub struct Layout<'a> {
     groups: Vec<Placed>,
     /// Groups on each disk, by their index in `groups`.
     held: Vec<BTreeSet<usize>>,
-    /// Those of them that may have a free move: their replica here has to be copied anyway, or (after `loosen`) their
-    /// group has lost a replica that was somewhere before.
+    /// The groups on each disk that may be movable without an extra copy: their replica here has to be copied anyway,
+    /// or (after `loosen`) their group has lost a replica that was somewhere before.
     loose: Vec<BTreeSet<usize>>,
     loosened: bool,
     copies: usize,
@@ -71,7 +70,7 @@ impl<'a> Layout<'a> {
                         .then(fill_a.1.total_cmp(&fill_b.1))
                         .then_with(|| self.tie(group, *a).cmp(&self.tie(group, *b)))
                 });
-                // `per_zone_max` leaves room for all replicas, so there is always one.
+                // `per_zone_max` leaves room for all replicas, so there is always a disk.
                 let Some(disk) = best else { break };
                 self.insert(group, disk);
             }
@@ -103,7 +102,8 @@ impl<'a> Layout<'a> {
         })
     }
 
-    /// Returns a group that can move between two disks without an additional copy, if possible with one less.
+    /// Returns a group that can move between two disks without an additional copy, preferably one whose move saves a
+    /// copy.
     pub fn freely_movable(&self, from: usize, to: usize) -> Option<usize> {
         let was = |group: usize, disk: usize| self.groups[group].before.contains(&disk);
         let is_free = |group: &usize| (!was(*group, from) || was(*group, to)) && self.may_move(*group, from, to);
@@ -219,7 +219,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Disks below their share come first, then disks that may take one more, and the emptiest ones first among equals.
+    /// Returns the sort key for choosing a disk: disks below their share come first, then disks that may take one more,
+    /// and the emptiest first among equals.
     fn fill_class(&self, disk: usize) -> (u8, f64) {
         let (count, share) = (self.count(disk), self.shares[disk]);
         let class = u8::from(count >= share.floor) + u8::from(count >= share.ceil);

@@ -1,6 +1,6 @@
-//! Decides which of its nodes should lead each group, so that nodes lead groups in proportion to their replicas.
-//! Owns: the choice, among the fastest disks of a group. A leader that may stay does so, unless its node leads more than
-//! its share.
+//! Decides which of its nodes should lead each group, so that nodes lead groups in proportion to their replicas. Only
+//! the fastest disks of a group are candidates. A leader that may stay does so, unless its node leads more than its
+//! share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,7 @@ impl<'a> Election<'a> {
         current: &BTreeMap<GroupId, NodeId>,
         topology: &'a Topology,
     ) -> Self {
-        // Each candidate gets an equal part of each of its groups. Whole numbers next to these sums can always be
+        // Each candidate gets an equal fraction of each of its groups. These sums, rounded up or down, can always be
         // reached.
         let mut ideal = vec![0.0; topology.len()];
         for (_, able) in &candidates {
@@ -100,8 +100,8 @@ impl<'a> Election<'a> {
         }
     }
 
-    /// Makes the shortest chain of hand-overs from one of `sources` to a disk for which `ends` is true (breadth-first
-    /// search).
+    /// Makes the shortest chain of leadership transfers from one of `sources` to a disk for which `ends` is true
+    /// (breadth-first search). Returns whether there was one.
     fn hand_on(&mut self, sources: Vec<usize>, ends: impl Fn(&Self, usize) -> bool) -> bool {
         let mut by: Vec<Option<(usize, usize)>> = vec![None; self.topology.len()];
         let mut seen: BTreeSet<usize> = sources.iter().copied().collect();

@@ -16,11 +16,11 @@ pub struct Disk {
     pub tier: Tier,
 }
 
-/// The nodes of a host are lost together, so it gets at most one replica of a group.
+/// A host with disks that take replicas. Its nodes are lost together, so it gets at most one replica of a group.
 pub struct Host {
     pub host: HostId,
     pub zone: usize,
-    /// The first tier that it has a disk of. Its other disks have no share.
+    /// The best tier among its disks. Its disks of other tiers get no share.
     pub tier: Tier,
     /// Total weight of its disks of that tier.
     pub weight: f64,
@@ -35,7 +35,8 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// A host belongs to one zone as a whole, which is that of its first node.
+    /// Builds the topology from the nodes that take replicas. A host belongs to one zone as a whole, which is that of
+    /// its first node.
     pub fn of(nodes: &[NodeView]) -> Self {
         let mut taking: Vec<&NodeView> = nodes.iter().filter(|view| view.takes_replicas()).collect();
         taking.sort_unstable_by_key(|view| view.node);
@@ -125,8 +126,8 @@ pub fn tie(group: GroupId, node: NodeId) -> u64 {
     mixed
 }
 
-// Computes how many replicas each disk should have, as close to its weight as the rules permit.
-// Owns: the ideal number for a balanced placement. It is a fraction, and a disk has the whole number below or above it.
+// Computes how many replicas each disk should have, as close to its weight as the rules permit. The ideal share is a
+// fraction, and a disk gets the whole number below or above it.
 
 /// Smaller differences are rounding errors.
 const ROUNDING: f64 = 1e-6;

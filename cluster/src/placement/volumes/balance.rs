@@ -1,6 +1,7 @@
 //! Moves volumes from fuller disks to emptier ones, so that a disk that is added takes its share of what is stored.
-//! Invariants: each disk takes part in one batch of moves at a time, also if its copy stays; a move makes two disks more
-//! equal, and never the emptier one the fuller one. So the moves end.
+//!
+//! Invariants: each disk takes part in one batch of moves at a time, even if its own copy stays. A move makes two disks
+//! more equal, and never makes the emptier one the fuller one, so the moves end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,30 +10,34 @@ use crate::data::DiskSpace;
 use crate::id::{HostId, NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
 
-/// A disk gives volumes to those that are emptier by more than this part of what it has itself. New data goes to the
-/// emptier ones anyway.
+/// A disk gives volumes to disks that are emptier by more than 1/N of its own fill. New data goes to the emptier ones
+/// anyway.
 const GAP_PART: u64 = 10;
 
-/// One part in this many of each disk stays free for new data. Where several disks share one file system, the bytes of a
-/// volume that moves are on it twice until the old ones are freed.
+/// 1/N of each disk stays free for new data. Where several disks share one file system, the bytes of a volume that
+/// moves are on it twice until the old ones are freed.
 const KEPT_PART: u64 = 10;
 
-/// A volume with less than one part in this many of what its disk has is not worth a move.
+/// A volume with less than 1/N of what its disk stores is not worth a move.
 const WORTH_PART: u64 = 1000;
 
 /// Small volumes move together up to this size, because each round of moves takes some seconds whatever it copies.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
 
-/// How finely parts of a disk are compared. A small store on a large disk has its volumes evenly spread, too.
+/// The fixed-point unit for the fill of a disk, where this value means full. It is so fine that a small store on large
+/// disks is also spread evenly.
 const UNITS: i128 = 1_000_000_000_000_000;
 
-/// A smaller difference is not worth the seeks of a move, if the data is spread over as many volumes on both disks.
+/// A smaller difference in fill is not worth the seeks of a move, if the data is spread over as many volumes on both
+/// disks.
 const TRIVIAL_UNITS: i128 = UNITS / 100;
 
-/// A gap of more than this part is never trivial: a few writes give an added disk as many volumes with data as any other.
+/// A gap of more than 1/N of the fuller disk's fill is never trivial. A few writes give an added disk as many volumes
+/// with data as any other.
 const WIDE_GAP_PART: i128 = 3;
 
-/// A hard disk takes volumes from SSDs until it is so full, and gives them some once it is that full (`fast_disks`).
+/// A hard disk takes volumes from SSDs until it is half full, and gives them some once it is three quarters full
+/// (`fast_disks`).
 const TAKES_FROM_SSD_UNITS: i128 = UNITS / 2;
 const GIVES_TO_SSD_UNITS: i128 = UNITS / 4 * 3;
 
@@ -41,7 +46,7 @@ const GIVES_TO_SSD_UNITS: i128 = UNITS / 4 * 3;
 struct Fill {
     node: NodeId,
     stored_bytes: u64,
-    /// The volumes that have any bytes.
+    /// The number of volumes that have any bytes.
     volumes: u64,
     /// The part of the disk that the store can use.
     usable_bytes: u64,
@@ -57,7 +62,8 @@ impl Fill {
         Self { node, stored_bytes, volumes, usable_bytes: usable_bytes.max(1), spare_bytes }
     }
 
-    /// Returns which part of the capacity the volumes take, in `UNITS`, after so many bytes were added or removed.
+    /// Returns the fraction of the capacity that the volumes would take, in `UNITS`, after `added_bytes` were added or
+    /// removed.
     fn part_with(&self, added_bytes: i128) -> i128 {
         (i128::from(self.stored_bytes) + added_bytes) * UNITS / i128::from(self.usable_bytes)
     }
@@ -88,7 +94,7 @@ impl Fill {
         is_less(self.part(), other.part()) && (has_fewer_volumes || is_far_behind)
     }
 
-    /// Whether it is worth it to move so much to `other`, and this disk is still at least as full as that one afterwards.
+    /// Returns whether moving `bytes` to `other` is worthwhile, and leaves this disk at least as full as `other`.
     fn gives(&self, other: &Self, bytes: u64) -> bool {
         bytes > self.stored_bytes / WORTH_PART
             && bytes <= other.spare_bytes
@@ -96,7 +102,8 @@ impl Fill {
     }
 }
 
-/// Returns the next moves, of volumes that are in place otherwise. `sizes`: bytes of each volume on one disk.
+/// Returns the next moves for balance, of volumes that are otherwise in place. `sizes` has the bytes of each volume on
+/// one disk.
 pub fn balance(
     disks: &[DiskView],
     home: HostId,
@@ -170,7 +177,7 @@ impl Disks<'_> {
         steps
     }
 
-    /// Leaves out disks whose free space is not known.
+    /// Returns the fill of each usable disk, except those whose free space is not known.
     fn fills(&self, volumes: &[VolumeRecord], sizes: &BTreeMap<VolumeId, u64>) -> Vec<Fill> {
         let mut stored: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
         for volume in volumes {
@@ -213,8 +220,8 @@ impl Disks<'_> {
         moves
     }
 
-    /// Returns the largest volume that can go from one disk to the other, with its size and new target. `held`: those on the first
-    /// one, with their sizes.
+    /// Returns the largest volume that can go from one disk to the other, with its size and new target. `held` has the
+    /// volumes on `from`, with their sizes.
     fn best_move<'a>(
         &self,
         held: &[(u64, &'a VolumeRecord)],
@@ -233,7 +240,8 @@ impl Disks<'_> {
         Some((*bytes, best, target))
     }
 
-    /// Returns whether a volume is whole, and as safe with `to` in the place of `from`: on as many disks, hosts, zones.
+    /// Returns whether all holders of a volume are up, and it is as safe with `to` in the place of `from`: on as many
+    /// disks, hosts and zones.
     fn may_replace(&self, holders: &[NodeId], from: NodeId, to: NodeId) -> bool {
         let is_present = |holder: &NodeId| self.known.get(holder).is_some_and(|disk| disk.node.up && !disk.is_away);
         let moved = holders.iter().position(|holder| *holder == from);

@@ -1,6 +1,8 @@
-//! Decides which volumes get another erasure code, on which disks, and when they switch to it (docs/internals/safety.md).
-//! Invariants: pure; a volume is recoded only to survive more, or to take less space; a recoding that cannot go on holds
-//! no disk.
+//! Decides which volumes get another erasure code, on which disks, and when they switch to it
+//! (docs/internals/safety.md). The code is pure.
+//!
+//! Invariants: a volume is recoded only to survive more failures, or to take less space. A recoding that cannot
+//! continue holds no disk.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +12,12 @@ use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::recoding::NextCode;
 
-/// Recodings in which one disk takes part at a time. Each round of a node reads the index of the others once for all.
+/// The most recodings in which one disk takes part at a time. Each round of a node reads the index of the others once
+/// for all of them.
 const RECODINGS_PER_DISK_MAX: usize = 16;
-/// One part in this many of each disk stays free for new data.
+/// 1/N of each disk stays free for new data.
 const KEPT_PART: u64 = 10;
-/// A code is worth it if it takes at most so many percent of the space.
+/// A new code is worthwhile if it takes at most this percentage of the current space.
 const WORTH_PERCENT: usize = 90;
 
 /// The bytes of each volume on one of its disks: of all blobs, and of the copies that are large enough for shards.
@@ -23,7 +26,8 @@ pub struct Sizes<'a> {
     pub large: &'a BTreeMap<VolumeId, u64>,
 }
 
-/// Returns the changes for recodings that are under way: switches, and targets without nodes that cannot finish.
+/// Returns the changes for recodings that are in progress: switches to the new code, and new targets that replace nodes
+/// which cannot finish.
 pub fn tend_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) -> Vec<SystemChange> {
     let mut all = Disks::new(disks, aim.home, volumes, |_| true);
     let tend = |record: &VolumeRecord| {
@@ -39,7 +43,7 @@ pub fn tend_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) ->
     volumes.iter().filter_map(tend).collect()
 }
 
-/// Returns the changes that begin recodings, or let waiting ones go on. Volumes that are too weak come first.
+/// Returns the changes that begin recodings, or resume waiting ones. Volumes that tolerate too few failures come first.
 pub fn begin_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord], sizes: &Sizes<'_>) -> Vec<SystemChange> {
     let mut present = Disks::new(disks, aim.home, volumes, |disk| !disk.is_away);
     let is_whole =
@@ -70,7 +74,7 @@ pub fn begin_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord], s
         incoming.add(&target, bytes);
         changes.push(match has_begun(record, (data_shards, parity)) {
             true => SystemChange::SetRecodingTarget { volume, target, expected_step },
-            // The target follows in the next turn, when the writers know that the volume is closed.
+            // The target follows in the next round, when the writers know that the volume is closed.
             false => SystemChange::BeginRecoding { volume, data_shards, parity_shards: parity as u16, expected_step },
         });
     }
@@ -99,7 +103,8 @@ impl Incoming {
         }
     }
 
-    /// The size of a volume may be an hour old, so there must be space for twice as much.
+    /// Returns whether a disk can take part in another recoding. The size of a volume may be an hour old, so there must
+    /// be space for twice as much.
     fn has_space(&self, disk: &DiskView, bytes: u64) -> bool {
         let (count, sum) = self.0.get(&disk.node.node).copied().unwrap_or_default();
         let spare = disk.space.map(|space| space.free_bytes.saturating_sub(space.total_bytes / KEPT_PART));
@@ -140,7 +145,8 @@ impl Disks<'_> {
         candidates.into_iter().flatten().find(is_possible)
     }
 
-    /// Returns the target with other nodes for those that cannot get or keep their shard, or nothing if there are too few.
+    /// Returns the target with replacements for the nodes that cannot get or keep their shard, or an empty one if there
+    /// are too few nodes.
     fn repaired_target(&mut self, volume: VolumeId, next: &NextCode) -> Vec<NodeId> {
         let mut target = next.target.clone();
         for place in 0..target.len() {

@@ -7,8 +7,10 @@ use crate::metadata::membership::groups::majority;
 use crate::simulation::node::{DiskHealth, Up};
 use crate::simulation::world::{Owner, World};
 
-/// `marks`: pieces that are only in this body. Nodes that are down count, too, because the bytes are on their disks, and
-/// so do disks that lose bytes. Bodies that may be divided into shards are checked by reading them after all faults.
+/// Checks that enough nodes have stored a body durably. `marks` are byte sequences that occur only in this body.
+///
+/// Nodes that are down count too, because the bytes are on their disks, and so do disks that lose bytes. Bodies that
+/// may be divided into shards are not checked here, but by reading them after all faults have ended.
 pub fn check(world: &World, owner: Owner, marks: &[[u8; 16]]) {
     let has_shards = |up: &Up| up.cluster.placement().volumes.values().any(|volume| volume.data_shards > 0);
     if world.up().iter().any(|(_, up)| has_shards(up)) {
@@ -16,7 +18,7 @@ pub fn check(world: &World, owner: Owner, marks: &[[u8; 16]]) {
     }
     let has = |fs: &SimulatedDisk| marks.iter().all(|mark| fs.holds_durably(mark));
     let copies = world.nodes().values().filter(|node| node.health != DiskHealth::Good || has(&node.fs)).count();
-    // While the members change, the smallest number that any node knows counts.
+    // While the members change, use the smallest number of voters or holders that any node knows.
     let voters = world.up().into_iter().filter_map(|(_, up)| {
         let placement = up.cluster.placement();
         let voters = placement.groups.get(&placement.map.group_of(owner.owner)).map(|record| record.voters.len());

@@ -14,7 +14,7 @@ use crate::raft::GroupStatus;
 use crate::simulation::node::Up;
 use crate::simulation::world::World;
 
-/// Time after which a referenced blob is certainly covered by the question whether a learner has all bytes.
+/// A blob that has been referenced for this long is certainly included in the check whether a learner has all bytes.
 const WELL_BEFORE: Duration = Duration::from_secs(2);
 
 type Blobs = BTreeMap<BlobId, BlobLayout>;
@@ -48,7 +48,7 @@ impl Promotions {
     async fn check_group(&mut self, world: &World, leader: &Up, status: &GroupStatus) {
         let seen = self.groups.entry(status.group).or_default();
         let Some(mut referenced) = referenced_in(leader, status.group) else { return };
-        // The leader may be the last to hear that the bytes are in volumes.
+        // The leader may be the last node to learn that the bytes are in volumes, so ask all nodes.
         let maps: Vec<_> = world.up().iter().map(|(_, up)| replica_map(&up.cluster.placement())).collect();
         referenced.retain(|blob, _| maps.iter().all(|map| map.volume_of(*blob).is_none()));
         let now = Instant::now();

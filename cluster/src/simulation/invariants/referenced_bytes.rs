@@ -1,6 +1,6 @@
-//! After all faults have ended, every node has all bytes that it should have, complete and durable, and after the grace
-//! period nothing else: what is referenced in a volume that it holds, and what lies with a group of which it has a
-//! replica.
+//! Checks the stored blobs after all faults have ended. Every node must have, complete and durable, the referenced
+//! blobs of the volumes that it holds, and the blobs that are stored with a group of which it has a replica. After the
+//! grace period it must have nothing else.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use crate::simulation::world::World;
 
 type Blobs = BTreeMap<BlobId, BlobLayout>;
 
-/// Returns what this node's records of a group reference. `None`: they cannot be read at the moment, or do not match
-/// the map.
+/// Returns the blobs that this node's records of a group reference. Returns `None` if the records cannot be read at the
+/// moment, or do not match the map.
 pub fn referenced_in(up: &Up, group: GroupId) -> Option<Blobs> {
     let view = up.cluster.groups().find(group)?.local_view().ok()?;
     let owners: Vec<_> = up.cluster.placement().map.ranges_of(group).collect();
@@ -25,7 +25,8 @@ pub fn referenced_in(up: &Up, group: GroupId) -> Option<Blobs> {
     Some(referenced)
 }
 
-/// Returns what is missing, or should have been removed.
+/// Returns a description of a blob that is missing or should have been removed, or `None` if all blobs are where they
+/// belong.
 pub async fn unsettled(world: &World) -> Option<String> {
     let up = world.up();
     let (_, first) = up.first()?;

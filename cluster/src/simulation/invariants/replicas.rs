@@ -1,4 +1,5 @@
-//! A group that had its full number of replicas never has fewer, and in the end every group is in its place.
+//! Checks that a group which had its full number of replicas never has fewer, and that in the end every group is on its
+//! target nodes.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +35,8 @@ impl Replicas {
     }
 }
 
-/// Returns what is not in its place yet.
+/// Returns a description of something that has not converged yet, or `None` if every group is on its target nodes and
+/// has a leader.
 pub fn unsettled(world: &World) -> Option<String> {
     let up = world.up();
     let (_, first) = up.first()?;

@@ -1,4 +1,4 @@
-//! The page of `/oauth2/authorize` that asks for the second factor. Its only script passes a passkey's answer on.
+//! The page of `/oauth2/authorize` that asks for the second factor. Its only script submits a passkey's assertion.
 
 use std::fmt::Write as _;
 
@@ -33,7 +33,8 @@ button?.addEventListener('click', async () => {
 })
 ";
 
-/// `error` is the answer to a right password, and says which factors the user has.
+/// Renders the page that asks for the second factor. `error` is the response to a correct password, and says which
+/// factors the user has.
 pub fn ask_for_factor(ask: &Ask, user: &str, sealed_password: &str, error: &AuthError) -> Response {
     let language = ask.language;
     let say = |english, korean| language.say(english, korean);

@@ -1,6 +1,5 @@
-//! Waits: how requests and background work wait for buffers, since when a request waits for its client, and how it is
-//! ended then.
-//! Does not own: which request is ended (`stalls`).
+//! How requests and background work wait for buffers, since when a request has been waiting for its client, and how
+//! such a request is ended. `stalls` chooses which request to end.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -14,11 +13,12 @@ use crate::admission::stalls::{self, SEARCH_INTERVAL};
 use crate::admission::ticket::{RequestSlot, Reservation, Ticket};
 use crate::admission::{Overload, Shares};
 
-/// The SDKs give up after a minute.
+/// The longest wait for buffers. The SDKs give up after a minute.
 const BUFFERS_WAIT_MAX: Duration = Duration::from_secs(50);
-/// For a body that may hold up other uploads of its party while it waits. Long enough for stalls to be taken back.
+/// The longest wait for a body that may hold up other uploads of its party meanwhile. It is long enough for stalled
+/// requests to be ended.
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Buffers often come free by themselves, so nothing is taken back before this wait.
+/// How long a request waits before memory is reclaimed from stalled requests. Buffers often come free by themselves.
 const TAKE_BACK_AFTER: Duration = Duration::from_secs(1);
 /// How often background work asks again for buffers.
 const BACKGROUND_RETRY: Duration = Duration::from_millis(250);
@@ -26,11 +26,11 @@ const BACKGROUND_RETRY: Duration = Duration::from_millis(250);
 /// The reader of the request's body.
 pub(super) enum Reader {
     Working,
-    /// Waits for the client since then.
+    /// The reader has been waiting for the client since this time.
     Waiting(Instant, Waker),
     /// The request was ended, and its next read fails.
     Ended,
-    /// A read has failed for that reason.
+    /// A read has failed because the request was ended.
     Failed,
 }
 
@@ -54,8 +54,8 @@ impl Ticket {
         }
     }
 
-    /// An unread body that fills the window of its connection would stop the uploads that it waits for, if these are its
-    /// party's own. So only a light party waits with such a body.
+    /// Returns how long the request may wait for buffers. An unread body that fills the window of its connection would
+    /// stop the uploads that it waits for, if these are its party's own. So only a light party waits with such a body.
     fn patience(&self, party: Party, bytes: u64) -> Duration {
         let buffers = &self.admission.shares.buffers;
         if self.arrival.may_wait || self.is_body_read.load(Ordering::Relaxed) || buffers.held_by(party) == 0 {
@@ -87,7 +87,8 @@ impl Ticket {
         if reads_since.is_some() && !has_connection {
             return reads_since.map(|since| (party, since));
         }
-        // Only closing the connection helps, so nothing on it may move, be worked on, or be another party's.
+        // Only closing the connection helps, so no request on it may be transferring data, be in progress, or belong to
+        // another party.
         let awaits = reads_since.is_some() || self.is_sending.load(Ordering::Relaxed);
         (awaits && self.connection_awaits_only(party)).then(|| (party, self.connection.last_transfer()))
     }
@@ -103,7 +104,7 @@ impl Ticket {
         })
     }
 
-    /// Ends a request that `awaits_client`. Its charges are free at once, a moment before its memory.
+    /// Ends a request that `awaits_client`. Its charges are released at once, a moment before its memory.
     pub fn end(&self, ledger: &Arc<Ledger>) {
         let mut state = self.state.lock();
         let reader = std::mem::replace(&mut state.reader, Reader::Ended);
@@ -150,8 +151,8 @@ impl RequestSlot {
 }
 
 impl Shares {
-    /// Waits until background work may take so much of the buffers. It does not queue, because requests would have to wait
-    /// behind it. The caller must hold no other reservation.
+    /// Waits until background work may take `bytes` of the buffers. It does not queue, because requests would have to
+    /// wait behind it. The caller must hold no other reservation.
     pub async fn reserve_in_background(&self, bytes: u64) -> Reservation {
         loop {
             if let Some(mut charge) = self.buffers.take(Party::Background, bytes, Duration::ZERO).await {

@@ -71,7 +71,7 @@ pub(super) fn parse_with_month_name(text: &str) -> Option<OffsetDateTime> {
     Some(date.with_time(time?).assume_offset(zone.unwrap_or(UtcOffset::UTC)))
 }
 
-/// RFC 850 joins day, month and year with hyphens. Elsewhere, a hyphen is the sign of a zone.
+/// Splits a date into words. RFC 850 joins day, month and year with hyphens. Elsewhere, a hyphen is the sign of a zone.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split([' ', '\t', ',']).filter(|word| !word.is_empty());
     words.flat_map(|word| word.splitn(if begins_with_digit(word) { 3 } else { 1 }, '-'))
@@ -91,7 +91,7 @@ fn parse_year(text: &str) -> Option<i32> {
     }
 }
 
-/// The seconds may be missing, or have a fraction.
+/// Parses a time of day. The seconds may be missing, or have a fraction.
 fn parse_time(text: &str) -> Option<Time> {
     let (hour, rest) = text.split_once(':')?;
     let (minute, second) = rest.split_once(':').unwrap_or((rest, "0"));
@@ -119,7 +119,7 @@ fn parse_iso_8601(text: &str) -> Option<OffsetDateTime> {
     // Java appends the name of the zone in brackets.
     let text = text.split('[').next()?.trim().to_ascii_lowercase();
     let Some((date, rest)) = text.split_once(['t', ' ']) else {
-        // Without hyphens, it could be any number.
+        // A date without hyphens could be any number, so it is refused.
         let date = Date::parse(&text, &Iso8601::DEFAULT).ok()?;
         return text.contains('-').then(|| date.midnight().assume_utc());
     };

@@ -6,7 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 use super::{Action, Operation};
 use crate::sync::tree::{Identity, Local, Remote, Trees, ancestors, is_below, key, name_of, parent_of};
 
-/// Plans the moves that were made in the drive. Local moves are planned only if there are none, and may be sent.
+/// Plans the moves that were made in the drive. Local moves are planned only if there are no such moves and the folder
+/// is writable.
 pub(super) fn plan(trees: &Trees) -> Vec<Operation> {
     let here = TargetSide { folder: local_folder, is_taken: is_taken_here, make: Action::MakeLocal };
     let operations = here.repeat_moves(trees, moved_there(trees), |to| Action::MoveLocal { to });

@@ -1,6 +1,5 @@
-//! Arguments: JSON in the body of an RPC route, or in a header if the body is a file. Routes without arguments get
-//! `null` or nothing.
-//! Does not own: which arguments each route supports (`arguments.toml`).
+//! Parses Dropbox's arguments: JSON in the body of an RPC route, or in a header if the body is a file. Routes without
+//! arguments get `null` or nothing. `arguments.toml` lists the arguments that each route supports.
 
 use std::sync::LazyLock;
 
@@ -23,12 +22,12 @@ use crate::{request, text_form};
 
 const ARGUMENT: &str = "dropbox-api-arg";
 const PATH_ROOT: &str = "dropbox-api-path-root";
-/// Headers by which programs of a team act for others.
+/// The headers by which programs of a Dropbox team act for other users.
 const SELECT: [&str; 2] = ["dropbox-api-select-user", "dropbox-api-select-admin"];
 
 static ARGUMENTS: LazyLock<Arguments> = LazyLock::new(|| Arguments::new(include_str!("arguments.toml")));
 
-/// The caller, in their own drive. Errors are such that an SDK uses its refresh token.
+/// The caller, in their own drive. Authentication errors have the form that makes an SDK use its refresh token.
 pub struct OwnDrive(pub Actor);
 
 impl FromRequestParts<DriveApi> for OwnDrive {
@@ -45,7 +44,7 @@ impl FromRequestParts<DriveApi> for OwnDrive {
     }
 }
 
-/// Refuses requests for another tree than the caller's, which must not change this one.
+/// Refuses requests that name a tree other than the caller's, so that they do not change the caller's tree by mistake.
 fn check_place(headers: &HeaderMap, actor: &Actor) -> Result<(), RouteError> {
     if SELECT.iter().any(|select| headers.contains_key(*select)) {
         return Err(DriveError::invalid("teams are not supported: use the token of the user").into());
@@ -89,7 +88,7 @@ impl<T: DeserializeOwned> FromRequestParts<DriveApi> for HeaderArgument<T> {
     }
 }
 
-/// The argument of an upload.
+/// Parses the argument of an upload from its header.
 pub fn in_header<T: DeserializeOwned>(head: &Parts) -> Result<T, RouteError> {
     parse(&head.extensions, request::text(&head.headers, ARGUMENT).unwrap_or("").as_bytes())
 }
@@ -103,7 +102,7 @@ fn parse<T: DeserializeOwned>(route: &Extensions, bytes: &[u8]) -> Result<T, Rou
     Ok(ARGUMENTS.of_route(route, given)?)
 }
 
-/// The entry to read, by path or ID, or the revision that a rev names.
+/// Parses the target of a read: an entry by path or ID, or the revision that `rev:…` names.
 pub fn sought(path: &str) -> Result<(At, Option<u64>), DriveError> {
     match path.strip_prefix("rev:") {
         Some(text) => {
@@ -115,7 +114,7 @@ pub fn sought(path: &str) -> Result<(At, Option<u64>), DriveError> {
     }
 }
 
-/// The root is the empty path. An ID is accepted instead of a path.
+/// Parses a path or an ID. The empty path is the root.
 pub fn at(path: &str) -> Result<At, DriveError> {
     match path {
         "" => Ok(At::Entry(EntryId::ROOT)),

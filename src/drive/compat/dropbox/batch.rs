@@ -1,5 +1,5 @@
-//! Batches: several entries are created, moved, copied or deleted by one call. Each succeeds or fails by itself, in
-//! order, and the response has all results: there is nothing to poll.
+//! Batches: one call creates, moves, copies or deletes several entries. Each succeeds or fails independently, in order.
+//! The response has all results, so there is nothing to poll.
 
 use axum::Json;
 use axum::extract::State;
@@ -13,7 +13,7 @@ use crate::error::DriveError;
 use crate::router::DriveApi;
 use onggi_services::drive::actor::Actor;
 
-/// Dropbox's limit.
+/// The most entries in a batch, as in Dropbox.
 const ENTRIES_MAX: usize = 1000;
 
 #[derive(Deserialize)]
@@ -90,8 +90,8 @@ async fn relocate(api: &DriveApi, actor: &Actor, asked: &Batch<RelocationPath>, 
     Ok(complete(done))
 }
 
-/// The result of an entry that was refused. A fault of the server fails the whole batch, and the client repeats the
-/// rest.
+/// Returns the result for an entry that was refused. A server fault fails the whole batch instead, and the client
+/// repeats the rest.
 fn failed(error: RouteError, within: impl Fn(Value) -> Value) -> Result<Value> {
     match error {
         RouteError::Tagged(error) => Ok(json!({ ".tag": "failure", "failure": within(error) })),

@@ -77,11 +77,11 @@ fn refused(error: DriveError) -> RouteError {
     }
 }
 
-// `files/get_temporary_link`: a URL by which anybody can download one revision of a file, for a few hours.
-// Invariant: the URL itself has the revision, the user and the expiry; there is no record of it. It works only while
-// its user is enabled.
+// `files/get_temporary_link`: a URL by which anybody can download one revision of a file, for a few hours. Invariant:
+// the URL itself contains the revision, the user and the expiry; there is no record of it. It works only while its user
+// is enabled.
 
-/// The same as Dropbox's.
+/// The lifetime of a temporary link, as in Dropbox.
 const LIFE: Duration = Duration::from_secs(4 * 60 * 60);
 
 #[derive(Deserialize)]
@@ -116,7 +116,7 @@ pub async fn get_temporary_link(
     Ok(Json(json!({ "metadata": shown, "link": format!("{}/t/{sealed}", origin) })))
 }
 
-/// `GET /t/{link}`
+/// Serves `GET /t/{link}`, the download of a temporary link.
 pub async fn send(
     State(api): State<DriveApi>,
     Path(sealed): Path<String>,

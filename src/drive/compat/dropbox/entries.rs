@@ -155,7 +155,7 @@ pub async fn copy_entry(
     Ok(wrapped(&relocate(&api, &actor, &asked, autorename, false).await?))
 }
 
-/// `moves`: `false` makes a copy.
+/// Moves an entry, or copies it if `moves` is false.
 pub async fn relocate(
     api: &DriveApi,
     actor: &Actor,
@@ -250,21 +250,21 @@ pub async fn restore(
     }
 }
 
-// Revs identify a revision together with its entry, because all files of a copied folder were created by one change and
-// have its number. The text is the revision's version ID in S3. Conditions ("if this is still the head") compare only
-// the number: they name the entry separately.
+// A Dropbox rev identifies a revision together with its entry, because all files of a copied folder were created by one
+// change and share its number. The text is the revision's version ID in S3. Conditions ("if this is still the head")
+// compare only the number, because they name the entry separately.
 
 pub fn text(entry: EntryId, rev: u64) -> String {
     VersionId::of_revision(rev, entry).to_string()
 }
 
-/// Also returns the entry, to find a revision by its rev alone.
+/// Parses a rev into its entry and revision number, so that a revision can be found by its rev alone.
 pub fn parse(text: &str) -> Option<(EntryId, u64)> {
     let (rev, entry) = VersionId::parse(text)?.revision();
     Some((entry, rev))
 }
 
-/// The number of the revision. A `rev` from the drive's own API is accepted, too.
+/// Returns the revision number of a rev. A `rev` from the drive's own API is accepted too.
 pub fn number(text: &str) -> error::Result<u64> {
     match parse(text) {
         Some((_, rev)) => Ok(rev),

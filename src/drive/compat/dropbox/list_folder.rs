@@ -84,8 +84,8 @@ pub struct Longpoll {
     timeout: Option<u64>,
 }
 
-/// The SDKs do not authenticate here. The cursor, which nobody else can create, is the proof, and the answer is one
-/// bit.
+/// Waits for changes after a cursor. The SDKs do not authenticate this request. The cursor, which nobody else can
+/// create, is the proof, and the response reveals only one bit.
 pub async fn longpoll(
     State(api): State<DriveApi>,
     Extension(slot): Extension<RequestSlot>,
@@ -101,7 +101,8 @@ pub async fn longpoll(
     Ok(long_poll::answer(waiting).await?)
 }
 
-/// Every file needs its content hash: Maestral mistakes a file without one for a deletion, and deletes it.
+/// Returns a page as JSON. Every file needs its content hash, because Maestral mistakes a file without one for a
+/// deletion, and deletes it.
 async fn page_json(api: &DriveApi, actor: &Actor, mut page: Page) -> Result<Json<Value>> {
     let entries = page.items.iter_mut().filter_map(|item| match item {
         Item::Entry(entry) => Some(entry),

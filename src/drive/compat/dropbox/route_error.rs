@@ -1,4 +1,4 @@
-//! Errors of routes: 409 with a tag for the place of the error, and in it one for the cause.
+//! Errors of Dropbox routes: status 409, with an outer tag for where the error occurred and an inner tag for its cause.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -40,7 +40,7 @@ impl From<Error> for RouteError {
     }
 }
 
-/// `{".tag": "path", "path": inner}`
+/// Returns a union member with a value, like `{".tag": "path", "path": inner}`.
 pub fn tagged(tag: &str, inner: Value) -> Value {
     json!({ ".tag": tag, tag: inner })
 }
@@ -90,7 +90,7 @@ pub fn write_error(error: &DriveError) -> Option<Value> {
     }
 }
 
-/// All tags, from the outermost to the innermost.
+/// Returns the `error_summary`: all tags, from the outermost to the innermost.
 fn summary(error: &Value) -> String {
     let mut summary = String::new();
     let mut at = error;
@@ -144,7 +144,7 @@ impl IntoResponse for RouteError {
 
 // Metadata as Dropbox's SDKs require it: times without fractions, revisions of at least nine digits.
 
-/// With a `.tag`, as a member of the union `Metadata`.
+/// Returns an entry's metadata with a `.tag`, as a member of the union `Metadata`.
 pub fn of_entry(entry: &Entry) -> Value {
     match entry.record.file() {
         Some(file) => of_revision(entry, &file.head),

@@ -146,14 +146,15 @@ pub async fn revoke(
     Ok(Json(Value::Null))
 }
 
-/// Shared folders are not part of their members' own trees, the only place where an SDK looks for them
-/// (docs/files/sharing.md).
+/// Always refuses. In Onggi, shared folders are not part of their members' own trees, which is the only place where an
+/// SDK looks for them (docs/files/sharing.md).
 pub async fn share_folder(OwnDrive(_): OwnDrive) -> RouteError {
     RouteError::Tagged(tag("no_permission"))
 }
 
 impl Settings {
-    /// Refuses restrictions that a link here does not support: it would give more access than requested.
+    /// Converts the settings to link terms. Restrictions that Onggi's links do not support are refused, because the
+    /// link would give more access than requested.
     fn terms(self, without_expiry: bool) -> Result<LinkTerms> {
         let is_narrower = !matches!(tag_of(&self.audience), None | Some("public"))
             || !matches!(tag_of(&self.requested_visibility), None | Some("public" | "password"))
@@ -184,7 +185,7 @@ fn refused_settings() -> RouteError {
     RouteError::Tagged(tagged("settings_error", tag("invalid_settings")))
 }
 
-/// The ID of the link with this URL. Callers look it up among the user's own links.
+/// Returns the ID of the link with this URL. Callers look it up among the user's own links.
 fn named(api: &DriveApi, url: &str) -> Result<LinkId> {
     let token = url.split(['?', '#']).next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
     api.shares().link_of(token).ok_or_else(|| RouteError::Tagged(tag("shared_link_not_found")))

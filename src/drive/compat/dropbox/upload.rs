@@ -86,7 +86,8 @@ impl Commit {
         })
     }
 
-    /// Refuses contents that were there already, if the client wants that to be a conflict. `target`: as requested.
+    /// Fails if the file already had these contents and the client has set `strict_conflict`. `target` is the target as
+    /// requested.
     pub fn check_strictly(&self, target: &FileTarget, changed: &EntryChanged) -> std::result::Result<(), DriveError> {
         let head = changed.entry.file().map(|file| file.head.rev);
         let was_asked_for = match target.mode {
@@ -123,7 +124,7 @@ pub fn upload_failed(error: Error, session: &str) -> RouteError {
     path_failed(error.into(), session)
 }
 
-/// `UploadWriteFailed`
+/// Converts a write error to Dropbox's `UploadWriteFailed`.
 fn path_failed(error: DriveError, session: &str) -> RouteError {
     match write_error(&error) {
         Some(reason) => RouteError::Tagged(json!({ ".tag": "path", "reason": reason, "upload_session_id": session })),
@@ -133,10 +134,11 @@ fn path_failed(error: DriveError, session: &str) -> RouteError {
 
 // `files/upload_session/start_batch` and `finish_batch_v2`: many small files, with a result for each.
 
-/// Dropbox's limit.
+/// The most sessions in a batch, as in Dropbox.
 const BATCH_MAX: u64 = 1000;
 
-/// Each one waits for the disk, and one sync serves all that are waiting.
+/// The most sessions that are processed concurrently. Each waits for the disk, and one sync serves all that are
+/// waiting.
 const AT_ONCE_MAX: usize = 64;
 
 #[derive(Deserialize)]
@@ -165,7 +167,7 @@ pub struct FinishBatch {
     entries: Vec<Finish>,
 }
 
-/// If one upload fails, the others are finished all the same.
+/// Finishes several sessions. If one upload fails, the others are still finished.
 pub async fn finish_batch(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,

@@ -179,7 +179,7 @@ async fn add(
     Ok(())
 }
 
-/// Why a session cannot continue: an error by itself, or nested in that of `finish`.
+/// Why a session cannot continue. It becomes an error of its own, or is nested in the error of `finish`.
 pub enum SessionFailure {
     Lookup(Value),
     ContentHash,

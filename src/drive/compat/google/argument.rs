@@ -16,13 +16,13 @@ use crate::router::DriveApi;
 
 static ARGUMENTS: LazyLock<Arguments> = LazyLock::new(|| Arguments::new(include_str!("arguments.toml")));
 
-/// `method`: its name in Google's discovery document, such as `files.list`.
+/// Checks and parses the query. `method` is the method's name in Google's discovery document, such as `files.list`.
 pub fn query<T: DeserializeOwned>(method: &str, uri: &Uri) -> Result<T> {
     ARGUMENTS.check_query(&["parameters", method], uri)?;
     Ok(request::query(uri)?)
 }
 
-/// For methods that read nothing from the query.
+/// Checks the query of a method that reads nothing from it.
 pub fn check_query(method: &str, uri: &Uri) -> Result<()> {
     query::<Nothing>(method, uri).map(drop)
 }

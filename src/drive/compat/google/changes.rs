@@ -26,7 +26,7 @@ pub struct StartPageToken {
     start_page_token: String,
 }
 
-/// The token comes after everything that is in the drive at this time.
+/// Returns the token for all changes that happen after now.
 pub async fn start_page_token(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
@@ -64,7 +64,7 @@ struct Change {
     kind: &'static str,
     change_type: &'static str,
     file_id: String,
-    /// Deleted permanently, or together with the folder that it was in.
+    /// Whether the file was deleted permanently, or together with the folder that it was in.
     removed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<GoogleFile>,

@@ -27,7 +27,7 @@ use onggi_services::drive::new_file::FileClaims;
 
 const PAGE_FILES: usize = 100;
 const PAGE_FILES_MAX: usize = 1000;
-/// Limit for sorted lists, because all pages are in memory together.
+/// The most pages of a sorted list, because all of them are in memory together.
 const PAGES_IN_ORDER_MAX: usize = 20;
 
 pub async fn get(
@@ -46,8 +46,8 @@ pub async fn get(
     Ok(Json(GoogleFile::new(&entry, Some(parent))).into_response())
 }
 
-/// `POST`. googleapiclient also sends `GET` requests this way if their URL has more than 2,048 characters, with the
-/// query as the body.
+/// Handles `POST`, which creates a file. googleapiclient also sends a `GET` this way if its URL has more than 2,048
+/// characters, with the query as the body.
 pub async fn create_or_list(api: State<DriveApi>, by: OwnDrive, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let body = request::document(body).await?;
@@ -133,7 +133,7 @@ pub async fn put_in_place(api: &DriveApi, actor: &Actor, entry: Entry, path: &st
     Ok(api.drive().move_entry(actor, At::Entry(entry.record.id), to, true).await?)
 }
 
-/// Moves an entry to the trash. Google deletes it permanently.
+/// Moves an entry to the trash, whereas Google would delete it permanently.
 pub async fn delete(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
@@ -192,7 +192,7 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: U
     Ok(Json(FileList::new(files, next)))
 }
 
-/// All files that match, to be sorted.
+/// Returns all files that match, so that they can be sorted.
 async fn all(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<GoogleFile>> {
     let (mut files, mut next) = (Vec::new(), None);
     for _ in 0..PAGES_IN_ORDER_MAX {
@@ -208,7 +208,7 @@ async fn all(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<Goo
     Err(DriveError::invalid(message).into())
 }
 
-/// A page in the order of the drive.
+/// Returns one page of matching files, in the drive's own order.
 async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&str>, limit: usize) -> Result<FileList> {
     let parent = query.parent.as_deref().map(entry_at).transpose()?;
     if query.trashed == Some(true) {
@@ -236,7 +236,7 @@ async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&s
     Ok(FileList::new(files, next))
 }
 
-/// Newest first. The token is the number of the last item on the previous page.
+/// Lists the trash, newest first. The token is the number of the last item on the previous page.
 async fn list_trash(
     api: &DriveApi,
     actor: &Actor,

@@ -26,7 +26,7 @@ impl From<Error> for GoogleError {
     }
 }
 
-/// For methods of Drive v3 that are not supported.
+/// Responds to the methods of Drive v3 that are not supported.
 pub async fn not_implemented() -> GoogleError {
     DriveError::new(
         StatusCode::NOT_IMPLEMENTED,
@@ -36,7 +36,7 @@ pub async fn not_implemented() -> GoogleError {
     .into()
 }
 
-/// As in Google's "Resolve errors" of the Drive API.
+/// Returns the `reason` for a status, as in "Resolve errors" of Google's Drive API.
 fn reason(status: StatusCode) -> &'static str {
     match status {
         StatusCode::UNAUTHORIZED => "authError",

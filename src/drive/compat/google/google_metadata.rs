@@ -1,4 +1,4 @@
-//! Google metadata: metadata of files, as Google's clients send and receive it.
+//! The metadata of files, as Google's clients send and receive it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -29,14 +29,14 @@ pub struct GoogleMetadata {
     pub parents: Vec<String>,
     pub mime_type: Option<String>,
     pub modified_time: Option<String>,
-    /// An addition of ours, instead of `name` and `parents`.
+    /// An Onggi extension, which can be used instead of `name` and `parents`.
     pub path: Option<String>,
     /// Moves the file to the trash, or restores it.
     pub trashed: Option<bool>,
 }
 
 impl GoogleMetadata {
-    /// Checks that need no access to the drive.
+    /// Validates the fields that need no access to the drive.
     pub fn check(&self) -> Result<()> {
         // Google allows a slash in a name. In a path, it would create a folder.
         if let Some(name) = &self.name {
@@ -51,7 +51,8 @@ impl GoogleMetadata {
         Ok(())
     }
 
-    /// Adds the parents in the query of an update. `existing`: the folder that the file is in.
+    /// Applies `addParents` and `removeParents` from the query of an update. `existing` is the folder that the file is
+    /// in.
     pub fn relocate(&mut self, asked: &UpdateQuery, existing: EntryId) -> Result<()> {
         self.parents.extend(ids(asked.add_parents.as_ref()).map(str::to_owned));
         self.check()?;
@@ -62,8 +63,8 @@ impl GoogleMetadata {
         Ok(())
     }
 
-    /// Type and modification time can only be changed together with the contents. The same values as before are
-    /// accepted.
+    /// Refuses a change of the type or the modification time, which can only be changed together with the contents.
+    /// Unchanged values are accepted.
     pub fn check_contents_stay(&self, existing: &Entry) -> Result<()> {
         let shown = GoogleFile::new(existing, None);
         let not_alone = |what: &str| {
@@ -80,7 +81,7 @@ impl GoogleMetadata {
         Ok(())
     }
 
-    /// For requests that upload contents or create an entry.
+    /// Refuses `trashed` in a request that uploads contents or creates an entry.
     pub fn check_not_trashed(&self) -> Result<()> {
         match self.trashed {
             Some(true) => Err(DriveError::invalid("`trashed` must be set in a request of its own").into()),
@@ -88,7 +89,7 @@ impl GoogleMetadata {
         }
     }
 
-    /// The requested path of the file. `existing`: the entry, if it exists.
+    /// Returns the requested path of the file. `existing` is the entry, if it already exists.
     pub async fn path(&self, api: &DriveApi, actor: &Actor, existing: Option<&Entry>) -> Result<String> {
         if let Some(path) = &self.path {
             return Ok(path.clone());
@@ -104,13 +105,13 @@ impl GoogleMetadata {
         Ok(format!("{}/{}", parent.trim_end_matches('/'), self.name.as_deref().unwrap_or(&name)))
     }
 
-    /// Metadata of a new file. If its name is taken, it gets another one: in Google Drive, two files may have the same
-    /// name.
+    /// Returns the metadata for a new file. If its name is taken, it gets another name, because in Google Drive two
+    /// files may have the same name.
     pub fn of_new_file(&self, path: String) -> FileMetadata {
         FileMetadata { path: Some(path), mode: Some("add".to_owned()), autorename: true, ..self.of_contents() }
     }
 
-    /// Metadata of new contents for the file at `path`.
+    /// Returns the metadata for new contents of the file at `path`.
     pub fn of_revision(&self, path: Option<String>) -> FileMetadata {
         FileMetadata { path, mode: Some("overwrite".to_owned()), ..self.of_contents() }
     }
@@ -124,7 +125,7 @@ impl GoogleMetadata {
     }
 }
 
-/// `id,id`
+/// Splits a comma-separated list of ids.
 fn ids(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|id| !id.is_empty())
 }
@@ -139,7 +140,7 @@ pub fn entry_id(id: &str) -> std::result::Result<EntryId, DriveError> {
     id.ok_or_else(|| DriveError::not_found("there is no file with this id"))
 }
 
-/// In Google's JSON, 64-bit numbers are strings.
+/// A file or folder in Google's JSON, in which 64-bit numbers are strings.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GoogleFile {
@@ -173,7 +174,7 @@ impl GoogleFile {
         Self { trashed: true, ..self }
     }
 
-    /// `parent`: `None` if it was not looked up.
+    /// Converts an entry. `parent` is `None` if it was not looked up.
     pub fn new(entry: &Entry, parent: Option<EntryId>) -> Self {
         let name = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
         let record = &entry.record;

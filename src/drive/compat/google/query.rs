@@ -1,6 +1,5 @@
-//! The query of Google's `files.list`, as far as a drive supports it (Google, "Search query terms and operators").
-//! Owns: the syntax, and which files match. An unsupported term is refused, because ignoring it would return too many
-//! files.
+//! Parses and evaluates the query of Google's `files.list`, as far as a drive supports it (Google, "Search query terms
+//! and operators"). An unsupported term is refused, because ignoring it would return too many files.
 
 use std::cmp::Ordering;
 
@@ -31,7 +30,7 @@ enum Condition {
     Trashed(bool),
     /// Names are case-folded.
     Text(TextField, TextOperator, String),
-    /// Formatted like the times of files, which can be compared as text.
+    /// The time is formatted like the times of files, so that they can be compared as text.
     Time(TimeField, TimeOperator, String),
     Not(Box<Self>),
     Any(Vec<Self>),
@@ -64,7 +63,7 @@ enum TimeOperator {
 }
 
 impl FileQuery {
-    /// The error is the text that is not supported.
+    /// Parses a query. The error is the part of the text that is not supported.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut parser = Parser { rest: text.trim(), depth: 0, terms: 0 };
         let whole = if parser.rest.is_empty() { Condition::All(Vec::new()) } else { parser.any()? };
@@ -82,7 +81,8 @@ impl FileQuery {
         self.rest.is_met(file, &name::folded(&file.name))
     }
 
-    /// `parents` and `trashed` decide what is listed, so they must apply to all files, and cannot be alternatives.
+    /// Moves `parents` and `trashed` into their own fields, and the other conditions into `rest`. These two decide what
+    /// is listed, so they must apply to all files and cannot be alternatives.
     fn take(&mut self, condition: Condition, rest: &mut Vec<Condition>) -> Result<(), String> {
         match condition {
             Condition::All(all) => all.into_iter().try_for_each(|one| self.take(one, rest)),
@@ -142,7 +142,7 @@ impl Condition {
     }
 }
 
-/// `and` binds tighter than `or`.
+/// A recursive-descent parser for queries. `and` binds tighter than `or`.
 struct Parser<'t> {
     rest: &'t str,
     depth: usize,
@@ -246,7 +246,7 @@ impl<'t> Parser<'t> {
         Some(operator)
     }
 
-    /// `'Valentine\'s Day'`
+    /// Parses a quoted string, such as `'Valentine\'s Day'`.
     fn quoted(&mut self) -> Option<String> {
         let inner = self.rest.trim_start().strip_prefix('\'')?;
         let mut value = String::new();
@@ -265,7 +265,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// RFC 3339. A time without a time zone is UTC.
+/// Parses a comparison with a time in RFC 3339. A time without a time zone is UTC.
 fn time(field: TimeField, operator: &str, value: &str) -> Option<Condition> {
     let moment = text_form::parse_time(value).or_else(|| text_form::parse_time(&format!("{value}Z")))?;
     let (operator, is_negated) = match operator {
@@ -297,7 +297,7 @@ enum Field {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Order(Vec<(Field, bool)>);
 
-/// The position of a file in an order; also the end of a page.
+/// The sort key of a file. It also marks the end of a page.
 #[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Place {
     keys: Vec<String>,
@@ -343,7 +343,7 @@ impl Order {
         (files, places.into_iter().last().filter(|_| has_more))
     }
 
-    /// Keys are formatted so that they can be compared as text.
+    /// Returns a file's sort key. Its parts are formatted so that they can be compared as text.
     fn place(&self, file: &GoogleFile) -> Place {
         let key = |(field, _): &(Field, bool)| match field {
             Field::Folder => u8::from(file.mime_type != FOLDER_TYPE).to_string(),

@@ -21,7 +21,8 @@ use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::session_details::Revised;
 
-/// Separate from native sessions, because the response to the last piece is in Google's format.
+/// The path of Google's upload sessions. They are separate from native sessions, because the response to the last piece
+/// is in Google's format.
 pub const SESSIONS: &str = "/upload/drive/v3/sessions";
 const BEGUN: Sessions<'_> = Sessions { below: SESSIONS, kind: SessionKind::Sequential, revises: None };
 
@@ -92,7 +93,8 @@ pub async fn resume(
     })
 }
 
-/// Moves the file once. A client that repeats its request, because the response was lost, must not undo a later move.
+/// Moves the finished file to `path`, unless it has been moved since. A client that repeats its request, because the
+/// response was lost, must not undo a later move.
 async fn put_once(api: &DriveApi, actor: &Actor, finished: Entry, path: &str) -> Result<Entry> {
     let existing = api.drive().entry(actor, At::Entry(finished.record.id)).await?;
     match existing.path == finished.path {

@@ -18,7 +18,7 @@ use onggi_services::drive::new_file::FileClaims;
 use onggi_services::drive::session::{Piece, Pieces, Session};
 use onggi_services::drive::session_details::Concatenation;
 
-/// Only tus defines this status.
+/// The status for a wrong checksum, which only tus defines.
 const CHECKSUM_MISMATCH: u16 = 460;
 
 pub async fn patch(

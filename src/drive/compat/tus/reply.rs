@@ -75,7 +75,8 @@ impl IntoResponse for TusError {
 
 static ARGUMENTS: LazyLock<Arguments> = LazyLock::new(|| Arguments::new(include_str!("arguments.toml")));
 
-/// Every request except OPTIONS must name the version of the protocol, and only have headers that `method` supports.
+/// Checks the tus headers. Every request except OPTIONS must name the protocol's version, and may have only the headers
+/// that `method` supports.
 pub fn check_headers(method: &Method, headers: &HeaderMap) -> Result<()> {
     if request::text(headers, RESUMABLE.as_str()) != Some(VERSION) {
         return Err(DriveError::new(StatusCode::PRECONDITION_FAILED, "invalid", "Tus-Resumable must be 1.0.0").into());
@@ -100,7 +101,7 @@ pub fn of_session(status: StatusCode, session: &Session) -> Response {
         Some(Concatenation::Partial) => insert(headers, CONCAT, "partial".to_owned()),
         Some(Concatenation::Final { text }) => {
             insert(headers, CONCAT, text.clone());
-            // The file is still being joined: the protocol has no offset for that.
+            // The file is still being concatenated, and the protocol defines no offset for that state.
             if session.record.finished.is_none() {
                 headers.remove(OFFSET);
             }
@@ -132,7 +133,7 @@ pub fn with_location(mut response: Response, location: String) -> Response {
     response
 }
 
-/// Upload-Length. A length that cannot be stored is refused.
+/// Parses `Upload-Length`. A length that cannot be stored is refused.
 pub fn length(headers: &HeaderMap) -> Result<Option<u64>> {
     let Some(text) = request::text(headers, LENGTH.as_str()) else { return Ok(None) };
     let bytes: u64 = text.parse().map_err(|_| DriveError::invalid("Upload-Length must be a number of bytes"))?;
@@ -174,7 +175,8 @@ pub fn details(headers: &HeaderMap) -> error::Result<SessionDetails> {
     Ok(SessionDetails { upload_metadata: said.map(str::to_owned), ..details })
 }
 
-/// `path` is the path of the file. If it ends in a slash, it is the folder of `filename`, which is otherwise the root.
+/// Converts `Upload-Metadata`. Its key `path` is the path of the file or, if it ends in a slash, the folder for
+/// `filename`. Without `path`, that folder is the root.
 fn file_metadata(header: &str) -> error::Result<FileMetadata> {
     let mut pairs = parse_metadata(header)?;
     let mut take = |names: &[&str]| names.iter().find_map(|name| pairs.remove(*name)).filter(|value| !value.is_empty());

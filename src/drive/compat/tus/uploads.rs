@@ -68,8 +68,8 @@ pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     Ok(reply::with_location(reply::of_session(StatusCode::CREATED, &session), location))
 }
 
-/// `HEAD`: the progress of an upload. Clients take an upload with all its bytes for a stored file. So if the file could
-/// not be created when the last bytes arrived, it is created here, or the client gets the reason.
+/// `HEAD`: returns the progress of an upload. Clients assume that an upload with all its bytes is a stored file. So if
+/// the file could not be created when the last bytes arrived, it is created here, or the client gets the reason.
 pub async fn progress(
     State(api): State<DriveApi>,
     OwnDrive(actor): OwnDrive,
@@ -94,15 +94,14 @@ pub async fn terminate(
     Ok(reply::stamped(StatusCode::NO_CONTENT.into_response()))
 }
 
-// Upload-Concat: uploads that arrived in parallel become one file (tus 1.0, "Concatenation").
-// Owns: which uploads a final one may name.
-// Does not own: how their bytes are joined (`drive::concatenation`).
+// Upload-Concat: uploads that arrived in parallel become one file (tus 1.0, "Concatenation"). The code below decides
+// which uploads a final upload may name; `drive::concatenation` joins their bytes.
 
 pub const CONCAT: HeaderName = HeaderName::from_static("upload-concat");
 
 const COLLECTION: &str = "/files/tus/";
 
-/// The Upload-Concat header of a request.
+/// Parses the `Upload-Concat` header of a request.
 pub fn asked(headers: &HeaderMap) -> Result<Option<Concatenation>> {
     let Some(text) = request::text(headers, CONCAT.as_str()) else { return Ok(None) };
     match text.trim() {
@@ -136,7 +135,7 @@ pub async fn concatenate(api: &DriveApi, actor: &Actor, head: &Parts, text: Stri
     Ok(reply::with_location(reply::of_session(StatusCode::CREATED, &whole), location))
 }
 
-/// The partial uploads in their order. One may occur several times.
+/// Returns the partial uploads in their order. An upload may occur several times.
 async fn partials(api: &DriveApi, actor: &Actor, text: &str) -> Result<Vec<Session>> {
     let mut partials = Vec::new();
     for address in text.strip_prefix("final;").unwrap_or("").split_whitespace() {
@@ -156,7 +155,7 @@ async fn partials(api: &DriveApi, actor: &Actor, text: &str) -> Result<Vec<Sessi
     Ok(partials)
 }
 
-/// The session in an address with or without a host. Clients know the address from our `Location`.
+/// Returns the session id in an upload's address, with or without a host. Clients know the address from our `Location`.
 fn session_of(address: &str) -> Result<&str> {
     let no_upload = || DriveError::invalid(format!("{} is not the address of an upload", address.escape_debug()));
     let (_, session) = address.rsplit_once(COLLECTION).ok_or_else(no_upload)?;

@@ -1,6 +1,8 @@
-//! What lies below an address at any depth, in the user's drive and in the shares that are mounted there.
-//! Owns: how many entries one request may walk through.
-//! Invariant: they are read page by page, each tree in one state, so the memory of a walk does not grow with it.
+//! Walks everything below an address at any depth, in the user's drive and in the shares that are mounted there. This
+//! module limits how many entries one request may walk through.
+//!
+//! Invariant: entries are read page by page, each tree from one snapshot, so the memory of a walk does not grow with
+//! its size.
 
 use futures::{StreamExt, TryStreamExt, stream};
 use onggi_services::drive::DriveService;
@@ -11,7 +13,7 @@ use onggi_services::drive::feed::ChildrenPages;
 use crate::compat::webdav::mounts::{Home, Mounts};
 use crate::error::Result;
 
-/// Of a PROPFIND with `Depth: infinity`, whose answer has a few hundred bytes for each.
+/// The most entries of a PROPFIND with `Depth: infinity`, whose response has a few hundred bytes for each.
 pub const LISTED_MAX: u64 = 100_000;
 pub const SEARCHED_MAX: u64 = 1_000_000;
 
@@ -35,7 +37,7 @@ impl Top {
         Ok(tops)
     }
 
-    /// Reads nothing before it is polled.
+    /// Returns the pages of the entry's children. Nothing is read before the stream is polled.
     pub fn pages(&self, drive: &DriveService, recursive: bool, with_dav: bool) -> ChildrenPages {
         if !self.entry.record.is_folder() {
             return stream::empty().boxed();

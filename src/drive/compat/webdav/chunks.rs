@@ -1,9 +1,10 @@
-//! Nextcloud's uploads in chunks: MKCOL makes a transfer, each PUT adds a chunk, MOVE of `.file` ends it.
-//! A transfer is an upload session, whose chunks the drive service puts together. A client that comes back lists them
-//! with PROPFIND, and sends the rest.
-//! A transfer that begins without a destination is in the user's own drive, and is copied if it ends in a share.
-//! Invariant: every transfer has a session with a new id, though clients use names again: a stored file keeps its parts
-//! under the id of its session.
+//! Nextcloud's chunked uploads: MKCOL creates a transfer, each PUT adds a chunk, and a MOVE of `.file` ends it. A
+//! transfer is an upload session, whose chunks the drive service assembles. A client that resumes lists the chunks with
+//! PROPFIND, and sends the rest. A transfer that begins without a destination is in the user's own drive, and is copied
+//! if it ends in a share.
+//!
+//! Invariant: every transfer gets a session with a new id, although clients reuse names, because a stored file keeps
+//! its parts under the id of its session.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -29,11 +30,11 @@ use crate::compat::webdav::{Asked, not_allowed, precondition_failed, upload};
 use crate::error::{DriveError, Result};
 use crate::{request, text_form};
 
-/// The session that has the chunks, and the user where it is.
+/// The session that holds the chunks, and the actor in whose drive or share it is.
 type Open = (Actor, Session);
 
-/// The name of a transfer, as the id of an empty session in the user's own drive. Its `path` is the id of the session that
-/// has the chunks and, after a space, the root of the share that this is in.
+/// The name of a transfer, stored as the id of an empty session in the user's own drive. That session's `path` holds
+/// the id of the session with the chunks and, after a space, the root of the share that it is in.
 #[derive(Clone, Copy)]
 struct Transfer(UploadId);
 
@@ -44,7 +45,8 @@ impl Transfer {
         Self(id)
     }
 
-    /// What was begun in a share is gone when the user may no longer write there.
+    /// Finds the session with the chunks. A transfer that was begun in a share is not found once the user may no longer
+    /// write there.
     async fn find(self, asked: &Asked<'_>) -> Result<Option<Open>> {
         let user = asked.mounts.user;
         let name = present(asked.drive.session(user, self.0).await)?;
@@ -124,7 +126,7 @@ fn total_bytes(asked: &Asked<'_>) -> Result<Option<u64>> {
     total.map_err(|_| DriveError::invalid("OC-Total-Length must be a number"))
 }
 
-/// Apps for phones ask for the transfer again before they continue it, so one that has chunks stays.
+/// Creates a transfer. Phone apps send MKCOL again before they continue a transfer, so one that has chunks is kept.
 async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
     let earlier = transfer.find(asked).await?;
     if earlier.as_ref().is_some_and(|(_, session)| session.record.parts > 0 && session.finished().is_none()) {
@@ -139,7 +141,7 @@ async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
     Ok(StatusCode::CREATED.into_response())
 }
 
-/// A finished transfer has all its bytes as one chunk.
+/// Lists the chunks of a transfer. A finished transfer has all its bytes as one chunk.
 async fn chunks(asked: &Asked<'_>, (actor, session): &Open) -> Result<Vec<Row>> {
     if session.finished().is_some() {
         let name = if session.details.path.is_none() { UNNAMED } else { "00001" };
@@ -177,7 +179,8 @@ async fn put(asked: &Asked<'_>, transfer: Transfer, name: &str, body: Body) -> R
     Ok(StatusCode::CREATED.into_response())
 }
 
-/// Desktop clients delete the chunks after a gap before they resume, and send those bytes in chunks of other sizes.
+/// Deletes a chunk. Desktop clients delete the chunks after a gap before they resume, and send those bytes again in
+/// chunks of other sizes.
 async fn delete(asked: &Asked<'_>, transfer: Transfer, name: &str) -> Result<Response> {
     let missing = || DriveError::not_found("there is no such chunk");
     let (actor, session) = transfer.open(asked).await?;
@@ -208,11 +211,12 @@ async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
     let bytes = total_bytes(asked)?.or(session.record.bytes);
     let claims = FileClaims { bytes, md5: upload::checksum(asked, "MD5")?, content_hash: None };
     let (drive, user, to) = (asked.drive.clone(), asked.mounts.user.clone(), asked.actor.clone());
-    // A copy runs to its end if the connection breaks, and the name then leads to it, for a client that asks again.
+    // A copy continues if the connection breaks. The transfer's name then points to the copy, for a client that asks
+    // again.
     let storing = async move {
         let (stored, finished) = drive.finish_chunks((&actor, &session), (&to, &target), &claims).await?;
         if finished != session.record.session {
-            // The file is there. A session that cannot be deleted now is deleted when it expires.
+            // The file is stored. A session that cannot be deleted now is deleted when it expires.
             let _ = drive.abort_session(&actor, session.record.session).await;
             let _ = drive.abort_session(&user, transfer.0).await;
             let _ = transfer.lead_to(&drive, &user, &to, finished).await;

@@ -1,4 +1,5 @@
-//! Whether the header `Destination` names this server (RFC 4918 §9.8.5), as far as proxies let that be known.
+//! Decides whether the `Destination` header names this server (RFC 4918 §9.8.5), as far as that can be known behind
+//! proxies.
 
 use std::net::IpAddr;
 
@@ -9,8 +10,9 @@ use onggi_web::headers::text;
 const OF_PROXIES: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
-/// `host` is that of the request. The headers of proxies need no trust: a client that forges them only fools itself.
-/// `assumes_proxy` is for a request that may have passed a proxy which adds no header.
+/// Returns whether `destination` is on this server. `host` is the request's host. The headers of proxies need not be
+/// trusted, because a client that forges them only fools itself. `assumes_proxy` is for a request that may have passed
+/// a proxy which adds no header.
 pub fn is_here(destination: &Uri, host: &str, headers: &HeaderMap, assumes_proxy: bool) -> bool {
     let Some(there) = destination.authority() else { return true };
     let is_proxied = assumes_proxy || OF_PROXIES.iter().any(|name| headers.contains_key(*name));

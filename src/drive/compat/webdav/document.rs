@@ -1,5 +1,6 @@
-//! The XML of WebDAV requests, with its namespaces, which the reader of S3 ignores.
-//! Invariant: whatever is written back from it is well-formed, and declares its own namespaces.
+//! Parses the XML of WebDAV requests, with its namespaces, which the XML reader of S3 ignores.
+//!
+//! Invariant: any XML that is written back from a parsed document is well-formed, and declares its own namespaces.
 
 use onggi_base::http::xml_reference::resolve;
 use onggi_web::html::escaped;
@@ -12,14 +13,14 @@ use crate::error::{DriveError, Result};
 pub const DAV: &str = "DAV:";
 const BYTES_MAX: usize = 64 << 10;
 const DEPTH_MAX: usize = 32;
-/// Each element has a copy of its namespace.
+/// The longest namespace. It is limited because each element has its own copy.
 const NAMESPACE_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Node {
     pub namespace: String,
     pub name: String,
-    /// As XML, with a space before each.
+    /// The attributes as XML, with a space before each.
     attributes: String,
     /// The text before each child, and after the last one.
     texts: Vec<String>,
@@ -27,7 +28,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// `root`: its name in the namespace of WebDAV.
+    /// Parses a document whose root element must be `root` in the WebDAV namespace.
     pub fn parse(document: &[u8], root: &str) -> Result<Self> {
         let node = Self::parse_any(document).filter(|node| node.is(root));
         node.ok_or_else(|| DriveError::invalid(format!("the body is no well-formed `{root}` in UTF-8 of up to 64 KiB")))
@@ -54,7 +55,7 @@ impl Node {
         self.children.iter().find(|child| child.is(name))
     }
 
-    /// Returns what is inside, as XML.
+    /// Returns the element's content as XML.
     pub fn content(&self) -> String {
         let mut xml = String::new();
         for (text, child) in self.texts.iter().zip(self.children.iter().map(Some).chain([None])) {
@@ -107,7 +108,8 @@ fn read(text: &str) -> Option<Node> {
     }
 }
 
-/// Attributes in other namespaces than that of XML are refused, because their prefixes would be lost.
+/// Creates the node for a start tag. Attributes in a namespace other than XML's own are refused, because their prefixes
+/// would be lost.
 fn begin(namespace: &str, start: &BytesStart<'_>) -> Option<Node> {
     let namespace = quick_xml::escape::unescape(namespace).ok()?.into_owned();
     let (name, mut attributes) = (start.local_name().as_ref().to_owned(), String::new());

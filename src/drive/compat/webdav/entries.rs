@@ -27,7 +27,7 @@ pub async fn get(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     }
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let file = match asked.drive.file(&asked.actor, At::Path(path.clone()), None).await {
-            // Nextcloud's apps ask so whether a folder exists.
+            // Nextcloud's apps use this request to check whether a folder exists.
             Err(Error::Refused(Refusal::NotAFile)) => return Ok(StatusCode::OK.into_response()),
             file => file?,
         };
@@ -52,7 +52,7 @@ pub async fn get(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     Err(Error::Vanished.into())
 }
 
-/// Adds what a sync client remembers of an entry.
+/// Adds the headers by which a sync client identifies an entry: its ETag and its id.
 pub fn describe(response: &mut Response, asked: &Asked<'_>, entry: &Entry) {
     let (tag, id) = (properties::etag(entry), asked.home().id(asked.actor.user(), entry));
     for (name, value) in [("etag", tag.clone()), ("oc-etag", tag), ("oc-fileid", id)] {
@@ -70,7 +70,7 @@ pub async fn make_folder(asked: &Asked<'_>, path: TreePath, body: Body) -> Resul
     if !request::document(body).await?.is_empty() {
         return Err(DriveError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "invalid", "MKCOL takes no body"));
     }
-    // Clients make all folders of a path, and go on only after this answer, also where they may not write.
+    // Clients create all folders of a path, and continue only after this response, even where they may not write.
     if asked.mount.is_some() && asked.entry(&path).await?.is_some() {
         return Err(not_allowed("the name is taken"));
     }
@@ -82,7 +82,8 @@ pub async fn make_folder(asked: &Asked<'_>, path: TreePath, body: Body) -> Resul
     }
 }
 
-/// Deleting a share leaves it, as in Nextcloud, unless that is a step of saving a shared file. A team space stays.
+/// Handles DELETE. Deleting a share leaves the share, as in Nextcloud, unless it is a step of saving a shared file. A
+/// team space cannot be deleted or left.
 pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     if let Some(mount) = asked.mount.as_ref().filter(|mount| mount.is_top(&path)) {
         if mount.is_space() {
@@ -112,15 +113,16 @@ pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// After any refusal but 404, the sync clients of Nextcloud and ownCloud remember the deletion, and carry it out file
-/// by file once the space changes. After 404 they forget the folder, and download it again.
+/// Returns the error for deleting a team space. After any refusal except 404, the sync clients of Nextcloud and
+/// ownCloud remember the deletion, and carry it out file by file once the space changes. After 404 they forget the
+/// folder, and download it again.
 fn space_stays(asked: &Asked<'_>) -> DriveError {
     let message = "a team space cannot be deleted or left here: to stop syncing it, exclude it in your client";
     let is_sync_client = asked.header("user-agent").is_some_and(|agent| agent.contains("mirall"));
     if is_sync_client { DriveError::not_found(message) } else { forbidden(message) }
 }
 
-/// Ends what belonged to a path that was deleted or moved away.
+/// Cleans up after a path was deleted or moved away: ends its locks, and removes an empty folder of temporary files.
 async fn vacated(asked: &Asked<'_>, path: &TreePath) -> Result<()> {
     if let Some(folder) = path.first().filter(|_| asked.is_in(MountKind::Drafts)) {
         asked.drive.tidy_drafts(&asked.actor, folder).await;
@@ -128,7 +130,7 @@ async fn vacated(asked: &Asked<'_>, path: &TreePath) -> Result<()> {
     asked.end_locks(path).await
 }
 
-/// Returns its number in the trash, unless it was a helper file.
+/// Moves an entry to the trash, and returns its number there, unless it was a helper file.
 async fn trash(asked: &Asked<'_>, entry: &Entry, only_unchanged: bool) -> Result<Option<u64>> {
     let expected = only_unchanged.then(|| properties::state(entry));
     match asked.drive.trash_entry(&asked.actor, At::Entry(entry.record.id), expected).await {
@@ -139,8 +141,8 @@ async fn trash(asked: &Asked<'_>, entry: &Entry, only_unchanged: bool) -> Result
     }
 }
 
-/// A file that is replaced by a save, or from another drive, gets a new revision. Anything else that is replaced goes
-/// to the trash first, as RFC 4918 §9.8.4 says, and comes back if the rest fails.
+/// Handles COPY and MOVE. A file that is replaced by a save, or from another drive, gets a new revision. Anything else
+/// that is replaced goes to the trash first, as RFC 4918 §9.8.4 says, and is restored if the rest fails.
 pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response> {
     let ((there, to), is_move) = (asked.destination().await?, asked.head.method == "MOVE");
     let source = asked.existing(&from).await?;
@@ -188,7 +190,8 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
     Ok(written(&there, &entry, replaced.is_none()))
 }
 
-/// Returns whether a program gives a shared file a backup name in order to save it. The backup is the user's own copy.
+/// Returns whether a program is renaming a shared file to a backup name in order to save it. The backup becomes the
+/// user's own copy.
 fn is_set_aside(share: &Mount, there: &Asked<'_>, to: &TreePath) -> bool {
     let is_backup = |name: &EntryName| {
         is_backup_of(&name.name, &share.shared.name)
@@ -199,7 +202,8 @@ fn is_set_aside(share: &Mount, there: &Asked<'_>, to: &TreePath) -> bool {
     share.is_editable_file() && there.actor.member.is_none() && name.is_some_and(is_backup)
 }
 
-/// Returns `None` if the copy or move is no save, or one that the drive detects by itself.
+/// Tries to perform the copy or move as a save. Returns `None` if it is not a save, or is one that the drive detects by
+/// itself.
 async fn save(
     asked: &Asked<'_>,
     source: &Entry,

@@ -1,5 +1,5 @@
-//! PROPFIND of collections that are not folders of the drive: the chunks of an upload, the trash, revisions.
-//! Owns: choosing the properties that the request asks for. Each collection says which ones its members have.
+//! PROPFIND for collections that are not folders of the drive: the chunks of an upload, the trash, and revisions. Each
+//! collection says which properties its members have, and this module selects those that the request asks for.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -15,7 +15,7 @@ use crate::error::Result;
 
 /// A member of a collection, or the collection itself.
 pub struct Row {
-    /// Empty for what the request names.
+    /// The member's name. It is empty for the resource that the request names.
     name: String,
     is_folder: bool,
     /// The values are XML.
@@ -42,7 +42,7 @@ pub fn all(members: Vec<Row>) -> BoxStream<'static, onggi_services::Result<Row>>
     stream::iter(members).map(Ok).boxed()
 }
 
-/// `own` is what the request names. Its `members` are not read if the depth is 0.
+/// Responds to a PROPFIND. `own` is the resource that the request names. Its `members` are not read if the depth is 0.
 pub async fn answer(
     asked: &Asked<'_>,
     body: Body,

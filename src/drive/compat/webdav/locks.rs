@@ -1,6 +1,7 @@
-//! LOCK, UNLOCK, and the header If (RFC 4918 §6, §10.4).
-//! Invariant: locks bind WebDAV clients only, and end within an hour unless they are renewed, so a client that is gone
-//! blocks nobody for long. They are checked before a change, not with it.
+//! LOCK, UNLOCK, and the `If` header (RFC 4918 §6, §10.4).
+//!
+//! Invariant: locks bind only WebDAV clients, and end within an hour unless they are renewed, so a client that has gone
+//! blocks nobody for long. Locks are checked before a change, not atomically with it.
 
 use std::ops::Range;
 use std::time::SystemTime;
@@ -27,7 +28,7 @@ use crate::operations::download::insert;
 use crate::request;
 
 const SECONDS_MAX: u64 = 3600;
-/// Of the conditions in one header.
+/// The most conditions in one `If` header.
 const CONDITIONS_MAX: usize = 64;
 
 pub const SUPPORTED: &str = "<d:lockentry><d:lockscope><d:exclusive/></d:lockscope><d:locktype><d:write/></d:locktype></d:lockentry>\
@@ -36,18 +37,18 @@ pub const SUPPORTED: &str = "<d:lockentry><d:lockscope><d:exclusive/></d:locksco
 /// What a request does at a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Touch {
-    /// Changes the contents or properties of what is there.
+    /// The request changes the contents or properties of the entry.
     Change,
-    /// Adds, removes or replaces it, with everything below. That changes its folder, too.
+    /// The request adds, removes or replaces the entry, with everything below it. That changes its folder too.
     Replace,
 }
 
-/// One pair of parentheses in the header If: all of its conditions must hold.
+/// One parenthesized list in the `If` header, all of whose conditions must hold.
 #[derive(Debug, PartialEq)]
 struct List<'a> {
-    /// `None`: that of the request.
+    /// The address that the list is about. `None` means the request's own address.
     address: Option<&'a str>,
-    /// Whether it must hold or not, and `<token` or `[etag`.
+    /// Each condition as a flag, which is false after `Not`, and its text: `<token` or `[etag`.
     conditions: Vec<(bool, &'a str)>,
 }
 
@@ -57,8 +58,8 @@ fn token_text(lock: &DavLock) -> String {
     format!("opaquelocktoken:{}", parts.join("-"))
 }
 
-/// A token begins with these bytes and the number of the user who took the lock. Those of older releases are all random,
-/// and are anybody's.
+/// A lock token begins with these bytes, followed by the id of the user who took the lock. Tokens of older releases are
+/// entirely random, and count as anybody's.
 const TOKEN_MARK: [u8; 3] = *b"ogl";
 const HOLDER: Range<usize> = 3..8;
 
@@ -69,12 +70,13 @@ fn new_token(user: UserId) -> [u8; 16] {
     token
 }
 
-/// Everybody who sees a file can read the tokens of its locks, so the token alone proves nothing (RFC 4918 §6.4).
+/// Returns whether the lock belongs to the user. Everybody who sees a file can read the tokens of its locks, so the
+/// token alone proves nothing (RFC 4918 §6.4).
 fn is_of(lock: &DavLock, user: UserId) -> bool {
     !lock.token.starts_with(&TOKEN_MARK) || lock.token[HOLDER] == user.0.to_be_bytes()[HOLDER]
 }
 
-/// Returns how many names `inner` is below `outer`, if it is.
+/// Returns how many levels `inner` is below `outer`, or `None` if it is not at or below `outer`.
 fn below(outer: &str, inner: &str) -> Option<usize> {
     Some(lock_path_below(outer, inner)?.bytes().filter(|byte| *byte == b'/').count())
 }
@@ -87,7 +89,7 @@ fn locked() -> DriveError {
     DriveError::new(StatusCode::LOCKED, "locked", "another program has locked this")
 }
 
-/// Returns the locks of a path, as people write it, as XML.
+/// Returns the locks that cover a path, as the XML of `lockdiscovery`. `path` is not case-folded.
 pub fn discovery(locks: &[DavLock], base: &str, home: &Home, path: &str) -> String {
     if locks.is_empty() {
         return String::new();
@@ -167,7 +169,7 @@ impl Asked<'_> {
             .collect()
     }
 
-    /// Returns whether the request is only for a certain state of a file.
+    /// Returns whether the request is conditional on a certain state of a file.
     pub(super) fn names_a_state(&self) -> bool {
         let mut conditions = self.lists().into_iter().flatten().flat_map(|list| list.conditions);
         self.header("if-match").is_some()
@@ -179,8 +181,8 @@ impl Asked<'_> {
         Ok(self.drive.locks(&self.actor).await?.seen)
     }
 
-    /// Checks the header If, which is about `subject` unless it says otherwise, and that the request has the locks that
-    /// it needs.
+    /// Checks the `If` header, which is about `subject` unless it names another address, and that the request holds the
+    /// locks that it needs.
     pub(super) async fn check_locks(&self, subject: &TreePath, touched: &[(&TreePath, Touch)]) -> Result<()> {
         self.check_if(subject).await?;
         self.check_held(touched).await
@@ -223,7 +225,7 @@ impl Asked<'_> {
         };
         let Some((there, path)) = place else { return Ok(false) };
         let (entry, locks, text) = (there.entry(&path).await?, there.locks().await?, lock_path(&path));
-        // A new entry changes its folder, so the lock of that counts for it.
+        // A new entry changes its folder, so the folder's lock counts for it.
         let is_here = |lock: &DavLock| covers(lock, &text) || below(&lock.path, &text) == Some(1);
         let is_true = |condition: &str| match condition.split_at(1) {
             ("<", token) => locks.iter().any(|lock| is_here(lock) && token_text(lock) == token),
@@ -232,7 +234,8 @@ impl Asked<'_> {
         Ok(list.conditions.iter().all(|(must_hold, condition)| is_true(condition) == *must_hold))
     }
 
-    /// Returns the locks as they are afterwards. Those that have expired are dropped.
+    /// Applies `change` to the locks, retrying on conflicts, and returns the locks as they are afterwards. Expired
+    /// locks are dropped.
     async fn change_locks(&self, change: impl Fn(&mut Locks) -> Result<()>) -> Result<Vec<DavLock>> {
         for _ in 0..ATTEMPTS_MAX {
             let mut locks = self.drive.locks(&self.actor).await?;
@@ -248,7 +251,7 @@ impl Asked<'_> {
 
     /// Ends the locks of a path that has been deleted or moved away, and those below it.
     pub(super) async fn end_locks(&self, path: &TreePath) -> Result<()> {
-        // Without a token, the request would not have been allowed where there is a lock.
+        // Without an `If` header there is no lock here, or the request would have been refused.
         if self.head.headers.contains_key("if") {
             let path = lock_path(path);
             let end = |locks: &mut Locks| {

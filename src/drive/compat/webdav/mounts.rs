@@ -1,8 +1,9 @@
-//! Mounts: what others share with the user, at `/Shared with me/OWNER/NAME` (docs/internals/file-tree.md).
-//! A whole team space is at `/Shared with me/NAME`.
-//! Owns: these names, the folders that are made up above the shares, and the ids and permissions that clients are told.
-//! Does not own: what a member may do. The drive service checks that for each request.
-//! Invariant: nothing of the user's own drive is hidden, and the ETag of a made-up folder changes with all below it.
+//! Mounts show what others share with the user, at `/Shared with me/OWNER/NAME` (docs/internals/file-tree.md). A whole
+//! team space is at `/Shared with me/NAME`. This module defines these names, the virtual folders above the shares, and
+//! the ids and permissions that clients see. The drive service checks for each request what a member may do.
+//!
+//! Invariants: nothing in the user's own drive is hidden, and the ETag of a virtual folder changes with everything
+//! below it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -25,20 +26,22 @@ use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
 const TOP: &str = "Shared with me";
-/// The folder gets a number if the user has an entry of its name.
+/// The highest number that is appended to the folder's name if the user has an own entry of that name.
 const TOP_NUMBER_MAX: usize = 100;
-/// Marks the folder for single shares out of a space that is mounted whole, too. No user name has brackets.
+/// The label of the folder for single shares out of a space that is also mounted whole. No user name has brackets, so
+/// it cannot collide.
 const BESIDE_SPACE: &str = "shared";
-/// The bits of a `fileid` above these say where the entry is: 0 in the user's drive, 1 made up, else in a share.
+/// The bits of a `fileid` that hold the entry's id. The higher bits say where the entry is: 0 in the user's drive, 1 in
+/// a virtual folder, and otherwise in a share.
 const ENTRY_BITS: u32 = 40;
 const MADE_UP: u64 = 1;
-/// Clients keep a `fileid` in 64 bits with a sign.
+/// The number of values of those higher bits. Clients store a `fileid` as a signed 64-bit number.
 const PLACES: u64 = 1 << (63 - ENTRY_BITS);
 
-/// Temporary files that are listed beside an owner's shares.
+/// The most temporary files that are listed beside an owner's shares.
 const DRAFTS_LISTED_MAX: usize = 200;
 
-/// A share in its place.
+/// A share, and the path at which it is mounted.
 pub struct Mount {
     pub shared: SharedWithMe,
     /// Like `/Shared with me/ana/Plans`.
@@ -50,22 +53,22 @@ pub struct Mount {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum MountKind {
     Share,
-    /// A shared file that this device has deleted or renamed in order to save it. It seems to be missing.
+    /// A shared file that this device has deleted or renamed in order to save it. It appears to be missing.
     Hidden,
     /// The user's temporary files beside an owner's shared files. They are in a folder of the user's own drive.
     Drafts,
 }
 
-/// Where an entry is, for the user.
+/// Where an entry is, from the user's point of view.
 #[derive(Clone)]
 pub enum Home {
     Own,
-    /// It is made up, and holds shares.
+    /// A virtual folder that holds shares.
     Index,
     Shared(Arc<Mount>),
 }
 
-/// A folder that is made up.
+/// A virtual folder, which is not stored in any drive.
 pub struct Index {
     pub entry: Entry,
     pub members: Vec<(Entry, Home)>,
@@ -81,20 +84,20 @@ struct Owner {
     mounts: Vec<Arc<Mount>>,
 }
 
-/// Where a path leads.
+/// What a WebDAV path resolves to.
 pub enum Spot {
     Own,
     Index(Box<Index>),
-    /// With the path for members.
+    /// A share, with the path as its members see it.
     Shared(Arc<Mount>, TreePath),
-    /// Below an index, where nothing is and nothing can be made.
+    /// A path below a virtual folder, where nothing exists and nothing can be created.
     Nowhere,
 }
 
 #[derive(Clone, Copy)]
 pub struct Mounts<'a> {
     pub api: &'a DriveApi,
-    /// In their own drive.
+    /// The user, as an actor in their own drive.
     pub user: &'a Actor,
 }
 
@@ -133,7 +136,7 @@ impl Mount {
 }
 
 impl Home {
-    /// Turns a path as the drive service has it into that of WebDAV.
+    /// Converts a path of the drive service to the WebDAV path.
     pub fn shown(&self, path: &str) -> String {
         match self {
             Self::Own | Self::Index => path.to_owned(),
@@ -157,7 +160,7 @@ impl Home {
         place << ENTRY_BITS | entry.record.id.0
     }
 
-    /// Returns the entry with this `fileid`, if that is of this home.
+    /// Returns the entry with this `fileid`, if the id belongs to this home.
     pub fn entry_of(&self, id: u64) -> Option<EntryId> {
         let is_here = match self {
             Self::Own => id >> ENTRY_BITS == 0,
@@ -167,18 +170,18 @@ impl Home {
         is_here.then_some(EntryId(id % (1 << ENTRY_BITS)))
     }
 
-    /// Stays through moves, so that clients move their copy too.
+    /// Returns the entry's `oc:id`. It stays the same when the entry is moved, so that clients move their copy too.
     pub fn id(&self, user: UserId, entry: &Entry) -> String {
         let id = format!("{:08}og{:x}", self.file_id(entry), user.0);
         let Self::Shared(mount) = self else { return id };
         format!("{id}s{:x}s{:x}", mount.shared.root.owner.0, mount.shared.root.folder.0)
     }
 
-    /// The letters of Nextcloud: may be shared (R) or is shared with the user (S), read (G), delete (D), rename and move
-    /// (NV), write (W), make files and folders inside (CK).
+    /// Returns Nextcloud's permission letters: may be shared (R) or is shared with the user (S), read (G), delete (D),
+    /// rename and move (NV), write (W), and create files and folders inside (CK).
     ///
-    /// A share cannot be moved, and still has NV: without them, sync clients would move each entry out of it. This way
-    /// they ask for the whole move, which is refused, and take it back.
+    /// A share cannot be moved, but still has NV. Without these letters, sync clients would move each entry out of it.
+    /// With them, they ask for the whole move, which is refused, and undo it.
     pub fn permissions(&self, entry: &Entry) -> String {
         let inside = if entry.record.is_folder() { "CK" } else { "W" };
         match self {
@@ -222,7 +225,8 @@ impl Index {
     }
 }
 
-/// Of shares with one name, the oldest keeps it. The others get the number of their entry.
+/// Mounts shares in `folder`. If several have the same name, the oldest keeps it, and the others get the id of their
+/// entry appended.
 fn mounted(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<Vec<Arc<Mount>>> {
     shares.sort_by_key(|(shared, _)| (shared.member.since_ms, shared.root.folder));
     let (mut taken, mut mounts) = (HashSet::new(), Vec::new());
@@ -294,7 +298,8 @@ impl Mounts<'_> {
         Ok(Spot::Shared(drafts, inside))
     }
 
-    /// Returns the place of temporary files in `folder`, which has the shared file. Its folder may not exist.
+    /// Returns the mount for temporary files in `folder`, which contains the shared file. The folder that stores them
+    /// may not exist yet.
     fn drafts(self, folder: &str, file: &SharedWithMe) -> Result<Arc<Mount>> {
         let name = name::entry_name(&format!("{SAVING_FOLDER}{}", file.root.owner.0))?;
         let shared = SharedWithMe {
@@ -381,7 +386,8 @@ impl Mounts<'_> {
         Ok(owners)
     }
 
-    /// A user whose name no folder can have, or who differs from an older one only in case, is named by number.
+    /// Returns the users who share something, with their folder names. A user whose name is not valid for a folder, or
+    /// differs from an older user's only in case, is named by id.
     async fn owners(self) -> Result<Vec<(UserId, EntryName)>> {
         let (mut taken, mut owners) = (HashSet::new(), Vec::new());
         for owner in self.api.shares().sharers(self.user).await? {

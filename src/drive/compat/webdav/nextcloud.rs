@@ -1,5 +1,7 @@
-//! What Nextcloud's clients ask before they use WebDAV: the server's status, its capabilities, and the user.
-//! Invariant: only what works is announced, so clients hide the rest.
+//! The endpoints that Nextcloud's clients query before they use WebDAV: the server's status, its capabilities, and the
+//! user.
+//!
+//! Invariant: only features that work are announced, so clients hide the rest.
 
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
@@ -13,14 +15,14 @@ use crate::compat::webdav::{actor, failure, previews, shares};
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
-/// The release of Nextcloud whose protocol is spoken. Clients refuse those that they take for too old.
+/// The Nextcloud release whose protocol Onggi implements. Clients refuse releases that they consider too old.
 const MAJOR: u32 = 28;
 
 pub fn router() -> Router<DriveApi> {
     Router::new()
         .route("/status.php", get(status))
         .route("/ocs/{version}/cloud/{what}", get(ocs))
-        // Without this answer, apps for phones take the network for one that wants a sign-in, and upload nothing.
+        // Without this response, phone apps assume that they are behind a captive portal, and upload nothing.
         .route("/index.php/204", get(async || StatusCode::NO_CONTENT))
         .route("/index.php/core/preview", get(previews::answer))
         .route("/index.php/core/preview.png", get(previews::answer))
@@ -84,7 +86,7 @@ fn capabilities() -> Value {
                     "password": { "enforced": false, "askForOptionalPassword": false },
                     "expire_date": { "enabled": false },
                     "send_mail": false,
-                    // Clients would make a link first and then change its role, which cannot be changed.
+                    // Clients would create a link first and then change its role, which Onggi does not allow.
                     "upload": false,
                     "upload_files_drop": false,
                 },

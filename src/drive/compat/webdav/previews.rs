@@ -1,6 +1,7 @@
-//! Thumbnails at the addresses of Nextcloud's previews.
-//! A preview shows the whole picture, and its longer side is the next power of two: the apps crop and scale it.
-//! Invariant: every request finds the file as a download with WebDAV would.
+//! Serves thumbnails at the addresses of Nextcloud's previews. A preview shows the whole picture, and its longer side
+//! is rounded up to a power of two; the apps crop and scale it.
+//!
+//! Invariant: every request finds the file in the same way as a WebDAV download.
 
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -18,7 +19,7 @@ use crate::operations::thumbnail;
 use crate::request;
 use crate::router::DriveApi;
 
-/// `WIDTH/HEIGHT/PATH` follows.
+/// The prefix of previews by path. `WIDTH/HEIGHT/PATH` follows it.
 pub const BY_PATH: &str = "/index.php/apps/files/api/v1/thumbnail/";
 pub const IN_TRASH: &str = "/index.php/apps/files_trashbin/preview";
 const EDGE_MIN: u32 = 64;
@@ -29,7 +30,7 @@ struct Preview {
     #[serde(rename = "fileId")]
     file_id: Option<String>,
     file: Option<String>,
-    /// -1 leaves a side open.
+    /// The requested width; `y` is the height. -1 leaves that side unconstrained.
     x: Option<f64>,
     y: Option<f64>,
 }
@@ -63,7 +64,7 @@ impl Asked<'_> {
 pub async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
     let head = request.into_parts().0;
     Box::pin(preview(&api, &head)).await.unwrap_or_else(|error| match error.code {
-        // The apps take only this status for "there is none".
+        // The apps recognize only this status as "there is no preview".
         "no_thumbnail" => failure(DriveError { status: StatusCode::NOT_FOUND, ..error }),
         _ => failure(error),
     })
@@ -75,7 +76,7 @@ async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
     let missing = || DriveError::not_found("there is no such file");
     let (there, at) = match (&preview.file_id, &preview.file) {
         (Some(id), _) => {
-            // The app for Android sends `oc:id`, which begins with the number.
+            // The Android app sends `oc:id`, which begins with the `fileid`.
             let number = id.split(|c: char| !c.is_ascii_digit()).next().and_then(|digits| digits.parse::<u64>().ok());
             let (mount, entry) = asked.mounts.of_file_id(number.ok_or_else(missing)?).await?;
             (asked.within(mount), At::Entry(entry))

@@ -36,16 +36,16 @@ pub const OWNCLOUD: &str = "http://owncloud.org/ns";
 pub const NEXTCLOUD: &str = "http://nextcloud.org/ns";
 /// Clients cannot store properties in these namespaces.
 const COMPUTED: [&str; 3] = [DAV, OWNCLOUD, NEXTCLOUD];
-/// The app for iOS finds properties by these prefixes, and not by their namespaces.
+/// The start of a multistatus document. The iOS app finds properties by these prefixes, and not by their namespaces.
 pub const BEGIN: &str = concat!(
     r#"<?xml version="1.0" encoding="UTF-8"?><d:multistatus xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns""#,
     r#" xmlns:nc="http://nextcloud.org/ns">"#
 );
 pub const END: &str = "</d:multistatus>";
-/// Of the names in one request together, which are repeated for each entry.
+/// The limit for all property names in one request, because they are repeated for each entry.
 const NAMES_BYTES_MAX: usize = 8 << 10;
 const ENTRIES_AT_ONCE: usize = 16;
-/// What a request without names gets.
+/// The properties that are returned if the request names none.
 const USUAL: [&str; 9] = [
     "lockdiscovery",
     "supportedlock",
@@ -57,7 +57,7 @@ const USUAL: [&str; 9] = [
     "getlastmodified",
     "creationdate",
 ];
-/// The properties that set a file's date: as in HTTP, the second also in seconds.
+/// The two properties that set a file's modification time. Both take an HTTP date, and Nextcloud's also takes seconds.
 const WINDOWS_DATE: (&str, &str) = ("urn:schemas-microsoft-com:", "Win32LastModifiedTime");
 const NEXTCLOUD_DATE: (&str, &str) = (DAV, "lastmodified");
 /// Nextcloud's number for unlimited free space.
@@ -66,22 +66,23 @@ pub const UNLIMITED: i64 = -3;
 /// Namespace and local name.
 pub type Name = (String, String);
 
-/// How a request wants its entries.
+/// Renders entries with the properties that a request asks for.
 pub struct Answer {
     base: String,
     user: UserId,
     user_name: String,
-    /// `None`: the usual ones that the entry has.
+    /// The requested properties. `None` means the default ones that the entry has.
     names: Option<Vec<Name>>,
     has_values: bool,
-    /// What is left of the quota, as the client is told.
+    /// The remaining quota, as it is reported to the client.
     available_bytes: Option<String>,
-    /// Whether the request is inside a team space, whose quota it is then.
+    /// Whether the request is inside a team space. The reported quota is then that of the space.
     is_in_space: bool,
-    /// Of all that others share. Sync clients show the size of the root as what they are about to download.
+    /// The size of everything that others share with the user. Sync clients show the size of the root as the amount
+    /// that they are about to download.
     shared_bytes: u64,
     locks: Vec<DavLock>,
-    /// Whether these are the locks of the user's own drive, which say nothing about shares.
+    /// Whether `locks` are those of the user's own drive, which do not apply to shares.
     has_own_locks: bool,
     previews: Offer,
     with_links: HashSet<EntryId>,
@@ -96,7 +97,7 @@ fn head(entry: &Entry) -> Option<&RevisionRecord> {
     }
 }
 
-/// Changes with the contents of a file, and with anything below a folder.
+/// Returns a number that changes with the contents of a file, or with anything below a folder.
 pub fn state(entry: &Entry) -> u64 {
     match &entry.record.kind {
         EntryKind::File(file) => file.head.rev,
@@ -104,14 +105,14 @@ pub fn state(entry: &Entry) -> u64 {
     }
 }
 
-/// The time tells it from those of other drives, and of one that was set back to a backup. It is short, because some
-/// clients have little room for the header If.
+/// Returns an entry's ETag. It includes a time, to distinguish it from ETags of other drives, and of a drive that was
+/// restored from a backup. It is short, because some clients have little space for the `If` header.
 pub fn etag(entry: &Entry) -> String {
     let time_ms = head(entry).map_or(entry.record.created_ms, |head| head.modified_ms);
     format!("\"{time_ms:x}-{:x}-{:x}\"", entry.record.id.0, state(entry))
 }
 
-/// Returns whether a list of ETags has that of the entry.
+/// Returns whether a list of ETags contains the entry's ETag.
 pub fn is_among(entry: &Entry, tags: &str) -> bool {
     tags.split(',').any(|tag| tag.trim().trim_matches('"') == etag(entry).trim_matches('"'))
 }
@@ -141,7 +142,8 @@ pub fn names_in(parent: &Node) -> Result<Option<Vec<Name>>> {
     parent.child("prop").map(|prop| distinct_names(prop.children.iter())).transpose()
 }
 
-/// Only these clients know `UNLIMITED`. GNOME would show it as 18 exabytes.
+/// Returns whether the client is from Nextcloud or ownCloud. Only these clients understand `UNLIMITED`; GNOME would
+/// show it as 18 exabytes.
 fn is_of_nextcloud(asked: &Asked<'_>) -> bool {
     let agent = asked.header("user-agent").unwrap_or("").to_ascii_lowercase();
     ["mirall", "nextcloud", "owncloud"].iter().any(|name| agent.contains(name))
@@ -163,7 +165,7 @@ fn depth(asked: &Asked<'_>) -> Result<Depth> {
     }
 }
 
-/// Checks the entries below a request with `Depth: infinity`.
+/// Fails if a request with `Depth: infinity` would list too many entries.
 fn check_count(own: u64, shares: &[Top]) -> Result<()> {
     let count = own + shares.iter().map(|top| below::count(&top.entry)).sum::<u64>();
     let message = format!("Depth: infinity lists up to {LISTED_MAX} entries, and here are {count}: use Depth: 1");
@@ -207,8 +209,8 @@ pub async fn find_in_index(asked: &Asked<'_>, base: &str, index: &Index, body: B
     Ok(streamed(vec![of_index(asked, &answer, index, depth, shares)]))
 }
 
-/// `shares` are all below it, if the depth is infinity. They are listed without their locks and stored properties, which
-/// are in the trees of others.
+/// Renders a virtual folder and its members. If the depth is infinity, `shares` are all shares below it. They are
+/// listed without their locks and stored properties, which are in the trees of others.
 fn of_index(asked: &Asked<'_>, answer: &Arc<Answer>, index: &Index, depth: Depth, shares: Vec<Top>) -> Texts {
     let mut rows = vec![(index.entry.clone(), Home::Index)];
     let is_listed = |home: &Home| depth == Depth::One || depth == Depth::Infinity && matches!(home, Home::Index);
@@ -243,7 +245,8 @@ fn streamed(mut parts: Vec<Texts>) -> Response {
     multistatus(Body::from_stream(stream::iter(parts).flatten()))
 }
 
-/// A favourite is stored, and is the star of the web page. It is the owner's: members neither see nor set it.
+/// Returns whether a property is computed, so that clients cannot store it. The favourite flag is stored, and is the
+/// web page's star. It belongs to the owner: members neither see nor set it.
 fn is_computed((space, name): &Name, home: &Home) -> bool {
     COMPUTED.contains(&space.as_str()) && ((space.as_str(), name.as_str()) != STAR || !matches!(home, Home::Own))
 }
@@ -260,7 +263,7 @@ fn distinct_names<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Vec<Name>
     }
 }
 
-/// Makes all changes or none.
+/// Handles PROPPATCH, which makes all of its changes or none.
 pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
     let update = Node::parse(&request::document(body).await?, "propertyupdate")?;
     let entry = asked.existing(&path).await?;
@@ -272,7 +275,7 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     }
     let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
     let home = asked.home();
-    // The apps take any 207 for a success, and would show a star that is not stored.
+    // The apps treat any 207 as success, and would show a star that is not stored.
     if asked.mount.is_some() && matches!(&names[..], [(space, name)] if (space.as_str(), name.as_str()) == STAR) {
         return Err(forbidden("only your own files can be favourites, not what others share with you"));
     }
@@ -356,7 +359,7 @@ pub fn propstats(found: &str, missing: &str) -> String {
     propstat(found, "200 OK") + &missing
 }
 
-/// Names may have characters that XML has not.
+/// Escapes a name for XML, replacing the characters that XML does not allow.
 pub fn name_text(name: &str) -> String {
     escaped(&name.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}"))
 }
@@ -445,7 +448,7 @@ impl Answer {
         response(&href(&self.base, home, entry), &propstats(&found, &missing))
     }
 
-    /// Returns it as XML.
+    /// Returns the value of a computed property as XML.
     fn value(&self, entry: &Entry, home: &Home, (space, name): &Name) -> Option<String> {
         let (path, is_own) = (home.shown(&entry.path), matches!(home, Home::Own));
         let (head, own_name) = (head(entry), path.rsplit('/').next().unwrap_or(""));
@@ -475,7 +478,7 @@ impl Answer {
             (DAV, "getetag", _) => etag(entry),
             (DAV, "getlastmodified", _) => http_date(modified_ms(entry)),
             (DAV, "creationdate", _) => text_form::time_in_seconds(entry.record.created_ms),
-            // The quota of a person is not told to members.
+            // A person's quota is not revealed to members.
             (DAV, "quota-available-bytes", None) if is_own || self.is_in_space => self.available_bytes.clone()?,
             (OWNCLOUD, "id", _) => home.id(self.user, entry),
             (OWNCLOUD, "fileid", _) => home.file_id(entry).to_string(),

@@ -1,6 +1,7 @@
-//! The bodies of SEARCH (RFC 5323, `basicsearch`, as Nextcloud reads it) and of Nextcloud's REPORT `filter-files`.
-//! Owns: what they mean for an entry. Texts are compared without case, and times in seconds.
-//! Invariant: what is not understood is refused, because an ignored condition would find the wrong files.
+//! Parses the bodies of SEARCH (RFC 5323, `basicsearch`, as Nextcloud reads it) and of Nextcloud's REPORT
+//! `filter-files`, and evaluates them for an entry. Texts are compared without case, and times in seconds.
+//!
+//! Invariant: anything that is not understood is refused, because an ignored condition would find the wrong files.
 
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
@@ -35,7 +36,7 @@ pub enum Field {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Value {
     Number(u64),
-    /// Folded.
+    /// Case-folded text.
     Text(String),
 }
 
@@ -57,14 +58,14 @@ pub enum Condition {
 
 #[derive(Debug)]
 pub struct Query {
-    /// The properties to return. `None`: the usual ones.
+    /// The properties to return. `None` means the default ones.
     pub names: Option<Vec<Name>>,
     /// The address to search, as it was written.
     pub scope: String,
-    /// How many names below the scope.
+    /// How many levels below the scope are searched.
     pub depth: usize,
     pub condition: Condition,
-    /// Each with whether it descends.
+    /// The sort fields, each with whether it is descending.
     pub order: Vec<(Field, bool)>,
     pub skipped: usize,
     pub limit: Option<usize>,
@@ -85,7 +86,7 @@ fn sole(node: &Node) -> Result<&Node> {
     }
 }
 
-/// Refuses other children than these, and a second one of a name.
+/// Refuses children that are not in `names`, and a second child of the same name.
 fn only(node: &Node, names: &[&str]) -> Result<()> {
     for (at, child) in node.children.iter().enumerate() {
         if !names.contains(&child.name.as_str()) || node.children[..at].iter().any(|other| other.name == child.name) {
@@ -133,7 +134,7 @@ impl Query {
         Ok(Self { names, scope, depth, condition, order, skipped, limit })
     }
 
-    /// `scope` is the address of the request.
+    /// Parses the body of a REPORT. `scope` is the address of the request.
     pub fn of_report(document: &[u8], scope: &str) -> Result<Self> {
         let report = Node::parse_any(document).ok_or_else(|| DriveError::invalid("the body is no well-formed XML"))?;
         if (report.namespace.as_str(), report.name.as_str()) != (OWNCLOUD, "filter-files") {
@@ -153,7 +154,7 @@ fn order(node: &Node) -> Result<(Field, bool)> {
     Ok((Field::of(node)?, named(node, "descending").is_some()))
 }
 
-/// As in Nextcloud, a limit of 0 is none.
+/// Returns how many results to skip, and the limit. As in Nextcloud, a limit of 0 means no limit.
 fn limits(parent: &Node) -> Result<(usize, Option<usize>)> {
     let Some(limit) = named(parent, "limit") else { return Ok((0, None)) };
     only(limit, &["nresults", "firstresult"])?;
@@ -165,7 +166,7 @@ fn limits(parent: &Node) -> Result<(usize, Option<usize>)> {
 }
 
 impl Field {
-    /// Reads the `prop` of an element.
+    /// Parses the field in the `prop` child of an element.
     fn of(parent: &Node) -> Result<Self> {
         let property = sole(required(parent, "prop")?)?;
         Ok(match (property.namespace.as_str(), property.name.as_str()) {
@@ -198,7 +199,7 @@ impl Field {
     }
 }
 
-/// iOS writes its earliest date in local mean time, whose offset has seconds.
+/// Parses a date into seconds. iOS writes its earliest date in local mean time, whose offset has seconds.
 fn seconds(text: &str) -> Option<u64> {
     let ms = text_form::parse_time(text).or_else(|| text_form::parse_time(text.rsplit_once(':')?.0));
     ms.filter(|_| text.len() > 19 || !text.contains(':')).map(|ms| ms / 1000).or_else(|| parse_http_date(text))
@@ -249,7 +250,7 @@ impl Condition {
         }
     }
 
-    /// Returns the number that a field of every match has, if the condition says so outright.
+    /// Returns the number that a field must equal in every match, if the condition states it directly.
     pub fn demands(&self, wanted: Field) -> Option<u64> {
         match self {
             Self::All(all) => all.iter().find_map(|one| one.demands(wanted)),
@@ -282,7 +283,8 @@ fn pattern(text: &str) -> Vec<Wildcard> {
     pattern
 }
 
-/// Goes back only to the last `%`, so the time is at most the product of the lengths.
+/// Returns whether the text matches a `like` pattern. It backtracks only to the last `%`, so the time is at most the
+/// product of the lengths.
 fn is_like(text: &str, pattern: &[Wildcard]) -> bool {
     let text: Vec<char> = text.chars().collect();
     let (mut at, mut next, mut last_any) = (0, 0, None);

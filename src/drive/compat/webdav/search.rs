@@ -1,7 +1,8 @@
-//! SEARCH and REPORT: finds entries in the user's drive and in the shares below it, for the galleries and the favourites
+//! SEARCH and REPORT find entries in the user's drive and in the shares below it, for the galleries and the favourites
 //! of Nextcloud's apps.
-//! Invariant: an answer has all matches up to the client's limit, or is refused. Only their ids and what sorts them are
-//! kept, and the entries are read again for the answer.
+//!
+//! Invariant: a response has all matches up to the client's limit, or the request is refused. Only the ids and sort
+//! keys of the matches are kept, and the entries are read again for the response.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
@@ -30,23 +31,24 @@ use crate::error::{DriveError, Result};
 use crate::{file_metadata, request};
 
 const MATCHES_MAX: usize = 20_000;
-/// Admission charges a document four times, which is what two matches take: up to twice the limit are kept.
+/// The bytes that are charged for each match. Admission charges four times this amount, which is the memory of two
+/// matches, because up to twice the limit are kept.
 const MATCH_BYTES: u64 = 200;
 const ENTRIES_AT_ONCE: usize = 100;
-/// Many patterns on long names cost milliseconds for each entry.
+/// The time limit of a walk. Many patterns on long names can cost milliseconds for each entry.
 const WALK_TIME_MAX: Duration = Duration::from_secs(60);
 
 struct Scope {
     /// The address of the drive's root.
     base: String,
-    /// As WebDAV shows it, without a last slash.
+    /// The WebDAV path of the scope, without a trailing slash.
     path: String,
     tops: Vec<Top>,
 }
 
 struct Match {
     keys: Vec<Value>,
-    /// Its position among the tops of the scope.
+    /// The index of the match's root in `Scope::tops`.
     top: usize,
     entry: EntryId,
 }
@@ -77,7 +79,7 @@ pub async fn answer(asked: &Asked<'_>, body: Body) -> Result<Response> {
     Ok(properties::multistatus(Body::from_stream(document)))
 }
 
-/// Leaves out what was deleted meanwhile.
+/// Renders a page of matches. Entries that were deleted in the meantime are left out.
 async fn described(
     drive: &DriveService,
     answer: &Answer,
@@ -113,7 +115,7 @@ async fn find(asked: &Asked<'_>, query: &Query, scope: &Scope) -> Result<Vec<(us
             }
         }
     } else if query.condition.demands(Field::IsFavourite) == Some(1) {
-        // Only the user's own drive has stars, and it is the first top.
+        // Only the user's own drive has stars, and it comes first in `tops`.
         let mut next = scope.tops.first().filter(|top| matches!(top.home, Home::Own)).map(|_| EntryId(0));
         while let Some(from) = next {
             let (starred, after) = asked.drive.starred(asked.mounts.user, from, ENTRIES_AT_ONCE).await?;
@@ -133,7 +135,8 @@ async fn find(asked: &Asked<'_>, query: &Query, scope: &Scope) -> Result<Vec<(us
 }
 
 impl Scope {
-    /// Nextcloud takes a scope that is relative to `/remote.php/dav` as it is, but some clients encode it.
+    /// Resolves the scope of a search. Nextcloud does not decode a scope that is relative to `/remote.php/dav`, but
+    /// some clients encode it, so both forms are tried.
     async fn of(asked: &Asked<'_>, href: &str) -> Result<Self> {
         if let Some(at) = href.find("/remote.php/") {
             return Self::at(asked, &href[at..]).await;
@@ -196,7 +199,7 @@ impl Matches<'_> {
         Ok(())
     }
 
-    /// As in Nextcloud, the folder that is searched is no match.
+    /// Keeps the entry if it matches. As in Nextcloud, the searched folder itself is not a match.
     fn offer(&mut self, at: usize, entry: &Entry, is_starred: bool) {
         let (query, scope) = (self.query, self.scope);
         let top = &scope.tops[at];

@@ -1,6 +1,7 @@
-//! Nextcloud's API for shares: they are the drive's links and members (docs/files/sharing.md).
-//! Owns: the numbers of links, and answers in JSON or XML.
-//! Invariant: a setting that links do not have is refused, unless it is empty or off.
+//! Nextcloud's sharing API, mapped to the drive's links and members (docs/files/sharing.md). This module assigns
+//! numbers to links, and responds in JSON or XML.
+//!
+//! Invariant: a setting that Onggi's links do not have is refused, unless it is empty or off.
 
 mod people;
 mod spaces;
@@ -35,9 +36,9 @@ use crate::{file_metadata, request, text_form};
 
 /// The type of share that is a public link.
 pub const BY_LINK: u8 = 3;
-/// The type of share that is a member.
+/// The type of share that is a user who is a member.
 pub const WITH_USER: u8 = 0;
-/// The type of share with a group, which is a team here.
+/// The type of share with a Nextcloud group, which is a team in Onggi.
 pub const WITH_TEAM: u8 = 1;
 const READ: u32 = 1;
 const UPDATE: u32 = 2;
@@ -56,13 +57,13 @@ pub struct Address {
 #[derive(Clone)]
 struct Call<'a> {
     api: &'a DriveApi,
-    /// In their own drive.
+    /// The user, as an actor in their own drive.
     user: &'a Actor,
     /// The user, or the team space in whose name they act.
     actor: Actor,
     home: Home,
     origin: &'a str,
-    /// Of the query and the body.
+    /// The fields of the query and the body.
     fields: &'a HashMap<String, String>,
 }
 
@@ -153,7 +154,7 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
     }
 }
 
-/// Apps keep it in 32 bits with a sign.
+/// Returns the number by which Nextcloud's API identifies a link. Apps store it as a signed 32-bit number.
 fn number_of(link: LinkId) -> u32 {
     (u128::from_be_bytes(link.0) >> 97) as u32
 }
@@ -248,7 +249,7 @@ impl Call<'_> {
         }
     }
 
-    /// An empty value removes the limit.
+    /// Returns the link's limits from the request's fields. An empty value removes a limit.
     fn terms(&self) -> Result<LinkTerms> {
         if let Some(name) = MISSING_SETTINGS.iter().find(|name| self.is_set(name)) {
             return Err(not_implemented(&format!("links have no setting `{name}`")));
@@ -265,7 +266,7 @@ impl Call<'_> {
         })
     }
 
-    /// Returns `None` if the entry is in the trash or gone.
+    /// Returns a link as JSON, or `None` if its entry is in the trash or gone.
     fn shown(&self, shared: &Shared) -> Option<Value> {
         let (link, entry) = (&shared.link, shared.entry.as_ref()?);
         let permissions = match link.role {

@@ -140,7 +140,7 @@ async fn get(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
     Ok(response)
 }
 
-/// If the name was taken meanwhile, the item gets a number.
+/// Restores an item. If its name was taken in the meantime, the item gets a numbered name.
 async fn restore(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
     if asked.destination_place()? != Place::Restore {
         return Err(forbidden("an item of the trash can only be moved to `restore`"));

@@ -1,4 +1,6 @@
-//! PUT, and what it shares with the last request of an upload in chunks: conditions, the file's time, its checksum.
+//! PUT, and the parts that it shares with the last request of a chunked upload: conditions, the file's time, and its
+//! checksum.
+//!
 //! Invariant: a condition is checked again when the file is committed.
 
 use std::time::Duration;
@@ -29,14 +31,15 @@ use crate::request;
 
 /// The end of the year 9999.
 const SECONDS_MAX: u64 = 253_402_300_799;
-/// Anybody can send an upload without a password, so only a few are read at once, up to a size, and while they are fast.
+/// Permits for draining unauthenticated uploads. Anybody can send such an upload, so only a few are read at once, up to
+/// a size limit, and only while they are fast.
 static HEARD_OUT: Semaphore = Semaphore::const_new(4);
 const HEARD_OUT_BYTES_MAX: u64 = 16 << 30;
 const HEARD_OUT_BYTES_PER_SECOND_MIN: u64 = 128 << 10;
 const HEARD_OUT_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Reads and drops an upload that has no password. KDE sends a whole file before it looks at the answer that asks for one,
-/// and gives up if the connection closes before that.
+/// Reads and discards an upload that has no password. KDE sends a whole file before it reads the response that asks for
+/// a password, and gives up if the connection closes before that.
 pub async fn hear_out(headers: &HeaderMap, body: Body) {
     let is_sent = request::content_length(headers).is_some_and(|bytes| bytes <= HEARD_OUT_BYTES_MAX);
     let Some(_permit) = HEARD_OUT.try_acquire().ok().filter(|_| is_sent && !headers.contains_key(EXPECT)) else {
@@ -74,7 +77,7 @@ pub fn touch(standing: Option<&Entry>) -> Touch {
     if standing.is_some() { Touch::Change } else { Touch::Replace }
 }
 
-/// `standing` is what the conditions were checked against.
+/// Returns where and how to write the file. `standing` is the existing entry that the conditions were checked against.
 pub async fn target(
     asked: &Asked<'_>,
     path: TreePath,
@@ -96,14 +99,14 @@ pub async fn target(
         }
         Some(EntryKind::File(file)) if is_conditional => WriteMode::Update { rev: file.head.rev },
         Some(EntryKind::File(_)) => WriteMode::Overwrite,
-        // Only a new revision ends the hiding.
+        // Only a new revision makes a hidden file visible again.
         None if asked.is_in(MountKind::Hidden) => WriteMode::Replace(WriteCondition::None),
         None => {
             asked.check_parent(&path).await?;
             if must_be_new { WriteMode::Add } else { WriteMode::Overwrite }
         }
     };
-    // Clients send `application/octet-stream` for everything, so the name tells more.
+    // Clients send `application/octet-stream` for everything, so the name is a better guide to the type.
     Ok(FileTarget {
         path,
         revises: None,
@@ -132,7 +135,8 @@ pub fn stored(asked: &Asked<'_>, outcome: onggi_services::Result<EntryChanged>, 
     Ok(response)
 }
 
-/// A time that cannot be stored becomes the nearest one, because clients would try such a file for ever.
+/// Parses a modification time in seconds. A time that cannot be stored becomes the nearest one that can, because
+/// clients would otherwise retry the file forever.
 pub fn modified_ms(seconds: &str) -> Result<u64> {
     let seconds = seconds.parse::<f64>().map_err(|_| DriveError::invalid("X-OC-Mtime must be seconds since 1970"))?;
     Ok((seconds as u64).min(SECONDS_MAX) * 1000)
@@ -146,7 +150,7 @@ pub fn checksum<const BYTES: usize>(asked: &Asked<'_>, kind: &str) -> Result<Opt
     digest.map(Some).ok_or_else(|| DriveError::invalid(format!("OC-Checksum has no valid {kind}")))
 }
 
-/// Ends with an error if the body has another SHA-1.
+/// Passes the body through, and ends it with an error if its SHA-1 differs from `claimed`.
 fn with_sha1(pieces: Pieces, claimed: [u8; 20]) -> Pieces {
     let checked = stream::try_unfold((pieces, Sha1::new()), move |(mut pieces, mut hash)| async move {
         match pieces.next().await.transpose()? {

@@ -22,7 +22,7 @@ use crate::error::{DriveError, Result};
 use crate::file_metadata::media_type;
 use crate::operations::download;
 
-/// Only the newest ones can be reached.
+/// Only this many of the newest revisions can be reached.
 const REVISIONS_MAX: usize = 1000;
 
 pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: Body) -> Result<Response> {
@@ -64,7 +64,8 @@ pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: 
     }
 }
 
-/// Takes revisions newest first, and returns them oldest first. Later ones of the same second also have their number.
+/// Names the revisions. It takes them newest first, and returns them oldest first. If several are from the same second,
+/// the later ones also have their number in the name.
 fn named(revisions: Vec<RevisionRecord>) -> Vec<(String, RevisionRecord)> {
     let mut seconds = HashSet::new();
     let name = |revision: RevisionRecord| {

@@ -1,4 +1,6 @@
-//! The editor that an operator has named, and its discovery document: which files it opens, and at which addresses.
+//! The office editor that an operator has configured, and its discovery document, which says which files it opens and
+//! at which addresses.
+//!
 //! Invariant: tokens are only sent to addresses with HTTPS, or on the loopback interface.
 
 use std::collections::BTreeMap;
@@ -18,10 +20,10 @@ use quick_xml::events::{BytesStart, Event};
 
 const KEPT_FOR: Duration = Duration::from_secs(10 * 60);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// OnlyOffice repeats a long address for each action of each type.
+/// The largest discovery document. OnlyOffice repeats a long address for each action of each type.
 const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 
-/// One for all disks of a process. Cheap to clone.
+/// The configured editor. One instance serves all disks of a process. It is cheap to clone.
 #[derive(Clone)]
 pub struct Editor {
     config: Arc<OfficeConfig>,
@@ -34,7 +36,7 @@ struct Known {
     ask_at: Option<Instant>,
 }
 
-/// By the ending of a file's name, in lower case.
+/// The editor's actions, by lower-case file extension.
 pub type Actions = BTreeMap<String, ActionsOfType>;
 
 #[derive(Debug, Default)]
@@ -45,14 +47,14 @@ pub struct ActionsOfType {
 
 #[derive(Debug)]
 pub struct Action {
-    /// With optional parameters like `<ui=UI_LLCC&>`.
+    /// The action's address, with optional parameters like `<ui=UI_LLCC&>`.
     template: String,
-    /// Safe to put into a content security policy.
+    /// The editor's origin, which is safe to put into a content security policy.
     pub origin: String,
 }
 
 impl Editor {
-    /// Returns `None` if the operator has named none.
+    /// Returns the editor, or `None` if none is configured.
     pub fn new(config: &OfficeConfig) -> Option<Self> {
         config.url.as_ref().map(|_| Self { config: Arc::new(config.clone()), known: Arc::default() })
     }
@@ -61,14 +63,14 @@ impl Editor {
         self.config.drive_url.as_ref().map(|url| url.0.trim_end_matches('/'))
     }
 
-    /// Returns `None` until the editor has answered once.
+    /// Returns the editor's actions, from a cache if possible. Returns `None` until the editor has answered once.
     pub async fn actions(&self) -> Option<Arc<Actions>> {
         {
             let mut known = self.known.lock();
             if known.ask_at.is_some_and(|ask_at| Instant::now() < ask_at) {
                 return known.actions.clone();
             }
-            // While one request asks again, the others go on with what is known.
+            // While one request refreshes the cache, the others use the cached actions.
             known.ask_at = known.actions.as_ref().map(|_| Instant::now() + ANSWER_TIME_MAX);
         }
         let answer = self.discover().await;
@@ -107,7 +109,7 @@ fn parse(document: &str) -> Result<Actions, BoxError> {
     }
 }
 
-/// Returns an empty text if it is missing.
+/// Returns the value of an attribute, or an empty string if it is missing.
 fn attribute(element: &BytesStart<'_>, name: &str) -> String {
     let found = element.try_get_attribute(name).ok().flatten();
     found.and_then(|found| Some(unescape(&found.value).ok()?.into_owned())).unwrap_or_default()
@@ -132,7 +134,7 @@ impl Action {
         Some(Self { template, origin })
     }
 
-    /// Returns the address that opens the file which the editor finds at `source`.
+    /// Returns the editor's address for opening the file at `source`.
     pub fn address(&self, source: &str, language: &str) -> String {
         let mut parts = self.template.split('<');
         let mut address = parts.next().unwrap_or_default().to_owned();

@@ -1,5 +1,6 @@
-//! The page that shows the editor in a frame and hands it a token, and the types of files that it opens.
-//! Invariant: the token is in no address of the browser, and the page can send it to the editor only.
+//! The page that shows the editor in a frame and hands it a token, and the list of file types that the editor opens.
+//!
+//! Invariant: the token never appears in a browser address, and the page can send it only to the editor.
 
 use axum::Json;
 use axum::extract::State;
@@ -18,16 +19,16 @@ use crate::error::{DriveError, Result};
 use crate::request::{self, EntryReference, OwnDrive};
 use crate::router::DriveApi;
 
-/// Editors cannot renew a token, so it lasts for a day of work.
+/// The lifetime of a token. Editors cannot renew a token, so it lasts for a day of work.
 pub(super) const TOKEN_LIFE_MS: u64 = 10 * 60 * 60 * 1000;
 const LANGUAGE_BYTES_MAX: usize = 16;
 const STYLE: &str = ":root{color-scheme:light dark}body{margin:0;font:1rem/1.5 system-ui,sans-serif}\
     iframe{position:fixed;width:100%;height:100%;border:0}p{max-width:30rem;margin:2rem auto;padding:0 1rem}";
 const SCRIPT: &str = "document.forms[0].submit()";
-/// The editor may do all but lead the tab elsewhere.
+/// The frame's sandbox flags. The editor may do everything except navigate the tab elsewhere.
 const SANDBOX: &str = "allow-scripts allow-same-origin allow-forms allow-modals allow-downloads allow-popups allow-popups-to-escape-sandbox";
 
-/// Answers the endings of the files that open in the editor: none if there is no editor.
+/// Responds with the extensions of the files that open in the editor. The list is empty if there is no editor.
 pub async fn types(State(api): State<DriveApi>, _: OwnDrive) -> Result<Json<Value>> {
     let Some(editor) = api.editor() else { return Ok(Json(json!({ "endings": [] }))) };
     let actions = editor.actions().await.ok_or_else(unreachable_editor)?;
@@ -38,7 +39,7 @@ fn unreachable_editor() -> DriveError {
     DriveError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", "the editor does not answer: try again later")
 }
 
-/// People see the answer in a tab of its own, so errors are pages, too.
+/// Opens a file in the editor. People see the response in its own tab, so errors are HTML pages too.
 pub async fn open(State(api): State<DriveApi>, head: Parts) -> Response {
     with_editor(&api, &head).await.unwrap_or_else(|error| {
         access::fails_with(error.code);

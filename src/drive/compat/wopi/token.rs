@@ -1,5 +1,6 @@
-//! Tokens with which an editor acts for one user on one file.
-//! Invariant: only this cluster can make one, and it is stored nowhere.
+//! The tokens with which an editor acts for one user on one file.
+//!
+//! Invariant: only this cluster can create a token, and it is stored nowhere.
 
 use std::time::Duration;
 
@@ -13,13 +14,13 @@ use crate::cursor::SealKey;
 #[derive(Debug, PartialEq)]
 pub struct Token {
     pub user: UserId,
-    /// The sign-in with which it ends.
+    /// The sign-in that the token depends on. The token ends with it.
     pub grant: GrantId,
     pub owner: UserId,
     /// The folder or file of which the user is a member, unless they are the owner.
     pub shared: Option<EntryId>,
     pub entry: EntryId,
-    /// Of the entry, because a drive that is deleted and made again repeats its numbers.
+    /// When the entry was created. It is needed because a drive that is deleted and created again reuses its numbers.
     pub created_ms: u64,
     pub may_write: bool,
     pub expires_ms: u64,
@@ -37,7 +38,7 @@ impl Token {
         key.seal(&serde_json::to_vec(&fields).unwrap_or_default())
     }
 
-    /// Returns `None` if the token is not ours, or has expired.
+    /// Verifies and decodes a token. Returns `None` if this cluster did not issue it, or it has expired.
     pub fn open(key: &SealKey, text: &str, now: LatestTime) -> Option<Self> {
         let Fields(user, grant, owner, shared, entry, created_ms, may_write, expires_ms) =
             serde_json::from_slice(&key.open(text)?).ok()?;
@@ -47,7 +48,7 @@ impl Token {
         is_valid.then_some(Self { user, grant, owner, shared, entry, created_ms, may_write, expires_ms })
     }
 
-    /// Editors bring together the users whose files have the same id.
+    /// Returns the WOPI file id. Editors put users whose files have the same id into one editing session.
     pub fn file_id(&self) -> String {
         format!("{}-{}-{}", self.owner.0, self.entry.0, self.created_ms)
     }

@@ -15,7 +15,7 @@ use onggi_services::{Principal, Services};
 /// Maximum number of items on a page, as in AWS. Members and keys come in pages of this size unless the caller asks for
 /// less, because earlier releases returned all of them at once.
 const PAGE_MAX: usize = 1000;
-/// The usual number of users, groups, roles or policies on a page, as in AWS.
+/// The default number of users, groups, roles or policies on a page, as in AWS.
 const PAGE: usize = 100;
 
 impl Call {
@@ -131,7 +131,8 @@ impl Call {
         Ok(Content::Users { caller: caller.clone(), subject: self.subject, users, next: page.next })
     }
 
-    /// Returns how many others have each of these. Only the answers about managed policies show it.
+    /// Returns the number of identities that each record in `of` is attached to. Only responses about managed policies
+    /// show this number, so it is 0 for other subjects.
     async fn attachments(&self, services: &Services, caller: &Principal, of: &[IamUserRecord]) -> Result<Vec<usize>> {
         if self.subject != Subject::Policy {
             return Ok(vec![0; of.len()]);
@@ -140,7 +141,7 @@ impl Call {
         Ok(services.identity.attachments(caller.user, policies).await?)
     }
 
-    /// `name` is that of an IAM user, or of the account's owner.
+    /// Lists the access keys of `name`, which is an IAM user or the account's owner.
     async fn keys(&self, services: &Services, caller: &Principal, name: &str) -> Result<Content> {
         let (iam_user, limit) = ((name != caller.name).then_some(name), self.limit(PAGE_MAX)?);
         if iam_user.is_some() {
@@ -152,7 +153,7 @@ impl Call {
         Ok(Content::Keys { user: name.to_owned(), keys, next })
     }
 
-    /// Returns those that a managed policy is attached to.
+    /// Lists the users, groups and roles that a managed policy is attached to.
     async fn entities(&self, services: &Services, caller: &Principal) -> Result<Content> {
         let (policy, only) = (self.subject(caller)?, self.form.get("EntityFilter"));
         if !policy.starts_with(BUILT_IN_POLICY) {

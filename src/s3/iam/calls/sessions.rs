@@ -1,6 +1,7 @@
-//! The calls of STS, which issue temporary credentials.
-//! Owns: their parameters, and who may assume a role. Does not own: the tokens of identity providers
-//! (`services::accounts::single_sign_on`), what a session may do (`services::accounts::identity`).
+//! The STS calls, which issue temporary credentials.
+//!
+//! This module checks their parameters and who may assume a role. `services::accounts::single_sign_on` verifies the
+//! tokens of identity providers, and `services::accounts::identity` decides what a session may do.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
@@ -28,26 +29,27 @@ use crate::iam::answers::Content;
 use crate::iam::calls::{Call, no_such_policy, stored_policy_name};
 use crate::iam::{Fault, Result};
 
-/// The session of a role lasts an hour, unless the call says otherwise, and at most as long as the role allows.
+/// The default duration of a role's session. A call may ask for another duration, up to the role's maximum.
 pub const SESSION_SECONDS: u32 = 3600;
 pub const ROLE_SECONDS: RangeInclusive<u32> = SESSION_SECONDS..=12 * 3600;
 const SESSION_SECONDS_MIN: u32 = 900;
-/// Sessions with the caller's own rights.
+/// The default duration of a session that has the caller's own rights.
 const SESSION_TOKEN_SECONDS: u32 = 12 * 3600;
 const SESSION_TOKEN_SECONDS_MAX: u32 = 36 * 3600;
-/// The limit of AWS.
+/// The allowed length of `ExternalId`, as in AWS.
 const EXTERNAL_ID_BYTES: RangeInclusive<usize> = 2..=1224;
-/// No role has a longer one.
+/// The length to which a role's ARN is truncated. No real role has a longer ARN.
 const ARN_CHARACTERS_MAX: usize = 1024;
 const SESSION_TAGS_BYTES_MAX: usize = 1024;
-/// The audit log gets the name of a refused call.
+/// The longest LDAP user name. It is limited because the name in a refused call is written to the audit log.
 const LDAP_NAME_BYTES_MAX: usize = 256;
-/// Longer ones would not fit into the headers of requests.
+/// The largest session policy. A larger policy would not fit into the headers of a request.
 const SESSION_POLICY_BYTES_MAX: usize = 2048;
-/// The limit of AWS.
+/// The most managed policies of a session, as in AWS.
 const SESSION_POLICY_ARNS_MAX: usize = 10;
 
-/// Roles that are on no record: the person's own user, and what their claims name in `oidc.account`.
+/// Two virtual roles that are not stored. `self` acts as the person's own user, and `claims` gets the policies that the
+/// person's claims name in `oidc.account`.
 const OWN_ROLE: &str = "arn:aws:iam:::role/self";
 const CLAIMS_ROLE: &str = "arn:aws:iam:::role/claims";
 
@@ -58,7 +60,8 @@ impl Call {
         Ok(Content::Session(services.identity.create_session(parent_of(caller)?, terms)?))
     }
 
-    /// The session may do what both the caller and one of its own policies allow.
+    /// Runs GetFederationToken. The session may do only what both the caller's rights and one of the session's own
+    /// policies allow.
     pub(super) async fn federate(
         &self,
         services: &Services,
@@ -97,7 +100,8 @@ impl Call {
         Ok(links)
     }
 
-    /// As in MinIO, the session has the caller's own rights if the call names no role, or one that could not be here.
+    /// Runs AssumeRole. As in MinIO, the session gets the caller's own rights if the call names no role, or a role of
+    /// an account that does not exist here.
     pub(super) async fn assume_role(
         &self,
         services: &Services,
@@ -121,14 +125,14 @@ impl Call {
             if sender.limits().is_some_and(|limits| limits.deny(asker, &assume)) {
                 return Err(denied("assume"));
             }
-            // A typing error in the account must not give more than the role has.
+            // A typo in the account number must not give the session more rights than the role has.
             let name = arn.rsplit('/').next().unwrap_or(arn);
             match services.identity.iam_user(caller.user, &format!("{ROLE}{name}")).await {
                 Ok(_) => return Err(denied("assume")),
                 Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error.into()),
             }
-            // With tags, the caller would choose what conditions see of it.
+            // Session tags would let the caller choose the values that policy conditions see for it.
             if !tags.is_empty() {
                 return Err(Fault::denied("Only the session of a role on record can have tags"));
             }
@@ -153,7 +157,8 @@ impl Call {
         Ok(Content::RoleSession { credentials, arn, id, bearer: None })
     }
 
-    /// MinIO's clients name neither a role nor the session.
+    /// Runs AssumeRoleWithWebIdentity. The role and the session name are optional, because MinIO's clients send
+    /// neither.
     pub async fn assume_with_token(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
         let (sign_on, session) = (&services.single_sign_on, self.session_name("web")?);
         let mut terms = self.terms(services, *ROLE_SECONDS.end()).await?;
@@ -179,7 +184,8 @@ impl Call {
         Ok(Content::RoleSession { credentials, arn, id, bearer: Some(bearer) })
     }
 
-    /// MinIO's call. The session ends when the person's user is disabled, also if it acts in another account.
+    /// Runs AssumeRoleWithLDAPIdentity, an extension of MinIO. The session ends when the person's user is disabled,
+    /// even if the session acts in another account.
     pub async fn assume_with_ldap(&self, services: &Services, source: Option<IpAddr>) -> Result<Content> {
         let mut terms = self.terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
         let sign_in = SignIn {
@@ -188,7 +194,7 @@ impl Call {
             device: String::new(),
             client: String::new(),
             second: Default::default(),
-            // Clients whose address only a proxy knows share one budget of attempts.
+            // All clients whose address is known only to a proxy share one budget of sign-in attempts.
             address: source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         };
         let person = services.accounts.ldap_identity(&services.identity, &sign_in).await.map_err(of_account)?;
@@ -201,7 +207,8 @@ impl Call {
             session: user.name.clone(),
             links: Some(links),
         });
-        // Without them, conditions would take the claims of a token for unknown, not for absent.
+        // The claims are set to empty, because otherwise conditions would treat token claims as unknown instead of
+        // absent.
         terms.claims = Some(SessionClaims::default());
         let credentials = services.identity.create_session(SessionParent::Password(user.id.0), terms)?;
         let (user, address) = (user.name, sign_in.address);
@@ -240,7 +247,7 @@ impl Call {
         }
     }
 
-    /// Returns the policy and the time of a session.
+    /// Parses the policy and the duration of a session.
     async fn terms(&self, services: &Services, seconds_max: u32) -> Result<SessionTerms> {
         let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(onggi_base::text::straightened);
         if let Some(policy) = &policy {
@@ -273,7 +280,8 @@ fn asked_of(action: Action, role: &str, session: &str) -> Access {
     access
 }
 
-/// A limited key needs an Allow, because it chooses the name and the tags that conditions see of the session.
+/// Checks that the caller may get a federation token. A limited key needs an explicit Allow, because the caller chooses
+/// the session's name and tags, which policy conditions compare.
 fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tags: &Pairs) -> Result<()> {
     let Some(limits) = sender.limits() else { return Ok(()) };
     let mut access = Access::new(Action::GetFederationToken, AskTarget::Role(arn.to_owned()));
@@ -289,7 +297,8 @@ fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tag
     }
 }
 
-/// Temporary credentials cannot extend themselves.
+/// Returns the access key from which a new session derives. Temporary credentials are refused, so that they cannot
+/// extend their own lifetime.
 fn parent_of(caller: &Principal) -> Result<SessionParent> {
     match caller.access_key.starts_with(SESSION_KEY_PREFIX) {
         true => Err(Fault::denied("Temporary credentials cannot request others")),
@@ -297,7 +306,8 @@ fn parent_of(caller: &Principal) -> Result<SessionParent> {
     }
 }
 
-/// Returns the role, and the longest time of its sessions.
+/// Returns the role that the holder of a web identity token assumes, and the longest duration of its sessions in
+/// seconds.
 async fn role_of_bearer(
     services: &Services,
     sender: &RequestSender,
@@ -312,7 +322,7 @@ async fn role_of_bearer(
     let denied = || Fault::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let account = account_of_role(services, arn).await?.ok_or_else(denied)?;
     let role = find_role(services, account, arn, session).await?.ok_or_else(denied)?;
-    // Of several audiences, a condition sees the one that was accepted.
+    // If the token has several audiences, conditions see only the audience that was accepted.
     let mut claims = bearer.claims.pairs();
     claims.retain(|(name, value)| name != "aud" || *value == bearer.audience);
     let mut assume = asked_of(Action::AssumeRoleWithWebIdentity, arn, session);

@@ -1,4 +1,5 @@
-//! Actions: what a policy can allow or deny. Those with `reserved` are for the account that owns the bucket.
+//! The actions that a policy can allow or deny. Actions marked `reserved` are available only to the account that owns
+//! the bucket.
 
 use std::sync::LazyLock;
 
@@ -32,7 +33,8 @@ macro_rules! actions {
                 match self { $(Self::$name => actions!(@level $($level)?),)* }
             }
 
-            /// Returns whether a policy can only deny the action, to the owner of the bucket. Nobody else can have it.
+            /// Returns whether the action is reserved for the bucket's account. A policy can deny it to the owner, but
+            /// cannot grant it to anybody else.
             pub fn is_reserved(self) -> bool {
                 match self { $(Self::$name => actions!(@reserved $($reserved)?),)* }
             }
@@ -93,7 +95,7 @@ actions! {
     PutObjectRetention Object level 2, reserved;
     RenameObject Object level 2, reserved;
 
-    // No request needs these. A Deny of one forbids the replication rule.
+    // No request needs these actions. Denying one of them forbids a replication rule.
     GetObjectVersionForReplication Object level 3, reserved;
     ReplicateDelete Object level 3, reserved;
     ReplicateObject Object level 3, reserved;
@@ -187,7 +189,8 @@ impl Action {
     }
 }
 
-/// Actions of Amazon S3 on buckets and objects whose operations are not implemented, or need another action here.
+/// Amazon S3 actions on buckets and objects whose operations Onggi does not implement, or authorizes with another
+/// action.
 const UNUSED: &str = "CreateBucketMetadataTableConfiguration DeleteBucketMetadataTableConfiguration \
     GetAnalyticsConfiguration GetBucketAbac GetBucketMetadataTableConfiguration GetIntelligentTieringConfiguration \
     GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionTorrent InitiateReplication \

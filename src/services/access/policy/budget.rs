@@ -1,7 +1,8 @@
-//! Budget: the work that all policies together may cost one request, however many keys it names.
-//! Owns: the amount. A step is one character that is compared with a pattern, and other work is priced in steps.
-//! Invariant: once the budget is spent, every comparison is unknown and every policy denies, so that running out can
-//! only refuse a request.
+//! Limits the work that all policies together may cost one request, however many keys the request names. A step is one
+//! character that is compared with a pattern, and other work is priced in steps.
+//!
+//! Invariant: once the budget is spent, every comparison is unknown and every policy denies, so running out can only
+//! refuse a request.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -9,17 +10,19 @@ use parking_lot::Mutex;
 
 use crate::access::policy::Requester;
 
-/// About a quarter of a second. It lets a request delete 1,000 keys under policies with a thousand resources.
+/// The budget of one request, about a quarter of a second. It lets a request delete 1,000 keys under policies with a
+/// thousand resources.
 const STEPS_MAX: usize = 100_000_000;
 
-/// Finding the values of a condition key, or building the name that a pattern is compared with.
+/// The cost of finding the values of a condition key, or of building the name that a pattern is compared with.
 pub(super) const LOOKUP_STEPS: usize = 48;
 
-/// The steps that are left. Only one task uses it; it is atomic so that the request's future can be sent.
+/// The steps that a request has left. Only one task uses a budget; the counter is atomic so that the request's future
+/// is `Send`.
 #[derive(Debug)]
 pub struct Budget {
     steps: AtomicUsize,
-    /// The last text that was folded, and its result. One key is compared with many patterns.
+    /// Caches the last case-folded text and its result, because one key is compared with many patterns.
     last_fold: Mutex<(String, String)>,
 }
 
@@ -42,7 +45,7 @@ impl Budget {
         self.steps.load(Ordering::Relaxed)
     }
 
-    /// Returns `None` if no step is left afterwards.
+    /// Subtracts `steps` from the budget. Returns `None` if no step is left afterwards.
     pub(super) fn spend(&self, steps: usize) -> Option<()> {
         let left = self.steps_left().saturating_sub(steps);
         self.steps.store(left, Ordering::Relaxed);
@@ -55,7 +58,7 @@ impl Requester<'_> {
         self.budget.map_or(usize::MAX, Budget::steps_left)
     }
 
-    /// Returns what `fold` makes of the text, without calling it again for the same text.
+    /// Returns the result of `fold`, or the cached result if `text` is the same as in the last call.
     pub(super) fn folded_once(self, text: &str, fold: impl FnOnce() -> Option<String>) -> Option<String> {
         let Some(budget) = self.budget else { return fold() };
         let mut last = budget.last_fold.lock();

@@ -27,7 +27,7 @@ pub(super) struct Condition {
     quantifier: Quantifier,
     /// A missing key meets the condition.
     if_exists: bool,
-    /// No value of the policy may fit.
+    /// Whether the request's value must match none of the policy's values.
     is_negated: bool,
     test: Test,
 }
@@ -122,7 +122,7 @@ impl Condition {
         Ok(Self { key, quantifier, if_exists, is_negated, test })
     }
 
-    /// Returns `None` if that is unknown.
+    /// Returns whether the condition is met, or `None` if that is unknown.
     pub fn holds(&self, asker: Requester<'_>, ask: &Access) -> Option<bool> {
         asker.spend(LOOKUP_STEPS)?;
         let values = self.key.values(asker, ask)?;
@@ -147,7 +147,7 @@ impl Condition {
         }
     }
 
-    /// Returns whether a value of the request fits one of the policy.
+    /// Returns whether a value from the request matches one of the policy's values.
     fn fits(&self, value: &str, asker: Requester<'_>, ask: &Access) -> Option<bool> {
         Some(match &self.test {
             Test::Null(_) => false,
@@ -176,12 +176,12 @@ impl Condition {
         })
     }
 
-    /// Returns whether it needs a value that is left to another decision about the same operation.
+    /// Returns whether the condition needs a value that is deferred to another decision about the same operation.
     pub fn is_open(&self, ask: &Access) -> bool {
         self.keys().any(|key| key.is_open(ask))
     }
 
-    /// Returns its key, and those of its variables.
+    /// Returns the condition's key and the keys of its variables.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         let patterns = if let Test::Text(_, patterns) = &self.test { &patterns[..] } else { &[] };
         patterns.iter().flat_map(Pattern::variables).chain([&self.key])
@@ -228,7 +228,7 @@ impl Condition {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TrustConditions(Vec<Condition>);
 
-/// The key of a claim of the token that is shown for a role begins with it.
+/// The prefix of the condition keys for the claims of a token that is presented to assume a role.
 pub const CLAIM: &str = "claim:";
 
 impl TrustConditions {
@@ -244,14 +244,14 @@ impl TrustConditions {
         Ok(())
     }
 
-    /// One whose value is unknown counts as `if_unknown`.
+    /// Returns whether all conditions are met. A condition whose result is unknown counts as `if_unknown`.
     pub fn hold(&self, asker: Requester<'_>, ask: &Access, if_unknown: bool) -> bool {
         self.0.iter().all(|condition| condition.holds(asker, ask).unwrap_or(if_unknown))
     }
 }
 
-/// Returns the values of a policy in the spelling that those of requests have: a copy's source decoded and without a
-/// leading slash, each grantee by itself, and grantees and ETags without quotes.
+/// Normalizes a policy's values to the form that request values have: a copy source is decoded and loses its leading
+/// slash, a list of grantees is split, and grantees and ETags lose their quotes.
 fn comparable(key: &Key, values: &[String], language: Language) -> Vec<String> {
     let spell = |value: &String| match key.name.as_str() {
         "s3:x-amz-copy-source" => vec![decoded(value.strip_prefix('/').unwrap_or(value), language)],
@@ -264,7 +264,7 @@ fn comparable(key: &Key, values: &[String], language: Language) -> Vec<String> {
     values.iter().flat_map(spell).collect()
 }
 
-/// What is encoded stays a plain character, and becomes no wildcard or variable.
+/// Percent-decodes a pattern. An encoded character stays literal and does not become a wildcard or a variable.
 fn decoded(pattern: &str, language: Language) -> String {
     let mut pattern = pattern.to_owned();
     for (code, plain) in [("%2A", '*'), ("%2a", '*'), ("%3F", '?'), ("%3f", '?'), ("%24", '$')] {
@@ -317,14 +317,15 @@ fn parse_bool(text: &str) -> Result<bool, PolicyFault> {
     text.parse().map_err(|_| PolicyFault::malformed("Invalid Boolean value"))
 }
 
-/// Every key has text, so other bytes would never be equal.
+/// Parses a Base64 value, which must decode to UTF-8. All condition keys have text values, so other bytes could never
+/// match.
 fn parse_binary(base64: &str) -> Result<Pattern, PolicyFault> {
     let text = STANDARD.decode(base64).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     Pattern::parse(&text.ok_or_else(|| PolicyFault::malformed("Invalid Base64 of a text"))?, Language::PLAIN)
 }
 
-/// A date is a number of seconds, or in the W3C's profile of ISO 8601, which may leave out its end. From
-/// level 4 on, it may have any spelling that requests can have.
+/// Parses a number or a date. A date is a number of seconds, or in the W3C's profile of ISO 8601, in which trailing
+/// fields may be omitted. From level 4 on, it may have any format that requests can use.
 fn parse_number(text: &str, kind: Kind, language: Language) -> Result<f64, PolicyFault> {
     let mut spellings = vec![text.to_owned()];
     if language.is_of_level_3() {

@@ -1,5 +1,5 @@
-//! Parses the JSON document of a policy.
-//! Owns: what is accepted, what is malformed, and what Amazon S3 would enforce but Onggi does not.
+//! Parses the JSON document of a policy. The parser distinguishes documents that are accepted, documents that are
+//! malformed, and documents that Amazon S3 would enforce but Onggi does not.
 
 use std::borrow::Cow;
 
@@ -23,17 +23,18 @@ pub(super) const BUCKET_ARN: &str = "arn:aws:s3:::";
 
 const ACCOUNT_ARN: &str = "arn:aws:iam::";
 
-/// Maximum sum of `Pattern::retried_bytes` of all patterns. With it, a key of 1,024 bytes is compared in a
-/// millisecond. The limit is needed because anybody can request a key.
+/// The maximum sum of `Pattern::retried_bytes` over all patterns of a policy. Within this limit, a key of 1,024 bytes
+/// is compared in a millisecond. The limit is needed because anybody can request a key.
 const RETRIED_BYTES_MAX: usize = 512;
 
-/// What parsing costs. No single policy spends a whole `Budget`, but the hundreds that an identity can have may.
+/// The budget cost of parsing one byte of a document. No single policy spends a whole `Budget`, but the hundreds of
+/// policies that an identity can have may do so.
 const DOCUMENT_BYTE_STEPS: usize = 16;
-/// An action with a wildcard is compared with the name of every action, twice.
+/// The budget cost of an action with a wildcard, which is compared twice with the name of every action.
 const WILDCARD_ACTION_STEPS: usize = 10_000;
 
-/// `bucket` is `None` for the policy of an identity. Policies that were set at an older `level` allow no newer actions by
-/// wildcards.
+/// Parses a policy document. `bucket` is `None` for the policy of an identity. In a policy that was set at an older
+/// `level`, wildcards do not allow newer actions.
 pub(super) fn parse(pinned: &Pinned<'_>, bucket: Option<&BucketName>, level: Level, budget: &Budget) -> Result<Policy> {
     spend(budget, DOCUMENT_BYTE_STEPS * pinned.document.len())?;
     let json = serde_json::from_str(pinned.document)
@@ -75,19 +76,20 @@ struct Context<'a> {
     budget: &'a Budget,
 }
 
-/// What a document may contain.
+/// The features of the policy language that a document may use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Language {
     /// Variables exist since the version 2012-10-17 of the policy language.
     pub has_variables: bool,
-    /// What the release of this level refused is refused, so that it can be found out whether old nodes understand a policy.
+    /// The parser refuses whatever the release of this format level refused. This shows whether old nodes understand a
+    /// policy.
     pub level: Level,
-    /// IAM takes the condition keys of all services.
+    /// Whether any condition key is accepted. IAM accepts the condition keys of all services.
     pub takes_any_key: bool,
 }
 
 impl Language {
-    /// For texts that have no variables.
+    /// The language for text that has no variables.
     pub const PLAIN: Self = Self { has_variables: false, level: Level::NEWEST, takes_any_key: false };
 
     pub fn is_of_level_3(self) -> bool {
@@ -140,7 +142,7 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
             let what = format!("The condition key {} for other actions than s3:PutObject", key.name);
             return Err(PolicyFault::not_enforced(what));
         }
-        // Amazon S3 does not have the key there either. IAM takes it.
+        // Amazon S3 does not provide the key for these actions either, but IAM accepts it.
         let takes_tags = is_of_level_3 && context.bucket.is_none();
         if key.is_of_existing_tags() && !takes_tags && actions.iter().any(|action| action.changes_object()) {
             let what = format!("The condition key {} for writing, renaming or deleting an object", key.name);
@@ -174,14 +176,14 @@ fn parse_principal(principal: Json, effect: Effect, pinned: &Pinned<'_>) -> Resu
     named.iter().map(|text| parse_whom(text, pinned).ok_or_else(invalid)).collect()
 }
 
-/// Parses `*`, an account number, `arn:aws:iam::NUMBER:root`, `arn:aws:iam::NUMBER:user/NAME` with the name of the
-/// account's owner, the ARN of an IAM user or role that is pinned, or that of a team.
+/// Parses one principal: `*`, an account number, `arn:aws:iam::NUMBER:root`, `arn:aws:iam::NUMBER:user/NAME` with the
+/// name of the account's owner, the ARN of a pinned IAM user or role, or the ARN of a team.
 fn parse_whom(text: &str, pinned: &Pinned<'_>) -> Option<PolicyPrincipal> {
     if text == "*" {
         return Some(PolicyPrincipal::Everybody);
     }
     if text.starts_with(TEAM_ARN) {
-        // Only a document that is checked before it is set has no pins. No team has the number 0.
+        // A team has no pin only while a document is validated before it is set. No team has the number 0.
         return Some(PolicyPrincipal::Team(UserId(pinned.id_of(text).unwrap_or("0").parse().ok()?)));
     }
     let Some(arn) = text.strip_prefix(ACCOUNT_ARN) else {
@@ -198,7 +200,8 @@ fn parse_whom(text: &str, pinned: &Pinned<'_>) -> Option<PolicyPrincipal> {
     Some(PolicyPrincipal::User(NamedUser { user: parse_account_id(account)?, name }))
 }
 
-/// Parses the bucket itself, or a pattern of its keys. Only the policy of an identity can include other buckets.
+/// Parses a resource ARN, which names the bucket itself or a pattern of its keys. Only the policy of an identity can
+/// name other buckets.
 fn parse_resource(arn: &str, context: &Context<'_>) -> Result<Resource> {
     let Some(bucket) = context.bucket else {
         if arn == "*" {
@@ -223,7 +226,8 @@ fn parse_resource(arn: &str, context: &Context<'_>) -> Result<Resource> {
     }
 }
 
-/// Returns the actions that apply to one of the resources. With `is_except`, they are all that no pattern names.
+/// Returns the actions that the patterns name and that apply to one of the resources. With `is_except` (`NotAction`),
+/// returns all applicable actions that no pattern names.
 fn parse_actions(
     patterns: &[String],
     is_except: bool,
@@ -231,7 +235,7 @@ fn parse_actions(
     resources: &AnyOf<Resource>,
     context: &Context<'_>,
 ) -> Result<Vec<Action>> {
-    // A Deny also applies to newer actions, and to the owner's own.
+    // A Deny also applies to newer actions, and to actions that are reserved for the owner.
     let is_of_identity = context.bucket.is_none();
     let is_given = |action: &Action| {
         let is_known = effect == Effect::Deny || is_of_identity || action.level() <= context.language.level;
@@ -274,7 +278,8 @@ fn parse_actions(
     Ok(actions)
 }
 
-/// Returns the actions that a pattern names. There are none if it only names actions that no request needs here.
+/// Returns the actions that a pattern names. The list is empty if the pattern names only actions that Onggi never
+/// checks.
 fn named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>> {
     let (is_of_identity, is_of_level_3) = (context.bucket.is_none(), context.language.is_of_level_3());
     let named = Action::matching(pattern);
@@ -303,7 +308,8 @@ fn parse_conditions(condition: Json, language: Language) -> Result<Vec<Condition
     Ok(conditions)
 }
 
-/// Elements of an object. Each is removed when it is used. An element that remains is unknown, and an error.
+/// The members of a JSON object. Each is removed when it is used, so a member that remains is unknown and causes an
+/// error.
 struct Elements(Vec<(String, Json)>);
 
 impl Elements {
@@ -329,7 +335,8 @@ impl Elements {
         PolicyFault::malformed(format!("Missing required field {name}{hint}"))
     }
 
-    /// Returns the element, and whether it is the one that stands for everything else.
+    /// Takes exactly one of the elements `name` and `except`, such as `Action` and `NotAction`. The flag is true if it
+    /// was `except`.
     fn either(&mut self, name: &str, except: &str) -> Result<(Json, bool)> {
         match (self.take(name), self.take(except)) {
             (Some(json), None) => Ok((json, false)),
@@ -357,10 +364,10 @@ impl Elements {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFault {
-    /// Amazon S3 refuses it, too.
+    /// The document is invalid, and Amazon S3 refuses it too.
     #[error("{0}")]
     Malformed(Cow<'static, str>),
-    /// Amazon S3 would enforce it, but Onggi does not.
+    /// The document uses a feature that Amazon S3 would enforce, but Onggi does not.
     #[error("{0}")]
     NotEnforced(Cow<'static, str>),
     /// The owner blocked public policies.

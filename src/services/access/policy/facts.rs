@@ -1,6 +1,7 @@
-//! Facts: the properties of a request that a policy can test, by their names in Amazon S3 (condition keys).
-//! Owns: the list of keys.
-//! Invariant: a value comes from the parsed request, never from a header with the name of the key.
+//! Facts are the properties of a request that a policy can test, under their Amazon S3 names (condition keys). This
+//! module lists the known keys.
+//!
+//! Invariant: a value comes from the parsed request, never from a header that has the name of the key.
 
 use std::borrow::Cow;
 
@@ -12,11 +13,11 @@ use crate::access::policy::document::{Language, PolicyFault};
 use crate::access::policy::{Access, AskTarget, Requester};
 use crate::access::principal::{FEDERATED_USER, account_id};
 
-/// Values by the key in lower case. A key may have several.
+/// The values of condition keys, by lower-case key name. A key may have several values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     values: Vec<(Cow<'static, str>, String)>,
-    /// Keys that begin with one of these, and have no value here, may have any.
+    /// Key prefixes. A key with one of these prefixes that has no entry in `values` is unknown, not absent.
     unknown: Vec<&'static str>,
     /// For a federated user: the facts that the same request would have if the session's caller had sent it.
     caller: Option<Box<Facts>>,
@@ -29,7 +30,8 @@ impl Facts {
         self.values.push((key.into(), value.into()));
     }
 
-    /// Adds tags or claims. Their names are part of a key, whose case does not count.
+    /// Adds tags or claims. Each name is appended to `prefix` in lower case, because condition keys are not
+    /// case-sensitive.
     pub fn add_named<'a>(&mut self, prefix: &str, pairs: impl IntoIterator<Item = &'a (String, String)>) {
         pairs.into_iter().for_each(|(name, value)| self.add(format!("{prefix}{}", name.to_lowercase()), value));
     }
@@ -68,7 +70,7 @@ impl Facts {
     }
 }
 
-/// Which operators compare the values.
+/// The type of a condition key, which determines the operators that can compare its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
@@ -80,8 +82,8 @@ pub(super) enum Kind {
     Address,
 }
 
-/// In lower case. A name that ends in `/` or `:` stands for all names with this prefix. Keys that a request never has are here,
-/// too: conditions on them are evaluated as on a request without them.
+/// The known condition keys, in lower case. A name that ends in `/` or `:` stands for all names with this prefix. The
+/// list includes keys that no request has in Onggi: conditions on them are evaluated as for any missing key.
 const KEYS: &[(&str, Kind)] = &[
     ("aws:currenttime", Date),
     ("aws:epochtime", Date),
@@ -118,7 +120,7 @@ const KEYS: &[(&str, Kind)] = &[
     ("s3:x-amz-server-side-encryption-aws-kms-key-id", Arn),
     ("s3:x-amz-server-side-encryption-customer-algorithm", Text),
     ("s3:x-amz-storage-class", Text),
-    // Never there: no service of AWS sends requests, and there are no organizations, VPCs and devices.
+    // No request has these keys: no AWS service sends requests, and there are no organizations, VPCs or MFA devices.
     ("aws:multifactorauthage", Number),
     ("aws:multifactorauthpresent", Bool),
     ("aws:principalisawsservice", Bool),
@@ -154,7 +156,7 @@ const KEYS_OF_LEVEL_3: &[(&str, Kind)] = &[
     ("s3:x-amz-website-redirect-location", Text),
     ("sts:externalid", Text),
     ("sts:rolesessionname", Text),
-    // Never there.
+    // No request has these keys.
     ("aws:calledvia", Text),
     ("aws:calledviafirst", Text),
     ("aws:calledvialast", Text),
@@ -171,7 +173,7 @@ const KEYS_OF_LEVEL_3: &[(&str, Kind)] = &[
 const KEYS_OF_LEVEL_4: &[(&str, Kind)] =
     &[("s3:if-match", Text), ("s3:if-none-match", Text), ("s3:objectcreationoperation", Bool)];
 
-/// Beginnings of the keys that describe what an operation writes.
+/// Prefixes of the condition keys that describe what an operation writes.
 pub const OF_WRITES: &[&str] = &[
     "aws:requesttag/",
     "aws:tagkeys",
@@ -194,9 +196,10 @@ pub const OF_WRITES: &[&str] = &[
 pub(super) struct Key {
     /// In lower case, because names of keys are not case-sensitive.
     pub name: String,
-    /// `None`: AWS may have the key, but its values are not known here.
+    /// `None` if AWS may have the key, but Onggi does not know its values.
     pub kind: Option<Kind>,
-    /// In a policy that an older release stored, identities have no tags, and a role has the name of its account.
+    /// False in a policy that an older release stored. There, identities have no tags, and a role has the name of its
+    /// account.
     pub knows_identities: bool,
 }
 
@@ -252,7 +255,7 @@ impl Key {
         Some(one.into_iter().collect())
     }
 
-    /// Returns whether the key is left to another decision about the same operation.
+    /// Returns whether the key is deferred to another decision about the same operation.
     pub fn is_open(&self, ask: &Access) -> bool {
         ask.open.iter().any(|prefix| self.name.starts_with(prefix))
     }
@@ -269,7 +272,8 @@ impl Key {
         self.name.starts_with("s3:existingobjecttag/")
     }
 
-    /// Returns whether a fixed value of the key names who is admitted ("The meaning of 'public'", Amazon S3 User Guide).
+    /// Returns whether a fixed value of the key restricts who is admitted ("The meaning of 'public'", Amazon S3 User
+    /// Guide).
     pub fn names_askers(&self) -> bool {
         const NAMES: [&str; 10] = [
             "aws:principalaccount",

@@ -1,5 +1,5 @@
-//! JSON as far as policies use it. A duplicate element is an error, because readers would choose differently between the
-//! two.
+//! The subset of JSON that policies use. A duplicate member is an error, because different parsers would choose
+//! different values.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ impl Json {
         }
     }
 
-    /// A single value is a list of one.
+    /// Returns the items of a list. Any other value becomes a list with one item.
     pub(crate) fn into_list(self) -> Vec<Self> {
         match self {
             Self::List(values) => values,

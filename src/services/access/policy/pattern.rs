@@ -1,5 +1,6 @@
-//! Patterns: texts of a policy with wildcards and variables. `*` matches any text, also an empty one, and `?` matches
-//! one character.
+//! Patterns are policy strings with wildcards and variables. `*` matches any text, including empty text, and `?`
+//! matches one character.
+//!
 //! Invariant: wildcards in the value of a variable match only themselves, because clients choose the value.
 
 use std::borrow::Cow;
@@ -10,13 +11,13 @@ use crate::access::policy::facts::Key;
 use crate::access::policy::{Access, Requester};
 use crate::drive::name::folded;
 
-/// They stand for `*` and `?` that are no wildcards, and cannot be in a policy.
+/// Placeholders for a literal `*` and `?`. A policy cannot contain the placeholder characters.
 const LITERALS: [(char, char); 2] = [('*', '\u{10FFFE}'), ('?', '\u{10FFFF}')];
 
-/// Longer values count as unknown, so that the time for a comparison has a limit.
+/// The longest value of a variable. Longer values count as unknown, which bounds the time of a comparison.
 const VALUE_BYTES_MAX: usize = 256;
 
-/// Folding beyond ASCII normalises a text four times.
+/// The budget cost of case-folding one byte of non-ASCII text, which is normalised four times.
 const FOLDED_BYTE_STEPS: usize = 16;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -43,13 +44,13 @@ pub(super) enum Match {
     EqualsInAnyCase,
     /// Each of the six parts of an ARN is compared alone, so that no wildcard spans two.
     Arn,
-    /// The pattern matches all texts that begin with this one.
+    /// The pattern must match all strings that begin with the given text.
     AllWithPrefix,
     SomeWithPrefix,
 }
 
 impl Match {
-    /// The result means nothing if no step is left afterwards.
+    /// Returns whether `text` matches `pattern`. The result is meaningless if `steps_left` is 0 afterwards.
     fn holds(self, pattern: &str, text: &str, steps_left: &mut usize) -> bool {
         if matches!(self, Self::Equals | Self::EqualsInAnyCase | Self::SomeWithPrefix) {
             *steps_left = steps_left.saturating_sub(pattern.len() + text.len());
@@ -75,7 +76,7 @@ impl Match {
     }
 }
 
-/// Returns `None` if the budget is spent.
+/// Case-folds the text. Returns `None` if the budget is spent.
 fn fold(text: &str, asker: Requester<'_>) -> Option<String> {
     match text.is_ascii() {
         true => asker.spend(text.len() / 8).map(|()| text.to_ascii_lowercase()),
@@ -83,7 +84,7 @@ fn fold(text: &str, asker: Requester<'_>) -> Option<String> {
     }
 }
 
-/// Returns the character that one of a pattern stands for, if it is no wildcard.
+/// Maps a placeholder back to its literal `*` or `?`. Other characters are returned unchanged.
 fn literal_of(wanted: char) -> char {
     LITERALS.iter().find(|(_, stand_in)| *stand_in == wanted).map_or(wanted, |(literal, _)| *literal)
 }
@@ -109,8 +110,9 @@ impl Pattern {
         Ok(Self { pieces })
     }
 
-    /// Compares a text. Returns `None` if the budget is spent or the value of a variable is unknown; one without a value
-    /// matches nothing. With `folds`, the text names a file of a drive, which is found in any case and composition.
+    /// Returns whether `text` matches the pattern, or `None` if the budget is spent or the value of a variable is
+    /// unknown. A variable without a value matches nothing. With `folds`, the text names a file in a drive, and is
+    /// compared regardless of case and Unicode composition.
     pub fn compare(&self, how: Match, text: &str, folds: bool, asker: Requester<'_>, ask: &Access) -> Option<bool> {
         asker.spend(LOOKUP_STEPS * self.pieces.len().max(1))?;
         let Some(pattern) = self.expand(asker, ask)? else { return Some(false) };
@@ -133,7 +135,8 @@ impl Pattern {
         })
     }
 
-    /// Returns `None` if the value of a variable is unknown, and `Some(None)` if it has none.
+    /// Substitutes the variables. Returns `None` if the value of a variable is unknown, and `Some(None)` if a variable
+    /// has no value.
     fn expand(&self, asker: Requester<'_>, ask: &Access) -> Option<Option<Cow<'_, str>>> {
         if let [Piece::Text(text)] = &self.pieces[..] {
             return Some(Some(Cow::Borrowed(text)));
@@ -206,14 +209,14 @@ fn without_wildcards(text: &str) -> String {
     LITERALS.iter().fold(text.to_owned(), |text, (literal, stand_in)| text.replace(*literal, &stand_in.to_string()))
 }
 
-/// For texts that no client chooses.
+/// Returns whether `text` matches `pattern`, without a step limit. Use it only for text that no client chooses.
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
     let mut unlimited = usize::MAX;
     matches_within(pattern, text, &mut unlimited)
 }
 
-/// Takes as many steps as the product of both lengths at most, because only the last `*` is tried again. Returns
-/// false if the steps run out.
+/// Returns whether `text` matches `pattern`, or false if the steps run out. The number of steps is at most the product
+/// of both lengths, because only the last `*` is retried.
 fn matches_within(pattern: &str, text: &str, steps_left: &mut usize) -> bool {
     let (mut pattern, mut text) = (pattern.chars(), text.chars());
     // The pattern after the last `*`, and where in the text it was tried.

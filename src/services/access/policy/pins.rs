@@ -1,6 +1,8 @@
-//! Pins: the ids that the IAM users, roles and teams in a bucket policy or a trust policy had when it was set. A later one
-//! of the same name has another id, and so inherits nothing.
-//! Owns: the stored form, which is the document, a NUL, and a line `ARN ID` for each pin. No JSON text has a NUL.
+//! Pins record the ids that the IAM users, roles and teams in a bucket policy or trust policy had when the policy was
+//! set. An identity that is later created with the same name has another id, and so inherits nothing.
+//!
+//! The stored form of a policy is the document, a NUL, and one line `ARN ID` for each pin. Valid JSON never contains a
+//! NUL.
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{self, IamUserRecord, ROLE, Term};
@@ -14,7 +16,7 @@ use crate::access::policy::translation::values;
 use crate::access::principal::{identity_arn, parse_account_id};
 use crate::accounts::teams;
 
-/// The name of a team follows, which may have spaces. Teams belong to no account.
+/// The prefix of a team's ARN. The team's name follows, and may contain spaces. Teams belong to no account.
 pub const TEAM_ARN: &str = "arn:aws:iam:::team/";
 
 pub struct Pinned<'a> {
@@ -28,7 +30,7 @@ impl<'a> Pinned<'a> {
         Self { document, pins }
     }
 
-    /// For a document that a client sent.
+    /// Wraps a document that a client sent, which has no pins.
     pub fn none(document: &'a str) -> Self {
         Self { document, pins: "" }
     }
@@ -51,8 +53,8 @@ impl<'a> Pinned<'a> {
         is_wanted.then(|| format!("{}\0{}{arn} {id}\n", self.document, self.pins))
     }
 
-    /// Returns the document for a client. As on AWS, an identity that is gone is shown by its id, so tools notice that the
-    /// policy has to be set again.
+    /// Returns the document to show to a client. As on AWS, a deleted identity is shown by its id, so that tools notice
+    /// that the policy has to be set again.
     pub fn shown(&self, view: &dyn MetadataView) -> onggi_cluster::Result<String> {
         let mut changed = Vec::new();
         for (arn, id) in self.pins() {
@@ -91,7 +93,7 @@ pub fn pin(view: &dyn MetadataView, document: &str) -> onggi_cluster::Result<Res
     let mut pins = String::new();
     for arn in principals_of(document) {
         if let Some(name) = arn.strip_prefix(TEAM_ARN) {
-            // Another spelling may have a line break.
+            // The name is validated, because another spelling of it could contain a line break.
             match teams::find(view, name)?.filter(|_| check_team_name(name).is_ok()) {
                 Some(team) => pins += &format!("{arn} {}\n", team.id.0),
                 None => return Ok(Err(PolicyFault::malformed("Invalid principal in policy: there is no such team"))),

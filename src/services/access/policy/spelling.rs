@@ -1,5 +1,6 @@
-//! Upper and lower case in the elements of a policy. Amazon S3 and IAM take one spelling, and so do their APIs here.
-//! Owns: the hint in their refusals, and the mending of policies that people type for their access keys.
+//! Handles upper and lower case in the element names of a policy. Amazon S3 and IAM accept only one spelling, and so do
+//! these APIs in Onggi. This module provides the hint in their error messages, and corrects the policies that people
+//! type for their access keys.
 
 const ELEMENTS: [&str; 12] = [
     "Version",
@@ -21,13 +22,13 @@ fn among(words: &[&'static str], typed: &str) -> Option<&'static str> {
     words.iter().copied().find(|word| word.eq_ignore_ascii_case(typed))
 }
 
-/// Returns the end of a message about an element or effect. It is empty unless the case is wrong.
+/// Returns a hint to append to an error message about an element or effect. The hint is empty unless the case is wrong.
 pub fn hint(typed: &str) -> String {
     let right = among(&ELEMENTS, typed).or_else(|| among(&EFFECTS, typed)).filter(|right| *right != typed);
     right.map(|right| format!(": case matters, so write {right} instead of {typed}")).unwrap_or_default()
 }
 
-/// Corrects the case of elements and effects. Every other byte stays, also in conditions.
+/// Corrects the case of element names and effects. All other bytes, including those in conditions, stay unchanged.
 pub fn respelled(document: &str) -> String {
     let mut mended = document.to_owned();
     let (mut depth, mut start, mut is_escaped, mut element) = (0_usize, None, false, None);

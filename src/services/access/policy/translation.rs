@@ -171,7 +171,7 @@ fn translate_principal(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> R
     Ok(text.splitn(6, ':').map(translate).collect::<Result<Vec<_>>>()?.join(":"))
 }
 
-/// A pattern would match other users here.
+/// Translates a principal's ARN. Wildcards are refused, because they would match different users in this region.
 fn translate_arn(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
     match text.contains(['*', '?']) {
         true => Err(not_taken(format!("{text} is a pattern of users"))),
@@ -205,7 +205,7 @@ fn translate_texts(texts: Option<&mut Value>, translate: impl Fn(&str) -> Result
     Ok(())
 }
 
-/// A single value is a list of one.
+/// Returns the items of a JSON array. Any other value counts as a list with one item.
 pub(super) fn values(value: Option<&mut Value>) -> &mut [Value] {
     match value {
         Some(Value::Array(values)) => values,

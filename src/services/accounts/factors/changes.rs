@@ -1,6 +1,8 @@
-//! Changes of a user's own factors, in two steps: a fresh proof gives a ticket, and the ticket allows one change.
-//! Invariant: no sign-in is needed or enough, so that a user who may not sign in yet can enrol, and a stolen session
-//! cannot.
+//! Changes a user's own factors in two steps: fresh credentials are exchanged for a ticket, and the ticket allows one
+//! change.
+//!
+//! Invariant: a sign-in is neither needed nor sufficient. So a user who may not sign in yet can enrol, and a stolen
+//! session cannot.
 
 use std::net::IpAddr;
 
@@ -37,12 +39,13 @@ struct Ticket {
 /// A ticket, with all that a client needs to add either kind of factor.
 pub struct BegunChange {
     pub ticket: String,
-    /// For a new authenticator app, in Base32.
+    /// The secret for a new authenticator app, in Base32.
     pub secret: Secret,
     pub uri: Secret,
-    /// For `navigator.credentials.create`, in JSON. `None`: the origin has no host name.
+    /// The options for `navigator.credentials.create`, in JSON. `None` if the origin has no host name.
     pub passkey_options: Option<String>,
-    /// The password is the secret of an access key, as root's first one is, and keys need no second factor.
+    /// Whether the user must choose a new password, because the current one is also the secret of an access key, and
+    /// keys need no second factor. Root's first password is such a secret.
     pub needs_new_password: bool,
 }
 
@@ -65,7 +68,7 @@ pub enum FactorAction {
 pub struct FactorRequest {
     pub ticket: String,
     pub action: FactorAction,
-    /// Only used if the ticket asks for it.
+    /// Used only if the ticket requires a new password.
     pub new_password: Option<Secret>,
     /// Name of the browser in the user's list of sign-ins. `None`: the client is no browser, and gets no session.
     pub browser: Option<String>,
@@ -73,16 +76,16 @@ pub struct FactorRequest {
 }
 
 pub struct ChangedFactors {
-    /// Empty if the old ones stay. They cannot be shown again.
+    /// The new recovery codes, which cannot be shown again. Empty if the old codes stay valid.
     pub recovery_codes: Vec<String>,
-    /// A first factor ends all sign-ins, and this one takes their place.
+    /// A new session for the browser. Adding the first factor ends all sign-ins, and this session replaces them.
     pub session: Option<ConsoleSession>,
 }
 
 impl AccountService {
     pub async fn begin_factor_change(&self, sign_in: SignIn) -> Result<BegunChange> {
         let (user, sign_ins) = self.prove_for_factors(&sign_in).await?;
-        // Here already, or a change would replace the password and then fail to add the factor.
+        // Check the level now. Otherwise a change could replace the password and then fail to add the factor.
         self.metadata.require_level(Level(3)).await?;
         let record = self.factors(user.id).await?.record;
         let needs_new_password = !record.has_factor() && self.is_secret_of_key(user.id, &sign_in.password).await?;
@@ -92,7 +95,7 @@ impl AccountService {
         let origin = sign_in.second.origin;
         let options = Site::of(&origin)
             .map(|site| site.creation_options(&handle(&user), &user.name, &challenge, &passkeys_at(&record, &site)));
-        // With the host, because some apps replace an entry of the same name.
+        // The label includes the host name, because some apps replace an entry of the same name.
         let uri = totp::uri(&secret, &format!("{}@{}", user.name, origin.trim_start_matches("https://")));
         let revision = record.revision;
         let ticket = Ticket { user: user.id.0, sign_ins, revision, origin, secret, challenge, needs_new_password };
@@ -137,7 +140,8 @@ impl AccountService {
         Ok(ChangedFactors { recovery_codes: codes, session })
     }
 
-    /// Verifies a new factor. Also returns the action as the audit log names it.
+    /// Turns a requested action into an edit of the record, and verifies a new factor. Also returns the action's name
+    /// for the audit log.
     fn edit_of(
         &self,
         action: FactorAction,
@@ -171,7 +175,7 @@ impl AccountService {
         }
     }
 
-    /// Returns the new number of `sign_ins`.
+    /// Replaces a password that is also the secret of an access key. Returns the new value of `sign_ins`.
     async fn part_password_from_key(&self, user: &UserRecord, new: Option<Secret>, sign_ins: u64) -> Result<u64> {
         self.require_local_password(user.id).await?;
         let refused =
@@ -216,7 +220,7 @@ fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> 
     Ok(StoredPasskey { id, name, origin, public_key, algorithm, counter, is_backup_eligible, created_ms })
 }
 
-/// Like `3f9c-07ab-e214-5d60-c8b1`.
+/// Generates a recovery code, such as `3f9c-07ab-e214-5d60-c8b1`.
 fn recovery_code() -> String {
     let mut bytes = [0; 10];
     fresh::fill(&mut bytes);

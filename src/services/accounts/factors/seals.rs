@@ -1,5 +1,8 @@
-//! Seals the secrets of authenticator apps, and what a client carries from one step of a sign-in to the next.
-//! Invariant: what a client carries opens on every node, under its own name only, and for ten minutes.
+//! Encrypts the secrets of authenticator apps, and the state that a client carries from one step of a sign-in to the
+//! next.
+//!
+//! Invariant: every node can decrypt the carried state, but only under the name that it was issued with, and only for
+//! ten minutes.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,7 +21,8 @@ const PASSWORD: &str = "password";
 
 pub(in crate::accounts) struct Seals {
     stored: SecretBox,
-    /// Without earlier master keys, which would be enough to forge a ticket.
+    /// Encrypts the state that clients carry. It excludes earlier master keys, because one of them would be enough to
+    /// forge a ticket.
     carried: SecretBox,
     metadata: MetadataAccess,
 }
@@ -37,7 +41,8 @@ impl Seals {
         Ok(self.stored.open(name, sealed).map_err(|error| Error::Secret(error.into()))?)
     }
 
-    /// The result has 192 random bits, so it also serves as a challenge.
+    /// Encrypts `content` with an expiry time, for a client to carry. The result contains 192 random bits, so it also
+    /// serves as a challenge.
     pub fn issue(&self, name: &str, content: &[u8]) -> Result<Bytes> {
         let mut dated = (self.metadata.latest_time().unix_ms + CARRIED_LIFE_MS).to_be_bytes().to_vec();
         dated.extend_from_slice(content);
@@ -59,13 +64,15 @@ impl Seals {
     }
 }
 
-/// What a clock that was ahead has dated must not live until that date.
+/// Returns whether carried state is still valid. An expiry time too far in the future is refused, because a clock that
+/// was ahead must have set it.
 fn is_live(expires_ms: u64, now: LatestTime) -> bool {
     (1..=CARRIED_LIFE_MS + CLOCKS_DIFFER_MS).contains(&expires_ms.saturating_sub(now.unix_ms))
 }
 
 impl AccountService {
-    /// For a form that must send the password again with the second factor, and must not contain it.
+    /// Encrypts a password for a form that must send it again with the second factor, but must not contain it in plain
+    /// text.
     pub fn seal_password(&self, password: &Secret) -> Result<String> {
         self.seals.issue_text(PASSWORD, password.expose().as_bytes())
     }

@@ -33,7 +33,7 @@ pub struct KeyEntry {
     /// `None`: the key has all rights of its user.
     pub rights: Option<KeyRights>,
     pub expires_ms: Option<u64>,
-    /// The admin who made the key for its user. Only lists of keys have it.
+    /// The admin who created the key for its user. It is set only in lists of keys.
     pub maker: Option<String>,
 }
 
@@ -130,7 +130,8 @@ pub struct KeyTerms {
 }
 
 impl KeyTerms {
-    /// Returns the terms for what was chosen, or `None` if the key gets all rights of its user. `policy` replaces `reach`.
+    /// Returns the limits for the chosen options, or `None` if the key gets all rights of its user. `policy` and
+    /// `reach` exclude each other.
     pub fn choose(
         reach: &Reach,
         policy: Option<String>,
@@ -154,7 +155,7 @@ impl KeyTerms {
     }
 }
 
-/// For a key whose only limit is its end.
+/// The policy of a key whose only limit is its expiry time.
 pub const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
 
 impl IdentityService {
@@ -172,7 +173,8 @@ impl IdentityService {
         Ok(pair)
     }
 
-    /// Without `rights`, the key has all of its user's, and no end. `admin` is who makes it through the admin API.
+    /// Stores a new access key. Without `rights`, the key has all rights of its user and never expires. `admin` is the
+    /// admin who creates it through the admin API.
     pub async fn add_key(
         &self,
         user: UserId,
@@ -197,7 +199,7 @@ impl IdentityService {
         self.commit(change).await.map(drop)
     }
 
-    /// Changes a key at once. Without a `secret`, it keeps its own.
+    /// Replaces a key's record in one commit. Without a `secret`, the key keeps its current secret.
     pub async fn replace_key(
         &self,
         mut key: AccessKeyRecord,
@@ -245,13 +247,13 @@ impl IdentityService {
         self.metadata.read_system(move |view| iam::list_identities(view, account, &list)).await
     }
 
-    /// Returns a page of the members of a group, or of those that have a managed policy.
+    /// Returns a page of the members of a group, or of the identities to which a managed policy is attached.
     pub async fn list_linked(&self, account: UserId, name: &str, after: &str, limit: usize) -> Result<IdentityPage> {
         let (name, after) = (name.to_owned(), after.to_owned());
         self.metadata.read_system(move |view| iam::list_linked(view, account, &name, &after, limit)).await
     }
 
-    /// Returns those of the stored names that exist, in the order of their names.
+    /// Returns the identities that exist under these stored names, sorted by name.
     pub async fn identities_named(&self, account: UserId, mut names: Vec<String>) -> Result<Vec<IamUserRecord>> {
         names.sort_unstable();
         let read = move |view: &dyn MetadataView| {
@@ -269,7 +271,8 @@ impl IdentityService {
         self.metadata.read_system(move |view| iam::attachments(view, account, &policies)).await
     }
 
-    /// Returns the first access keys after `after` of an IAM user, or else those of the account's owner.
+    /// Returns up to `limit` access keys that sort after `after`. They belong to `iam_user`, or to the account's owner
+    /// if that is `None`.
     pub async fn keys_of(
         &self,
         account: UserId,
@@ -291,7 +294,7 @@ impl IdentityService {
         self.metadata.read_system(read).await
     }
 
-    /// Returns an IAM user or role with all policies that count for it.
+    /// Returns an IAM user or role with all policies that apply to it.
     pub async fn iam_identity(&self, account: UserId, name: &str) -> Result<IamUserRecord> {
         let name = name.to_owned();
         let user = self.metadata.read_system(move |view| iam::iam_identity(view, account, &name)).await?;
@@ -344,15 +347,16 @@ impl IdentityService {
         self.commit(SystemChange::ChangeIamUser { account, name: name.to_owned(), change }).await.map(drop)
     }
 
-    /// Checks a new trust policy, and returns its stored form. Older releases admit nobody by one that they cannot read.
+    /// Validates a new trust policy, and returns its stored form. An older release that cannot read a trust policy
+    /// admits nobody by it.
     async fn stored_trust(&self, document: String) -> Result<String> {
         let stored = self.metadata.read_system(move |view| pins::pin(view, &document)).await??;
         Trust::parse(&stored)?;
         Ok(if self.metadata.level() < Level(3) { Pinned::of_stored(&stored).document.to_owned() } else { stored })
     }
 
-    /// Before an IAM user gives up its name: pins it in the account's trust policies that have only the name, as those of
-    /// older releases do.
+    /// Pins an IAM user in those trust policies of the account that refer to it only by name, as policies from older
+    /// releases do. This runs before the user is deleted or renamed.
     async fn pin_in_trusts(&self, account: UserId, name: &str) -> Result<()> {
         if name.contains('/') || self.metadata.level() < Level(3) {
             return Ok(());
@@ -360,7 +364,7 @@ impl IdentityService {
         let user = self.iam_user(account, name).await?;
         let unpinned = move |view: &dyn MetadataView| iam::find(view, account, Term::Unpinned, "", usize::MAX);
         for role in self.metadata.read_system(unpinned).await? {
-            // One at a time, because all of them together may have hundreds of megabytes.
+            // The roles are read one at a time, because together they may have hundreds of megabytes.
             let Some(role) = self.identities_named(account, vec![role]).await?.pop() else { continue };
             if let IamKind::Role { trust } = &role.kind
                 && let Some(trust) = Pinned::of_stored(trust).with(&identity_arn(account, &user), &user.id)

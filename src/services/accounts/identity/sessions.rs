@@ -27,7 +27,7 @@ use crate::accounts::identity::{Credentials, IdentityService};
 use crate::error::{Error, Result};
 use crate::fresh::KeyPair;
 
-/// Keys of sessions begin with it, as in AWS.
+/// The prefix of the access keys of sessions, as in AWS.
 pub const SESSION_KEY_PREFIX: &str = "ASIA";
 
 /// The contents of a token.
@@ -36,7 +36,7 @@ struct Session {
     parent: SessionParent,
     secret: String,
     role: Option<SessionRole>,
-    /// Limits the session further.
+    /// A session policy, which limits the session further.
     policy: Option<String>,
     expires_ms: u64,
     /// `None` in the tokens of older releases.
@@ -44,7 +44,8 @@ struct Session {
     issued_s: Option<u64>,
     #[serde(default, skip_serializing_if = "Pairs::is_empty")]
     tags: Pairs,
-    /// `None` if it was not issued for a token, or by a release that kept no claims.
+    /// `None` if the session was not issued for an identity provider's token, or was issued by a release that kept no
+    /// claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     claims: Option<SessionClaims>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -55,7 +56,7 @@ struct Session {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FederatedUser {
     pub name: String,
-    /// The stored names of managed policies, which count beside the policy in the token.
+    /// The stored names of managed policies, which apply in addition to the policy in the token.
     pub links: Vec<String>,
 }
 
@@ -66,16 +67,16 @@ pub struct SessionClaims {
     pub is_partial: bool,
 }
 
-/// Who requested a session. It ends when this is deleted or disabled.
+/// The requester of a session. The session ends when its parent is deleted or disabled.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum SessionParent {
     AccessKey(String),
-    /// The number of a user, who showed a token of an identity provider.
+    /// The id of a user who presented a token of an identity provider.
     User(u64),
-    /// Somebody else who did. The session needs a role.
+    /// Somebody who is not a user and presented such a token. The session needs a role.
     Bearer,
-    /// The number of a user, who gave the directory's password. The session also ends once they need a second factor,
-    /// have left a group that its role has, or have joined one with a Deny.
+    /// The id of a user who gave their directory password. The session also ends once the user needs a second factor,
+    /// leaves a group that the session's role has, or joins a group with a Deny.
     Password(u64),
 }
 
@@ -83,11 +84,11 @@ pub enum SessionParent {
 pub struct SessionRole {
     pub account: u64,
     pub name: String,
-    /// A later role of the same name has another one.
+    /// The role's id. A role that is later created with the same name has another id.
     pub id: String,
     /// The name that the caller gave the session.
     pub session: String,
-    /// Set if the role is on no record, and has the policies of these groups and managed policies.
+    /// Set if the role has no stored record. It then has the policies of these groups and managed policies.
     pub links: Option<Vec<String>>,
 }
 
@@ -154,7 +155,8 @@ impl IdentityService {
         }
     }
 
-    /// Returns a principal with the rights that it has now. A session counts even if it has expired since its request began.
+    /// Returns the principal of an access key with its current rights. A session is accepted even if it has expired
+    /// since its request began.
     pub async fn as_of_now(&self, access_key: &str, token: Option<&Secret>) -> Result<Principal> {
         let credentials = match token.map(Secret::expose) {
             Some(token) => self.credentials_of(self.open_session(access_key, token)?, access_key, token).await,
@@ -166,7 +168,8 @@ impl IdentityService {
         }
     }
 
-    /// Lets the request change something only while the access key of its sender is valid.
+    /// Registers a recheck before the commit, so that the request can write only while the sender's access key is
+    /// valid.
     pub fn rest_on(&self, principal: &Principal) {
         let token = principal.limits.as_ref().and_then(|limits| limits.session_token.clone());
         let admitted = Arc::new((self.clone(), principal.access_key.clone(), token));
@@ -205,7 +208,8 @@ impl IdentityService {
                 Some(self.principal_of_account(user).await?)
             }
         };
-        // That is how an IAM user is disabled, and the session of a role does not have its parent's policies.
+        // An IAM user is disabled by a policy that denies everything. That needs its own check, because a role's
+        // session does not have its parent's policies.
         let is_shut_out =
             parent.as_ref().and_then(|parent| parent.limits.as_deref()).is_some_and(KeyLimits::deny_everything);
         let principal = match session.role {
@@ -234,7 +238,8 @@ impl IdentityService {
         Ok(Credentials { principal, secret: Secret::new(session.secret) })
     }
 
-    /// Returns the documents of managed policies, by their stored names. `None` if one is missing: it may have had a Deny.
+    /// Returns the documents of managed policies, by their stored names. Returns `None` if a policy is missing, because
+    /// it may have had a Deny.
     pub async fn managed_policies(&self, account: UserId, links: Vec<String>) -> Result<Option<Vec<String>>> {
         if links.is_empty() {
             return Ok(Some(Vec::new()));
@@ -252,7 +257,7 @@ impl IdentityService {
         self.metadata.read_system(read).await
     }
 
-    /// Sessions have no access to the admin API.
+    /// Returns the principal of an enabled account, without admin rights. Sessions have no access to the admin API.
     async fn principal_of_account(&self, account: UserId) -> Result<Principal> {
         match self.user(account).await {
             Ok(user) if user.enabled => Ok(Principal { admin: false, ..Principal::new(user, String::new()) }),
@@ -281,8 +286,8 @@ impl IdentityService {
         Ok(Principal { limits: Some(limits.map_err(|_fault| Error::AccessDenied)?.into()), ..principal })
     }
 
-    /// Returns those of the stored names that give a policy. More than an IAM user can have are refused: one that was
-    /// left out could have a Deny.
+    /// Returns the stored names in `links` that give a policy. Fails if there are more than an IAM user can have,
+    /// because dropping one could drop a Deny.
     pub(crate) async fn links_with_policies(&self, account: UserId, mut links: Vec<String>) -> Result<Vec<String>> {
         links.sort_unstable();
         links.dedup();
@@ -302,7 +307,7 @@ impl IdentityService {
     }
 }
 
-/// Returns whether a session for the directory's password has ended.
+/// Returns whether a session that was issued for a directory password has ended.
 fn has_ended(view: &dyn MetadataView, user: UserId, role: Option<&SessionRole>) -> onggi_cluster::Result<bool> {
     if factor::needs_second_factor(view, user)? {
         return Ok(true);

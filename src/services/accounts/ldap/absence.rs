@@ -1,5 +1,8 @@
-//! Decides whether people and groups that a check misses are gone, or only hidden by wrong settings or permissions.
-//! Invariant: what many lose at once needs proof. What one person loses needs none, because nothing could prove it.
+//! Decides whether people and groups that a check does not find are gone, or only hidden by wrong settings or
+//! permissions.
+//!
+//! Invariant: when many people lose access at once, that needs proof. When one person does, it needs none, because
+//! nothing could prove it.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +14,12 @@ use onggi_ldap::{Connection, Person};
 use crate::Result;
 use crate::accounts::ldap::{LdapService, Profile, Verdict, verdict_of};
 
-/// So many may leave a small company at once.
+/// The number of people who may plausibly leave a small company at once.
 const FEW: usize = 5;
-/// People who are looked up again, to see that the directory still shows people.
+/// The most people who are looked up again, to verify that the directory still shows people.
 const WITNESSES_MAX: usize = 3;
 
-/// What one round of the check has heard about a person.
+/// The result of one round of the check for one person.
 pub(super) struct Answer {
     pub record: PersonRecord,
     pub user: UserRecord,
@@ -25,7 +28,8 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// A wrong base, filter or permission gives the same answer. It cannot make somebody look locked.
+    /// Returns whether the person was not found or is in no allowed group. A wrong base, filter or permission can cause
+    /// both results, but cannot make somebody appear locked.
     pub fn is_absent(&self) -> bool {
         self.profile
             .as_ref()
@@ -38,7 +42,7 @@ impl Answer {
 pub(super) struct Losses {
     pub enabled: usize,
     pub absent: usize,
-    /// Those who would lose a right because the directory shows no groups at all.
+    /// The number of users who would lose a right because the directory shows no groups at all.
     pub without_groups: usize,
 }
 
@@ -79,7 +83,7 @@ impl LdapService {
             || (answer.user.admin && !self.config().admin_groups.is_empty()))
     }
 
-    /// Adds the absent users whose absence no wrong filter, base or permission explains.
+    /// Adds to `proven` the absent users whose absence cannot be explained by a wrong filter, base or permission.
     pub(super) async fn prove_leaving(
         &self,
         answers: &[Answer],
@@ -114,7 +118,7 @@ impl LdapService {
                 Err(error) => return Err(error),
             }
         }
-        // Last, because people may have been hidden since the witnesses were found.
+        // The witnesses are checked last, because people may have been hidden since the witnesses were found.
         witnesses.truncate(WITNESSES_MAX);
         if !vanished.is_empty() && connection.shows_people(&witnesses).await? {
             proven.extend(vanished);
@@ -122,7 +126,8 @@ impl LdapService {
         Ok(())
     }
 
-    /// In some directories, lost permissions look like an empty group, so emptiness counts only if few are absent.
+    /// Returns whether the person has provably left all allowed groups. In some directories, lost permissions look like
+    /// an empty group, so an empty group counts as proof only if few people are absent.
     async fn has_left_groups(
         &self,
         connection: &mut Connection,

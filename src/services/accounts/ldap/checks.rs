@@ -1,6 +1,7 @@
-//! The periodic check of all persons of the directory, and of the groups that become teams.
-//! Every machine asks by itself and commits only differences, so an idle store writes nothing.
-//! Invariant: a person's `step` is read before the question, so of two machines' answers only one is committed.
+//! The periodic check of all people from the directory, and of the groups that become teams. Every machine queries the
+//! directory itself and commits only differences, so an idle cluster writes nothing.
+//!
+//! Invariant: a person's `step` is read before the query, so when two machines get an answer, only one is committed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::accounts::user_name;
 use crate::{Error, Result};
 
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(10);
-/// Connections in one round. After so many have broken, the rest waits for the next round.
+/// The most connections in one round. After this many have broken, the remaining people wait for the next round.
 const CONNECTIONS_MAX: usize = 4;
 
 impl LdapService {
@@ -38,7 +39,8 @@ impl LdapService {
         }
     }
 
-    /// Lets admins give spaces to a team before any of its members has signed in.
+    /// Creates teams for the directory's groups, so that admins can give spaces to a team before any of its members has
+    /// signed in.
     async fn create_teams(&self) -> anyhow::Result<()> {
         let wanted = &self.config().team_groups;
         if wanted.is_empty() {
@@ -46,7 +48,7 @@ impl LdapService {
         }
         let mut connection = self.directory.connect().await?;
         let mut groups = connection.team_groups().await?;
-        // A group may have further names.
+        // A group may have other names too, which must not become teams.
         groups.retain(|group| is_named(group, wanted));
         self.teams.create_for_groups(groups).await?;
         Ok(())
@@ -63,7 +65,7 @@ impl LdapService {
         {
             tracing::warn!(%error, "cannot find out whether the people who are missing have left");
         }
-        // A fault that began or ended during the round shows only in some answers.
+        // Query again, because a fault that began or ended during the round shows only in some answers.
         let mut second = first;
         if first.has_unproven() || !proven.is_empty() {
             answers = self.ask_about(persons).await;
@@ -104,7 +106,7 @@ impl LdapService {
         Ok(())
     }
 
-    /// Leaves out those about whom there is no answer.
+    /// Queries the directory about each person. People for whom the query fails are left out of the result.
     async fn ask_about(&self, mut persons: Vec<(PersonRecord, UserRecord)>) -> Vec<Answer> {
         let (asked, mut answers, mut problem) = (persons.len(), Vec::new(), None);
         for _ in 0..CONNECTIONS_MAX {
@@ -124,7 +126,7 @@ impl LdapService {
                     Err(error @ onggi_ldap::Error::Unusable(_)) => problem = Some(error),
                     Err(error) => {
                         problem = Some(error);
-                        // Last, in case this very question is too slow.
+                        // Retry this person last, in case it is this query that is too slow.
                         persons.insert(0, (record, user));
                         break;
                     }

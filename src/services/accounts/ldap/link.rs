@@ -1,5 +1,5 @@
-//! Gives an existing user to an entry of the directory, for an operator: after the entry was deleted and created again,
-//! it has another id.
+//! Lets an operator link an existing user to a directory entry. This is needed when an entry was deleted and created
+//! again, because it then has another id.
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
@@ -12,7 +12,8 @@ use crate::accounts::ldap::{LdapService, Profile, Verdict};
 use crate::accounts::{AccountError, AccountService, Result};
 
 impl AccountService {
-    /// `name` finds the entry, as at a sign-in. The user keeps files, keys and shares; their sign-ins end.
+    /// Links the user to the entry that `name` finds, as at a sign-in. The user keeps files, keys and shares; their
+    /// sign-ins end.
     pub async fn link_to_directory(&self, ldap: &LdapService, user: &UserRecord, name: &str) -> Result<Profile> {
         if user.id == UserId::ROOT {
             return Err(AccountError::Invalid("root cannot be linked to the directory"));
@@ -28,10 +29,10 @@ impl AccountService {
         self.end_stored_password(user.id).await?;
         let dn = profile.person.dn.escape_debug();
         tracing::info!(target: "onggi::audit", user = %user.name, %dn, "the user was linked to an entry of the directory");
-        // The next check disables the user of a person who is not in.
+        // If the person is not admitted, the next check disables the user.
         if matches!(profile.verdict, Verdict::In { .. }) {
             match self.admit_person(ldap, &profile).await {
-                // A user whom an operator has disabled stays so.
+                // A user whom an operator has disabled stays disabled.
                 Ok(_) | Err(AccountError::Disabled) => {}
                 Err(error) => return Err(error),
             }

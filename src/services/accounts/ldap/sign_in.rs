@@ -1,6 +1,7 @@
-//! Passwords that the directory checks, for sign-ins and for S3 credentials.
-//! Invariant: a local user's password works without the directory, and reaches it only with `ldap.adopt_users`. The
-//! stored password of a person from the directory opens nothing.
+//! Checks passwords against the directory, for sign-ins and for S3 credentials.
+//!
+//! Invariants: a local user's password works without the directory, and is sent to it only with `ldap.adopt_users`. The
+//! locally stored password of a person from the directory gives no access.
 
 use std::time::Instant;
 
@@ -28,10 +29,10 @@ pub(in crate::accounts) enum Compared {
     Right(UserRecord),
 }
 
-/// A person whose password was right, for S3 credentials.
+/// A person who gave the correct directory password in a request for S3 credentials.
 pub struct LdapIdentity {
     pub user: UserRecord,
-    /// With `ldap.account`: that account, and the stored names of the person's IAM groups in it.
+    /// If `ldap.account` is set: that account, and the stored names of the person's IAM groups in it.
     pub links: Option<(UserId, Vec<String>)>,
 }
 
@@ -40,7 +41,8 @@ impl AccountService {
         Self { ldap, ..self }
     }
 
-    /// Returns whether the directory has the user's password. Once `[ldap]` is removed, operators can set another.
+    /// Returns whether the directory manages the user's password. Once `[ldap]` is removed from the settings, operators
+    /// can set a local password.
     pub async fn is_of_directory(&self, user: UserId) -> Result<bool> {
         let Some(ldap) = &self.ldap else { return Ok(false) };
         Ok(ldap.record_of_user(Some(user)).await?.is_some_and(|record| record.directory_id().is_some()))
@@ -53,7 +55,8 @@ impl AccountService {
         }
     }
 
-    /// `named` is the user who has the typed name here, and `is_right_here` whether their stored password was typed.
+    /// Checks the password against the directory, unless the stored password decides. `named` is the local user with
+    /// the typed name, and `is_right_here` says whether the typed password matches their stored password.
     pub(in crate::accounts) async fn compare_in_directory(
         &self,
         sign_in: &SignIn,
@@ -72,7 +75,8 @@ impl AccountService {
             return Ok(Compared::Wrong);
         }
         let profile = match self.bind_as(ldap, sign_in, id).await {
-            // An error would not count as an attempt, although the stored password was tried.
+            // Report a wrong password. An error would not count as a failed attempt, although the stored password was
+            // tried.
             Err(_) if is_local => None,
             profile => profile?,
         };
@@ -106,7 +110,7 @@ impl AccountService {
             account => Some(links_of(ldap, identity, account, &profile).await?),
         };
         let user = self.admit_person(ldap, &profile).await?;
-        // Only now is the user known, who may be new or adopted, or have another name than the typed one.
+        // Only now is the user known: they may be new or adopted, or have another name than the typed one.
         if self.needs_second_factor(user.id).await? {
             return Err(AccountError::Denied(
                 "you need a second factor, which this call cannot take: use an access key",
@@ -128,8 +132,8 @@ impl AccountService {
         self.bind_as(ldap, sign_in, id).await
     }
 
-    /// Returns `None` if the name or the password is wrong. `id` is of the person whose user has the typed name: they
-    /// may have another name in the directory by now.
+    /// Binds to the directory as the person, and returns `None` if the name or the password is wrong. `id` identifies
+    /// the person whose user has the typed name, because they may have been renamed in the directory.
     async fn bind_as(&self, ldap: &LdapService, sign_in: &SignIn, id: Option<&str>) -> Result<Option<Profile>> {
         let _admitted = ldap.admitted.try_acquire().map_err(|_| AccountError::Busy)?;
         let _running = timeout(ldap.config().timeout, ldap.running.acquire()).await.map_err(|_| AccountError::Busy)?;
@@ -139,12 +143,12 @@ impl AccountService {
             None => connection.by_name(&sign_in.user).await,
         };
         let Some(person) = found.map_err(unavailable)? else { return Ok(None) };
-        // A directory knows a person by several names and spellings, which must not have a budget each.
+        // A directory accepts several names and spellings for one person, and they must share one budget of attempts.
         let attempt = match user_name::is_same(&sign_in.user, &person.name) {
             true => None,
             false => Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many)?),
         };
-        // No answer counts as a wrong password, because a server may delay only those.
+        // A missing answer counts as a wrong password, because a server may delay only the answers to wrong passwords.
         let answer = connection.is_password(&person, sign_in.password.expose()).await;
         if let Err(error) = &answer {
             tracing::warn!(%error, "the directory has not accepted a password");
@@ -158,7 +162,7 @@ impl AccountService {
         ldap.profile(&mut connection, person).await.map(Some).map_err(unavailable)
     }
 
-    /// Returns the user of a person whose password was right, who is made the first time.
+    /// Returns the user of a person whose password was correct. The user is created at the first sign-in.
     pub(super) async fn admit_person(&self, ldap: &LdapService, profile: &Profile) -> Result<UserRecord> {
         let admin = match profile.verdict {
             Verdict::In { .. } => profile.admin(),
@@ -184,13 +188,13 @@ impl AccountService {
         user.filter(|user| user.enabled).ok_or(AccountError::Disabled)
     }
 
-    /// Returns the name for the user of a new person, and ends the password of a user whom they will adopt. The password
-    /// comes first, so that repeating an interrupted sign-in completes it.
+    /// Returns the user name for a new person, and invalidates the password of an existing user whom they will adopt.
+    /// The password is invalidated first, so that repeating an interrupted sign-in completes it.
     async fn prepare_name(&self, ldap: &LdapService, name: &str) -> Result<String> {
         if check_user_name(name).is_err() {
             return Err(AccountError::Denied("your name in the directory is not a valid user name: ask an operator"));
         }
-        // Older releases would take the person for one of single sign-on.
+        // Older releases would mistake the person for a user of single sign-on.
         self.metadata.require_level(Level(3)).await?;
         let typed = name.to_owned();
         let read = self
@@ -207,7 +211,7 @@ impl AccountService {
         Ok(user.name)
     }
 
-    /// Other regions get the stored password of a person, and would accept it.
+    /// Replaces a person's stored password by a random one. Other regions get the stored password, and would accept it.
     pub(super) async fn end_stored_password(&self, user: UserId) -> Result<()> {
         let hash = self.hasher.hash(KeyPair::generate().secret).await?;
         let change = SetPassword { user, hash, ends_app_passwords: false, expected: None };
@@ -256,7 +260,7 @@ fn too_many(retry_after: std::time::Duration) -> AccountError {
     AccountError::TooManyAttempts { retry_after }
 }
 
-/// The cause is only logged, because the caller is not authenticated.
+/// Converts a directory error to `Unavailable`. The cause is only logged, because the caller is not authenticated.
 pub(super) fn unavailable(error: onggi_ldap::Error) -> AccountError {
     tracing::warn!(%error, "cannot ask the directory; see `onggi admin ldap check`");
     let error = onggi_cluster::Error::new(onggi_cluster::ErrorKind::Unavailable, "the directory cannot be asked");

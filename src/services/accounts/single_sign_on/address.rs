@@ -7,7 +7,7 @@ use crate::accounts::single_sign_on::{Claims, SingleSignOn};
 use crate::mail;
 
 impl SingleSignOn {
-    /// The sign-in succeeds whatever becomes of the address.
+    /// Stores the person's verified mail address. A failure here does not fail the sign-in.
     pub(super) async fn follow_address(&self, user: UserId, mut claims: Claims, issued: &Issued) {
         // OpenID Connect Core 1.0 §5.4: the claim may be only in the user info.
         if claims.get("email").is_null()

@@ -1,5 +1,6 @@
-//! One identity provider: its addresses and keys (OpenID Connect Discovery 1.0), and the calls to it.
-//! Invariant: whatever tokens arrive, its description is fetched at most once in `FETCH_PAUSE`.
+//! The client for one identity provider: its endpoints and keys (OpenID Connect Discovery 1.0), and the calls to it.
+//!
+//! Invariant: whatever tokens arrive, the provider's description is fetched at most once per `FETCH_PAUSE`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,18 +20,18 @@ use crate::accounts::single_sign_on::Refused;
 use crate::accounts::single_sign_on::token::{Claims, Expected, Token};
 
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
-/// So long a key may be believed after the provider has withdrawn it.
+/// How long the description is cached. A key may be trusted for this long after the provider has withdrawn it.
 const KEPT_FOR: Duration = Duration::from_secs(60 * 60);
-/// Each may have to be tried on a token that does not name its key.
+/// The most keys that are kept. Each may have to be tried on a token that does not name its key.
 const KEYS_MAX: usize = 32;
 
 pub(super) struct Provider {
     pub issuer: String,
     http: JsonClient,
-    /// Has the token that its description and keys are given for, as Kubernetes wants it.
+    /// A file with the bearer token for fetching the description and the keys, which Kubernetes requires.
     token_file: Option<PathBuf>,
     known: parking_lot::Mutex<Option<(Instant, Arc<Description>)>>,
-    /// Held during a fetch. When the last one ended, and why it failed.
+    /// The lock is held during a fetch. It holds the time at which the last fetch ended, and its error.
     fetching: tokio::sync::Mutex<Option<(Instant, Option<String>)>>,
 }
 
@@ -38,7 +39,7 @@ pub(super) struct Provider {
 pub(super) struct Description {
     issuer: String,
     jwks_uri: String,
-    /// Issuers for programs have none of the next three.
+    /// Issuers that serve only programs have none of these three endpoints.
     pub authorization_endpoint: Option<String>,
     token_endpoint: Option<String>,
     userinfo_endpoint: Option<String>,
@@ -48,14 +49,14 @@ pub(super) struct Description {
     keys: Vec<Value>,
 }
 
-/// This cluster at the provider.
+/// This cluster's client registration at the provider.
 #[derive(Clone, Copy)]
 pub(super) struct Client<'a> {
     pub id: &'a str,
     pub secret_file: Option<&'a Path>,
 }
 
-/// The answer to a code or a refresh token.
+/// The tokens that the provider issues for a code or a refresh token.
 pub(super) struct Issued {
     pub id_token: Option<String>,
     pub access: Option<Secret>,
@@ -135,7 +136,8 @@ impl Provider {
         token.into_claims(&description.keys, &Expected { issuer: &self.issuer, audiences, now_ms })
     }
 
-    /// Returns what the provider says about the person besides their ID token. `None`: it has no such call.
+    /// Returns the person's claims from the user info endpoint, or `None` if there is no such endpoint or no access
+    /// token.
     pub async fn user_info(&self, access: Option<&Secret>, subject: &str) -> Result<Option<Claims>, Refused> {
         let description = self.description().await?;
         let (Some(url), Some(_)) = (&description.userinfo_endpoint, access) else { return Ok(None) };

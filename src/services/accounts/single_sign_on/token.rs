@@ -1,6 +1,8 @@
-//! ID tokens: signed claims of an identity provider (RFC 7515, RFC 7519, OpenID Connect Core 1.0 §3.1.3.7). Pure.
-//! Invariant: claims are returned only if a key of the issuer has signed them, with an algorithm of this key's kind.
-//! Nothing in a token can supply a key.
+//! Parses and verifies ID tokens, the signed claims of an identity provider (RFC 7515, RFC 7519, OpenID Connect Core
+//! 1.0 §3.1.3.7). The module does no I/O.
+//!
+//! Invariant: claims are returned only if a key of the issuer has signed them, with an algorithm that fits the key's
+//! type. Nothing in a token can supply a key.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +15,13 @@ use serde_json::Value;
 use crate::accounts::identity::SessionClaims;
 use crate::accounts::single_sign_on::Refused;
 
-/// The limit of AWS.
+/// The largest token, as in AWS.
 const BYTES_MAX: usize = 20_000;
 
-/// Of the claims in the token of a session, which every request carries.
+/// The most bytes of claims in a session token, which every request carries.
 const SESSION_BYTES_MAX: usize = 1536;
 
-/// By so much the clocks may differ.
+/// The allowed difference between the clocks of the provider and this node.
 const GRACE_MS: u64 = 5 * 60 * 1000;
 
 /// A token whose signature has not been verified.
@@ -30,11 +32,11 @@ pub(super) struct Token<'a> {
     claims: Claims,
 }
 
-/// A JSON object.
+/// The claims of a token, as a JSON object.
 #[derive(Clone, Debug)]
 pub struct Claims(pub(super) Value);
 
-/// What a token must say.
+/// The values that a token is validated against.
 pub(super) struct Expected<'a> {
     pub issuer: &'a str,
     pub audiences: &'a [&'a str],
@@ -54,18 +56,18 @@ impl<'a> Token<'a> {
         parse().ok_or(Refused::Invalid("it is not a signed JSON Web Token"))
     }
 
-    /// Who the token says that it is from.
+    /// Returns the issuer that the token claims, which is not verified yet.
     pub fn issuer(&self) -> &str {
         self.claims.text("iss").unwrap_or("")
     }
 
-    /// `keys`: the issuer's JSON Web Keys.
+    /// Returns whether one of `keys`, the issuer's JSON Web Keys, has signed the token.
     pub fn is_signed_by(&self, keys: &[Value]) -> bool {
         let is_meant = |key: &&Value| {
             let fits = |field: &str, wanted: &Value| key[field].is_null() || wanted.is_null() || key[field] == *wanted;
             fits("kid", &self.header["kid"]) && fits("alg", &self.header["alg"]) && fits("use", &"sig".into())
         };
-        // Extensions that must be understood are not.
+        // No critical extension is supported, so a token with `crit` is refused.
         self.header["crit"].is_null() && keys.iter().filter(is_meant).any(|key| self.verify(key).is_some())
     }
 
@@ -89,7 +91,7 @@ impl<'a> Token<'a> {
         }
     }
 
-    /// Returns the claims, and the accepted audience that they name.
+    /// Verifies the token, and returns its claims and the accepted audience that they name.
     pub fn into_claims(self, keys: &[Value], expected: &Expected<'_>) -> Result<(Claims, String), Refused> {
         if !self.is_signed_by(keys) {
             return Err(Refused::Invalid("no RS or ES key of the provider has signed it"));
@@ -118,7 +120,7 @@ impl Claims {
         self.text("sub").unwrap_or("")
     }
 
-    /// Returns the claims of both. Those of `other` count.
+    /// Merges two sets of claims. Where both have a claim, the value in `other` wins.
     pub(super) fn with(mut self, other: Self) -> Self {
         if let (Some(claims), Value::Object(other)) = (self.0.as_object_mut(), other.0) {
             claims.extend(other);
@@ -126,7 +128,8 @@ impl Claims {
         self
     }
 
-    /// A name with dots is that of a claim if there is one, and otherwise a path into objects.
+    /// Returns a claim. A name with dots is first looked up as it is, and otherwise treated as a path into nested
+    /// objects.
     pub(super) fn get(&self, name: &str) -> &Value {
         self.0.get(name).unwrap_or_else(|| name.split('.').fold(&self.0, |value, name| &value[name]))
     }
@@ -135,7 +138,7 @@ impl Claims {
         self.get(name).as_str()
     }
 
-    /// Returns the values of a claim that has one or a list.
+    /// Returns the values of a claim, which may be a single value or a list.
     pub(super) fn texts(&self, name: &str) -> Vec<String> {
         texts_of(self.get(name))
     }
@@ -144,7 +147,8 @@ impl Claims {
         self.get(name).as_f64().map(|seconds| (seconds * 1000.0) as u64)
     }
 
-    /// An address that the provider has not verified could be anybody's. Some providers say so in a text.
+    /// Returns whether the provider marks the mail address as unverified, in which case it could be anybody's. Some
+    /// providers send the flag as a string.
     pub(super) fn has_doubtful_email(&self) -> bool {
         let verified = self.get("email_verified");
         !(verified.is_null()
@@ -182,7 +186,7 @@ impl Claims {
         kept
     }
 
-    /// Returns each value of each claim with the claim's name, which for one in an object is its path.
+    /// Returns each value of each claim with the claim's name. The name of a nested claim is its dotted path.
     pub fn pairs(&self) -> Vec<(String, String)> {
         pairs_of("", &self.0)
     }

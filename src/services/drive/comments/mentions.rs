@@ -1,6 +1,7 @@
-//! Mentions: the people whom a comment names with `@`, and the mail to them.
-//! Does not own: who sees a file (`ShareService::enter`), and whether a person wants mail (`mail`).
-//! Invariant: nobody is notified who does not see the file, and no link contains a path.
+//! Finds the people whom a comment mentions with `@`, and notifies them by mail. `ShareService::enter` decides who can
+//! see a file, and `mail` whether a person wants mail.
+//!
+//! Invariants: nobody is notified who cannot see the file, and no link contains a path.
 
 use futures::future::try_join_all;
 use onggi_cluster::id::{EntryId, UserId};
@@ -17,7 +18,7 @@ use crate::drive::shares::{Result, ShareError, SharedRoot};
 use crate::mail::Notice;
 use crate::{Error, Principal};
 
-/// Users whose access is checked for one list of suggestions.
+/// The most users whose access is checked for one list of suggestions.
 const CANDIDATES_MAX: usize = 20;
 
 impl CommentService {
@@ -41,7 +42,8 @@ impl CommentService {
         Ok(users.iter().zip(links).filter(|(_, link)| link.is_some()).map(|(user, _)| user.name.clone()).collect())
     }
 
-    /// Notifies the mentioned people who were not notified of this comment before. Returns the names that it left out.
+    /// Notifies the mentioned people who were not yet notified of this comment. Returns the names that could not be
+    /// notified.
     pub(super) async fn notify(&self, actor: &Actor, file: &File, comment: &CommentRecord) -> Result<Vec<String>> {
         let (mut notified, mut left_out) = (Vec::<UserId>::new(), Vec::new());
         for (name, user) in self.mentioned(&comment.text).await? {
@@ -66,7 +68,8 @@ impl CommentService {
                 }
             }
         }
-        // Noted after the mail is stored, so that a crash in between repeats a mail instead of losing it.
+        // The notification is recorded after the mail is queued, so that a crash in between repeats a mail instead of
+        // losing it.
         if !notified.is_empty() {
             let note = CommentChange::NoteNotified { number: comment.number, users: notified };
             if let Err(error) = self.change(actor, file.id, note).await {
@@ -76,7 +79,7 @@ impl CommentService {
         Ok(left_out)
     }
 
-    /// Returns false if the user does not see the file.
+    /// Notifies one user of a mention. Returns false if the user cannot see the file.
     async fn notify_one(&self, actor: &Actor, file: &File, comment: &CommentRecord, to: &UserRecord) -> Result<bool> {
         let Some(link) = self.link_for(to, actor.principal.user, file).await? else { return Ok(false) };
         let by = actor.name_of(comment.author).unwrap_or_default().to_owned();
@@ -129,7 +132,8 @@ impl CommentService {
     }
 }
 
-/// The preview of a file with its comments, by ids, so that it survives moves (`api/place.ts` of the web page).
+/// Returns the address of a file's preview with its comments (`api/place.ts` of the web page). It uses ids, so that it
+/// survives moves.
 fn page_address(root: Option<SharedRoot>, file: EntryId) -> String {
     let (page, home) = match root {
         Some(root) => ("with-me", format!("/:{}-{:016x}", root.owner.0, root.folder.0)),
@@ -142,8 +146,8 @@ fn named(users: &[UserRecord], name: &str) -> Option<UserRecord> {
     user_name::choose(users.iter().collect::<Vec<&UserRecord>>(), name, |user| user.name.as_str()).cloned()
 }
 
-/// Returns the different words after an `@` that begins a word. They may contain `@`, like user names. It ends
-/// with the first one that is too many.
+/// Returns the distinct words that follow an `@` at the start of a word. Like user names, they may contain `@`. The
+/// scan stops at the first word beyond `MENTIONS_MAX`.
 pub(super) fn words(text: &str) -> Vec<&str> {
     let is_of_name = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
     let (mut found, mut end) = (Vec::<&str>::new(), 0);
@@ -163,7 +167,7 @@ pub(super) fn words(text: &str) -> Vec<&str> {
     found
 }
 
-/// Without the punctuation that more likely belongs to the sentence than to the name.
+/// Removes trailing punctuation that more likely belongs to the sentence than to the name.
 fn bare(word: &str) -> &str {
     word.trim_end_matches(['.', '-', '@'])
 }

@@ -1,5 +1,6 @@
-//! Disks: which data directory of the machine has the indexes.
-//! Invariant: it is the first one in use, so search outlives any disk.
+//! Chooses the data directory of the machine that holds the search indexes.
+//!
+//! Invariant: it is the first directory in use, so search survives the loss of any disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,18 +13,18 @@ use crate::drive::contents::READS_MAX;
 pub(super) struct Disk {
     pub data_dir: PathBuf,
     pub indexes: Arc<Indexes>,
-    /// Each disk has its own, because one that hangs never returns them.
+    /// The permits for lookups. Each disk has its own, because a disk that hangs never returns them.
     pub lookups: Arc<Semaphore>,
 }
 
 pub(super) struct Disks {
     /// In the order of the settings, and never empty.
     all: Vec<Arc<Disk>>,
-    /// For each disk, the nodes that run on it. A new one may start before the old one has ended.
+    /// For each disk, the number of nodes that run on it. A new node may start before the old one has ended.
     nodes: watch::Sender<Vec<usize>>,
 }
 
-/// The disk is in use until this is dropped.
+/// A guard that marks a disk as in use until it is dropped.
 pub(super) struct InUse<'a> {
     disks: &'a Disks,
     at: usize,
@@ -40,7 +41,7 @@ impl Disks {
         Self { all: data_dirs.into_iter().map(disk).collect(), nodes }
     }
 
-    /// Takes an absolute path.
+    /// Marks a disk as in use. `data_dir` must be an absolute path.
     pub(super) fn begin_use(&self, data_dir: &Path) -> Option<InUse<'_>> {
         let at = self.all.iter().position(|disk| disk.data_dir == data_dir)?;
         self.nodes.send_modify(|nodes| nodes[at] += 1);

@@ -1,6 +1,6 @@
-//! Extractor: the text of a stored file.
-//! Owns: which files have one, the child process for PDFs and office files, and the cache of its results.
-//! Plain text is only decoded, which needs no sandbox: it is linear, and a process would take far longer.
+//! Extracts the text of a stored file. This module decides which files have text, runs the child process for PDFs and
+//! office files, and caches its results. Plain text is only decoded, without a sandbox: decoding takes linear time, and
+//! starting a process would take far longer.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -30,9 +30,9 @@ use crate::drive::{DriveService, sandbox};
 const COMMAND: &str = "extract-text";
 /// Limit for PDFs and office files, which are held in memory whole.
 const SOURCE_BYTES_MAX: u64 = 64 << 20;
-/// What the cache needs for an item besides its text.
+/// The cache's overhead for an item, besides its text.
 const ITEM_BYTES: u64 = 256;
-/// Set in the stamp of a document whose file could not be read, so that a sweep tries it again.
+/// The bit that is set in a document's stamp if its file could not be read, so that a sweep tries it again.
 pub(super) const UNREAD: u64 = 1;
 
 const OFFICE: &str = "docx docm dotx xlsx xlsm xltx pptx pptm ppsx potx odt ods odp odg ott ots otp hwpx";
@@ -47,7 +47,8 @@ pub(super) enum Format {
 }
 
 impl Format {
-    /// The name goes first, because many clients state no type, or the same for all files.
+    /// Detects a file's format. The extension takes precedence, because many clients send no media type, or the same
+    /// one for all files.
     fn of(name: &str, media_type: &str) -> Option<Self> {
         let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
         let is_in = |list: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(extension));
@@ -76,7 +77,8 @@ impl Source {
         Ok(Some(Self { file: StoredFile { entry, revision, tree, content }, format }))
     }
 
-    /// Its stamp changes with the contents and with how they are read, but not with a move.
+    /// Returns the file's document for the index. Its stamp changes with the revision and the format, but not with a
+    /// move.
     pub(super) fn document(&self) -> Document {
         let revision = &self.file.revision;
         let stamp = (revision.rev << 3) | ((self.format as u64) << 1);
@@ -92,7 +94,8 @@ pub(super) fn name_of(entry: &Entry) -> &str {
     entry.path.rsplit('/').next().unwrap_or_default()
 }
 
-/// Drive, entry and stamp. The digest is needed because a tree that is deleted and made again repeats its numbers.
+/// The cache key: drive, entry, stamp and MD5. The MD5 is needed because a tree that is deleted and created again
+/// reuses its numbers.
 type Key = (OwnerKey, EntryId, u64, [u8; 16]);
 
 #[derive(Clone)]
@@ -116,7 +119,7 @@ impl Extractor {
         Self { job_bytes, extracted: Cache::with_weighter(32, cache_bytes, ByLength), pdf_warning: Once::new() }
     }
 
-    /// Logs only once, because the cause is the same for all PDFs.
+    /// Warns that PDFs cannot be searched. It logs only once, because the cause is the same for all PDFs.
     fn warn_of_pdfs(&self, cause: &str) {
         self.pdf_warning.call_once(|| {
             tracing::warn!("the text of PDFs is not searched: {cause}, then delete the index folder search/");
@@ -127,8 +130,8 @@ impl Extractor {
         self.extracted.get(&source.key())
     }
 
-    /// Returns what can be read of a damaged or huge file, which may be nothing. After an error, it may help to try again.
-    /// Unless the file is plain text, the caller holds a slot.
+    /// Returns the text of a file. For a damaged or huge file, it returns what can be read, which may be nothing. An
+    /// error may be temporary. Unless the file is plain text, the caller must hold a slot.
     pub(super) async fn text(&self, drive: &DriveService, source: &Source) -> Result<Arc<str>, BoxError> {
         let bytes = source.file.revision.bytes;
         if source.format == Format::Plain {
@@ -182,7 +185,8 @@ async fn copy(
     Ok(())
 }
 
-/// Returns `None` unless the process was started to extract text. Call it before any thread is started.
+/// Runs the text extraction if this process was started for it, and otherwise returns `None`. Call it before any thread
+/// is started.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     (arguments.next()? == COMMAND).then(|| run(arguments.next()).unwrap_or(ExitCode::FAILURE))

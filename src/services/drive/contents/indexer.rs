@@ -1,6 +1,7 @@
-//! Indexer: brings the index of a drive up to date, in short turns.
-//! Owns: following the feed, and the sweep, which removes purged files and retries those that could not be read.
-//! Invariant: a turn commits its documents together with its progress, so it may end anywhere.
+//! The indexer brings the index of a drive up to date, in short turns. It follows the drive's change feed, and runs the
+//! sweep, which removes purged files and retries files that could not be read.
+//!
+//! Invariant: a turn commits its documents together with its progress, so it may end at any point.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -24,19 +25,19 @@ use crate::drive::entries::Entry;
 use crate::drive::feed::version_of;
 use crate::{BoxError, Result, Services};
 
-/// A turn begins no other file after this time, or with this many bytes of terms.
+/// A turn starts no further file after this time, or once it has `TURN_BYTES` of terms.
 const TURN_TIME: Duration = Duration::from_secs(1);
 const TURN_BYTES: usize = 8 << 20;
-/// A text is in memory as bytes, as characters, and as a set of its terms.
+/// The memory needed per byte of text, which is held as bytes, as characters, and as a set of terms.
 const TERMS_MEMORY_FACTOR: u64 = 10;
 const FILE_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// Between two sweeps of a drive, each of which looks up all its documents.
+/// The shortest pause between two sweeps of a drive. Each sweep looks up all documents of the drive.
 const SWEEP_PAUSE: Duration = Duration::from_secs(300);
 const SWEEP_PAUSE_MS_PER_FILE: u64 = 10;
-/// Entries that are read at once.
+/// The number of entries per read.
 const PAGE: usize = 200;
-/// The last changes of a drive, which go before its backlog.
+/// The number of a drive's latest changes that are indexed before its backlog.
 const NEWEST: u64 = 50;
 
 /// When a drive needs its next turn.
@@ -82,7 +83,7 @@ impl ContentSearch {
         };
         let (before, progress) = blocking(move || resume(&of_disk, &state)).await??;
         let disk = self.0.disks.current();
-        // Without that file the disk is not mounted, or was replaced by an empty one.
+        // Without `drive.json`, the disk is not mounted, or was replaced by an empty one.
         if !blocking(move || disk.data_dir.join("drive.json").exists() && disk.indexes.has_space(0)).await? {
             return Ok(Next::At(Instant::now() + RETRY_AFTER));
         }
@@ -97,7 +98,7 @@ impl ContentSearch {
             end: Instant::now() + TURN_TIME,
         };
         turn.take_newest(state.seq).await?;
-        // The backlog has a share of its own, so that files which keep changing do not starve it.
+        // The backlog gets its own time and byte budget, so that files which keep changing do not starve it.
         (turn.bytes, turn.end) = (0, Instant::now() + TURN_TIME);
         // A sweep sees only what is committed.
         let is_settled = turn.follow_feed().await? && turn.changes.is_empty();
@@ -112,7 +113,7 @@ impl ContentSearch {
             index.commit(before.as_deref(), &changes, &cursor)
         };
         let is_committed = blocking(commit).await??;
-        // Not at once: a damaged index that cannot be removed refuses every commit.
+        // Do not retry at once, because a damaged index that cannot be removed refuses every commit.
         Ok(if is_committed { next } else { Next::At(Instant::now() + RETRY_AFTER) })
     }
 }
@@ -124,7 +125,8 @@ async fn state_of(drive: &DriveService, owner: UserId) -> Result<Option<DriveSta
     drive.metadata.read_owner(key, move |view| DriveState::read(view, key, &names)).await
 }
 
-/// Returns the stored cursor and what it says. An index of another history is removed.
+/// Returns the stored cursor and the progress that it encodes. An index that belongs to another history of the drive is
+/// removed.
 fn resume(index: &Index, state: &DriveState) -> std::io::Result<(Option<String>, Progress)> {
     let Some(cursor) = index.cursor() else { return Ok((None, Progress::new(state))) };
     match Progress::parse(&cursor).filter(|progress| progress.is_of(state)) {
@@ -149,7 +151,8 @@ impl Turn<'_> {
         self.bytes >= TURN_BYTES || Instant::now() >= self.end
     }
 
-    /// Takes the files of the last changes, newest first. The cursor stays, and the feed skips them later.
+    /// Indexes the files of the latest changes, newest first. The cursor does not move, and the feed later skips these
+    /// files.
     async fn take_newest(&mut self, last_seq: u64) -> Result<()> {
         let (tree, first_seq) = (self.tree, self.progress.seq.max(last_seq.saturating_sub(NEWEST)));
         if first_seq >= last_seq {
@@ -168,8 +171,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Returns whether it has reached the end. A page that is left in the middle is read again by the next turn, which
-    /// skips the files that the index has.
+    /// Indexes changes from the feed, and returns whether it has reached the end. If the turn ends within a page, the
+    /// next turn reads that page again and skips the files that are already indexed.
     async fn follow_feed(&mut self) -> Result<bool> {
         let tree = self.tree;
         loop {
@@ -186,7 +189,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Skips the files that the index has. Returns `false` if the turn was over before the last one.
+    /// Indexes the files in `work`, except those that the index already has. Returns `false` if the turn ended before
+    /// the last file.
     async fn take_changed(&mut self, work: Work) -> Result<bool> {
         let (index, entries) = (self.index.clone(), Vec::from_iter(work.iter().map(|(entry, _)| *entry)));
         let known = if entries.is_empty() { Vec::new() } else { blocking(move || index.of_entries(&entries)).await? };
@@ -208,7 +212,8 @@ impl Turn<'_> {
         Ok(true)
     }
 
-    /// A file that cannot be read gets a document without terms, so that it does not hold up the others.
+    /// Indexes one file. A file that cannot be read gets a document without terms, so that it does not hold up the
+    /// others.
     async fn take(&mut self, entry: u64, source: Option<Source>) -> Result<()> {
         let Some(source) = source else {
             self.changes.insert(entry, None);
@@ -219,7 +224,7 @@ impl Turn<'_> {
             Format::Plain => TERMS_MEMORY_FACTOR * source.file.revision.bytes.min(TEXT_BYTES_MAX as u64),
             Format::Office | Format::Pdf => shared.slots.charged_bytes(),
         };
-        // Before the slot, like a thumbnail, so that no holder of a slot waits for memory.
+        // Memory is reserved before the slot, as for a thumbnail, so that no holder of a slot waits for memory.
         let _memory = shared.shares.reserve_in_background(memory_bytes).await;
         let text = {
             let _slot = if source.format == Format::Plain { None } else { Some(shared.slots.for_indexing().await) };
@@ -305,7 +310,8 @@ fn feed_page(
     Ok((work, next, page.has_more))
 }
 
-/// Files in the trash keep their documents, because they may come back. The feed then reports them, also unread ones.
+/// Returns the work for documents whose file was purged or could not be read. Files in the trash keep their documents,
+/// because they may be restored. The feed then reports them, including unread ones.
 fn stale(view: &dyn MetadataView, tree: TreeSpace, documents: &[Document]) -> onggi_cluster::Result<Work> {
     let mut work = Work::new();
     for document in documents {

@@ -1,6 +1,8 @@
-//! Lookup: answers a search from the indexes, the trees and the files.
-//! Invariant: hits, their order, the cursor and `is_indexing` depend only on files that the person may read now. So
-//! there is no score, which would weigh words by other files, and no limit on the candidates that are checked.
+//! Answers a search from the indexes, the trees and the files.
+//!
+//! Invariant: the hits, their order, the cursor and `is_indexing` depend only on files that the person may read now. So
+//! there is no relevance score, which would weigh words by other files, and no limit on the candidates that are
+//! checked.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -29,33 +31,35 @@ use crate::drive::shares::{Result as ShareResult, SharedWithMe};
 use crate::{BoxError, Error, Result, Services};
 
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
-/// For the lines of all hits of a page.
+/// The time limit for reading the context lines of all hits on a page.
 const CONTEXT_TIME_MAX: Duration = Duration::from_secs(2);
-/// What reading them is charged from the buffers.
+/// The buffer memory that is reserved for reading the context lines.
 const CONTEXT_BYTES: u64 = 8 << 20;
-/// What a lookup is charged from the buffers, for a term dictionary that is not in the cache.
+/// The buffer memory that is reserved for a lookup, for a term dictionary that is not in the cache.
 const LOOKUP_BYTES: u64 = 16 << 20;
 /// Candidates that are checked, and entries that are listed, in one read.
 const CHECKED_AT_ONCE: usize = 200;
 const LISTED_AT_ONCE: usize = 1000;
 /// About this many entries are listed in the time that one candidate is checked.
 const LISTED_PER_CHECK: usize = 4;
-/// Of one search. In a cluster, the reads of a scope may each wait for another node.
+/// The number of drives, and of scopes, that one search processes concurrently. In a cluster, each read of a scope may
+/// wait for another node.
 const DRIVES_AT_ONCE: usize = 4;
 const SCOPES_AT_ONCE: usize = 8;
 
-/// A further condition, on the name and the record.
+/// An additional filter on a file's name and record.
 pub type Fits = Arc<dyn Fn(&str, &EntryRecord) -> bool + Send + Sync>;
 
 pub struct Wanted {
-    /// Without one, nothing is found.
+    /// The words to search for. With `None`, nothing is found.
     pub query: Option<Query>,
-    /// `None`: all that the actor can read. In their own drive, that includes what others share with them.
+    /// The folder to search. `None` means everything that the actor can read; in their own drive, that includes what
+    /// others share with them.
     pub folder: Option<At>,
     pub fits: Fits,
     pub after: Option<Rank>,
     pub limit: usize,
-    /// Whether to start processes for the lines of PDFs and office files whose text is not in memory.
+    /// Whether to start processes to get the context lines of PDFs and office files whose text is not cached.
     pub waits_for_context: bool,
 }
 
@@ -67,14 +71,14 @@ pub struct Hits {
 }
 
 pub struct Hit {
-    /// The person, in the drive or shared folder to which the entry's path belongs.
+    /// The searching user, as an actor in the drive or shared folder that the entry's path is relative to.
     pub actor: Actor,
     pub entry: Entry,
-    /// `None` if the file could not be read in time, or was not waited for.
+    /// The line that matches. `None` if the file could not be read in time, or the search did not wait for it.
     pub context: Option<String>,
 }
 
-/// A place in the order of hits, which is the same on all nodes. The greatest comes first.
+/// A position in the order of hits, which is the same on all nodes. The greatest rank comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
     modified_ms: u64,
@@ -104,7 +108,7 @@ struct Scope {
     top: Entry,
 }
 
-/// The first hits so far: at most a page and one more.
+/// The best hits so far: at most one page and one more hit.
 type Best = BTreeMap<Rank, (Actor, Source)>;
 
 impl ContentSearch {
@@ -177,7 +181,7 @@ impl ContentSearch {
         timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| late())?
     }
 
-    /// Leaves out files whose text turns out not to match.
+    /// Adds the context line to each hit, and drops files whose text turns out not to match.
     async fn with_context(
         &self,
         drive: &DriveService,
@@ -229,7 +233,8 @@ impl ContentSearch {
     }
 }
 
-/// Checks the candidates of some scopes at once. Those behind a full page are skipped, so further shares cost little.
+/// Checks the candidates of several scopes concurrently, and adds them to `best`. Candidates that rank after a full
+/// page are skipped, so additional shares cost little.
 async fn keep_best(
     drive: &DriveService,
     scopes: &[(&Scope, &[Document])],
@@ -260,7 +265,7 @@ async fn keep_best(
     Ok(())
 }
 
-/// Returns them by the owner of their drive.
+/// Returns the scopes to search, grouped by the owner of their drive.
 async fn scopes(services: &Services, actor: &Actor, folder: Option<At>) -> ShareResult<BTreeMap<UserId, Vec<Scope>>> {
     let is_everywhere = folder.is_none() && actor.member.is_none();
     let top = services.drive.entry(actor, folder.unwrap_or(At::Path(Vec::new()))).await?;
@@ -278,13 +283,13 @@ impl Scope {
         Rank::of(self.actor.principal.user, document)
     }
 
-    /// Returns its last change.
+    /// Returns the sequence number of the last change in the scope.
     fn seq(&self) -> u64 {
         self.top.record.folder().map_or(self.top.record.changed_seq, |folder| folder.subtree_seq)
     }
 
-    /// Returns the first candidates that are in the scope: a page and one more. Once checking them has cost as much as
-    /// a listing, the listing narrows them, so a small folder in a huge drive is cheap.
+    /// Returns the first candidates that are in the scope, up to one page and one more. Once checking them has cost as
+    /// much as listing the scope, a listing filters the rest, so a small folder in a huge drive is cheap to search.
     async fn first_of(&self, drive: &DriveService, candidates: &[Document], wanted: &Wanted) -> Result<Vec<Source>> {
         let totals = self.top.record.totals();
         let listing_cost = (totals.files + totals.folders) as usize / LISTED_PER_CHECK;

@@ -1,4 +1,4 @@
-//! Progress: how far a drive is, and how far its index has followed it.
+//! The state of a drive, and how far its search index has caught up with it.
 
 use onggi_cluster::id::{EntryId, OwnerKey};
 use onggi_cluster::metadata::key::TreeSpace;
@@ -9,19 +9,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::drive::space;
 
-/// Changes whenever an index may have to.
+/// A summary of a drive that changes whenever its index may need an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DriveState {
     pub tree: TreeSpace,
     created_ms: u64,
     pub seq: u64,
-    /// Entries that were ever deleted for good. The feed does not report that.
+    /// The number of entries that were ever deleted permanently. The feed does not report such deletions.
     pub purged: u64,
     pub files: u64,
 }
 
 impl DriveState {
-    /// `names` are those that the drive's bucket may have. Returns `None` if there is no drive.
+    /// Reads the state of a drive, or returns `None` if there is no drive. `names` are the names that the drive's
+    /// bucket may have.
     pub(super) fn read(
         view: &dyn MetadataView,
         owner: OwnerKey,
@@ -63,7 +64,8 @@ impl Progress {
         serde_json::from_str(cursor).ok()
     }
 
-    /// False for a drive that was made again, or restored to an earlier state.
+    /// Returns whether this progress belongs to the drive's current history. It does not if the drive was recreated, or
+    /// restored to an earlier state.
     pub(super) fn is_of(&self, state: &DriveState) -> bool {
         self.created_ms == state.created_ms && self.seq <= state.seq
     }

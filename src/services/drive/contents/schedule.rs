@@ -1,5 +1,6 @@
-//! Schedule: which drive is indexed next.
-//! Invariant: a drive waits in one lane at most, and has one turn at a time. The lanes alternate, so neither a long
+//! Decides which drive is indexed next.
+//!
+//! Invariant: a drive waits in at most one lane, and has one turn at a time. The lanes alternate, so neither a long
 //! backlog nor one user's searches starve the others.
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -20,9 +21,9 @@ pub(super) struct Schedule {
     waiting: HashMap<UserId, Lane>,
     running: HashSet<UserId>,
     was_searched_last: bool,
-    /// Drives that need a turn at that time, even if they do not change.
+    /// The drives that need a turn at a given time, even if they do not change.
     pub later: HashMap<UserId, Instant>,
-    /// No sweep of the drive begins before that time.
+    /// For each drive, the earliest time at which its next sweep may begin.
     pub sweep_pauses: HashMap<UserId, Instant>,
 }
 
@@ -60,7 +61,7 @@ impl Schedule {
         self.running.remove(&owner);
     }
 
-    /// Returns the drives whose time has come.
+    /// Removes and returns the drives whose turn is due.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<UserId> {
         self.sweep_pauses.retain(|_, until| *until > now);
         self.later.extract_if(|_, at| *at <= now).map(|(owner, _)| owner).collect()

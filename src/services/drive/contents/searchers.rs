@@ -1,5 +1,7 @@
-//! Searchers: how many searches each person has in progress on the machine.
-//! Invariant: lookups and reads of hits are served in order, so nobody has more than a few searches ahead of another's.
+//! Limits how many searches each person has in progress on the machine.
+//!
+//! Invariant: lookups and reads of hits are served in order, so nobody has more than a few searches queued ahead of
+//! another person's search.
 
 use std::collections::HashMap;
 
@@ -13,7 +15,7 @@ const OF_ONE_MAX: usize = 8;
 #[derive(Default)]
 pub(super) struct Searchers(Mutex<HashMap<UserId, usize>>);
 
-/// Counts until it is dropped.
+/// A guard that counts one search until it is dropped.
 pub(super) struct Searching<'a> {
     searchers: &'a Searchers,
     user: UserId,

@@ -1,5 +1,5 @@
-//! Watcher: notices which drives have changed, through whichever node or protocol.
-//! Cost: while nothing changes, one read from memory for each group that has a drive, and one for the system group.
+//! Detects which drives have changed, through any node or protocol, and schedules them for indexing. While nothing
+//! changes, a round costs one read from memory for each group that has a drive, and one for the system group.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::{Result, Services};
 
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// A pause is this much longer than the round before it, so that many drives in busy groups cost little. A search does
-/// not wait for a round: it asks for its drives itself.
+/// A pause is this many times as long as the round before it, so that many drives in busy groups cost little. A search
+/// does not wait for a round: it enqueues its drives itself.
 const PAUSE_FACTOR: u32 = 50;
 const NAMES_PAGE: usize = 1000;
 
@@ -29,7 +29,7 @@ const NAMES_PAGE: usize = 1000;
 struct Seen {
     key: [u8; 32],
     system: Option<Bytes>,
-    /// With the names of their buckets. `None` until they were listed.
+    /// The drives by owner, with the names of their buckets. `None` until they have been listed.
     drives: Option<BTreeMap<UserId, String>>,
     groups: HashMap<GroupId, Option<Bytes>>,
     states: HashMap<UserId, Option<DriveState>>,
@@ -82,7 +82,7 @@ impl ContentSearch {
             let indexes = self.0.disks.current().indexes.clone();
             let mut known: Vec<UserId> = blocking(move || indexes.drives()).await?.into_iter().map(UserId).collect();
             known.extend(seen.states.keys().copied());
-            // The turn of a drive that is gone removes its index.
+            // The turn of a deleted drive removes its index.
             for owner in known.into_iter().filter(|owner| !drives.contains_key(owner)) {
                 seen.states.remove(&owner);
                 self.ask(owner, Lane::Background);
@@ -101,7 +101,7 @@ impl ContentSearch {
         drives: Vec<(UserId, String)>,
     ) -> Result<()> {
         let Some((first, _)) = drives.first() else { return Ok(()) };
-        // Read before the drives, so that a change in between causes another check.
+        // The position is read before the drives, so that a change in between causes another check.
         let position = metadata.log_position(Route::Owner(first.owner_key())).await?;
         if seen.groups.get(&group) == Some(&position) {
             return Ok(());

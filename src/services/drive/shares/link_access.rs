@@ -44,7 +44,7 @@ pub struct LinkAccess {
 }
 
 impl ShareService {
-    /// `unlocked` is the result of `unlock`.
+    /// Admits a visitor by a link's token. `unlocked` is the proof that `unlock` returned.
     pub async fn access(&self, token: &str, unlocked: Option<&str>) -> Result<LinkAccess> {
         let OpenedLink { actor, stored } = self.open(token).await?;
         let link = stored.link;
@@ -61,7 +61,8 @@ impl ShareService {
         Ok(LinkAccess { link, top, actor })
     }
 
-    /// Lets the request change something only while the link is valid, with the same owner, role and password.
+    /// Registers a recheck before the commit, so that the request can write only while the link is valid and has the
+    /// same owner, role and password.
     fn rest_on(&self, token: &str, link: &LinkRecord, owner: UserId) {
         let admitted = Arc::new((self.clone(), token.to_owned(), link.role, link.password.clone()));
         standing::rests_on(move || {
@@ -131,7 +132,7 @@ impl ShareService {
         Ok(self.drive.go_on(&access.actor, position, limit).await?)
     }
 
-    /// Returns a file to be read. `counts` is whether this is a download, and not the rest of one.
+    /// Returns a file to read. `counts` says whether this counts as a download; resuming a download does not.
     pub async fn file(&self, access: &LinkAccess, path: TreePath, counts: bool) -> Result<StoredFile> {
         let entry = self.entry(access, path).await?;
         let file = self.drive.file(&access.actor, At::Entry(entry.record.id), None).await?;
@@ -141,7 +142,7 @@ impl ShareService {
         Ok(file)
     }
 
-    /// Returns a folder with everything below it, or `only` some entries, as one download.
+    /// Returns a folder with everything below it, or only the entries in `only`, as one download.
     pub async fn whole_folder(
         &self,
         access: &LinkAccess,
@@ -232,7 +233,7 @@ impl ShareService {
     }
 }
 
-/// The rule of a role for a visitor's upload whose name is taken.
+/// What happens to a visitor's upload whose name is taken. It depends on the link's role.
 struct Rule {
     mode: SessionMode,
     autorename: bool,

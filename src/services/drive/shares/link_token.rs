@@ -1,6 +1,7 @@
-//! Link token: the text in the URL of a link: `onl_` and base64url of user (8) ‖ link (16) ‖ tag (16).
-//! Owns: the key for the tags, and the proof that a password was entered.
-//! Invariant: the text is never logged or stored, only its SHA-256.
+//! The token in the URL of a share link: `onl_` and the base64url of user (8) ‖ link (16) ‖ tag (16). This module
+//! derives the key for the tags, and issues the proof that a password was entered.
+//!
+//! Invariant: the token's text is never logged or stored, only its SHA-256.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -17,12 +18,12 @@ use crate::drive::shares::UNLOCKED_FOR;
 const PREFIX: &str = "onl_";
 const USER_BYTES: usize = 8;
 const IDS_BYTES: usize = USER_BYTES + 16;
-/// Nobody can guess 128 bits.
+/// The length of the tag. Nobody can guess 128 bits.
 const TAG_BYTES: usize = 16;
 
 type Tag = [u8; TAG_BYTES];
 
-/// The key is the same in the whole cluster, so that any node accepts tokens of another one.
+/// The key for the tags. It is the same in the whole cluster, so that every node accepts the tokens of every other.
 #[derive(Clone)]
 pub(crate) struct ShareKey(MasterKeys);
 
@@ -43,7 +44,8 @@ impl ShareKey {
         Self::token_under(&self.0.current(), user, link)
     }
 
-    /// Returns the tokens that a link may have. It keeps that of the master key under which it was made.
+    /// Returns the tokens that a link may have, one for each master key. A link keeps the token of the master key under
+    /// which it was created.
     pub(super) fn tokens(&self, user: UserId, link: LinkId) -> impl Iterator<Item = LinkToken> {
         self.0.all().into_iter().map(move |key| Self::token_under(&key, user, link))
     }
@@ -100,7 +102,7 @@ impl LinkToken {
     }
 }
 
-/// Only the last part may have a variable length.
+/// Returns the HMAC of the concatenated parts. Only the last part may have a variable length.
 fn mac(key: &[u8; 32], parts: &[&[u8]]) -> [u8; 32] {
     let mut tag = [0; 32];
     if let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) {

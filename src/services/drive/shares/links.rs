@@ -17,7 +17,7 @@ use crate::{Error, Secret, fresh};
 
 /// Maximum number of links in a page.
 const PAGE_MAX: usize = 1000;
-/// A link that has already expired is probably a mistake and refused, but clocks may differ by this much.
+/// A new expiry time in the past is probably a mistake and is refused, but clocks may differ by this much.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 /// Limits of a link. `Some(None)` removes a limit.
@@ -64,14 +64,15 @@ impl ShareService {
             downloads_max: downloads_max.flatten(),
             downloads: 0,
         };
-        // The record names the owner whose token it has, also after a transfer. The device names a manager.
+        // The record must name the owner whose id is in the token, also after a transfer. If a manager creates the
+        // link, the device field names them.
         let owner = Actor { deputy: None, ..actor.clone() };
         self.drive.create_link(&owner, link.clone()).await?;
         audit(actor, "create share link", id);
         Ok(Shared { link, entry: Some(entry), token: Some(token.into_text()) })
     }
 
-    /// With `of`, only lists the links of one entry.
+    /// Returns a page of the actor's links. If `of` is set, lists only the links to that entry.
     pub async fn list(&self, actor: &Actor, of: Option<At>, after: Option<LinkId>, limit: usize) -> Result<SharedPage> {
         let entry = match of {
             Some(at) => Some(self.drive.entry(actor, at).await?.record.id),

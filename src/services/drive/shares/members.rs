@@ -1,7 +1,8 @@
-//! Members: users who are admitted to a folder or a file of somebody else's drive (docs/files/sharing.md).
-//! Owns: names and numbers of users, and where members find their folders.
-//! Does not own: what a member can access (`drive::actor`) and change (cluster's `apply`).
-//! Invariant: every member has a row by which they find the folder, because it is written first.
+//! Members are users who are admitted to a folder or a file in somebody else's drive (docs/files/sharing.md). This
+//! module resolves user names and ids, and keeps the notes by which members find their folders. `drive::actor` decides
+//! what a member can access, and the cluster's `apply` what they can change.
+//!
+//! Invariant: every member has a note by which they find the folder, because the note is written first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,10 +25,10 @@ use crate::drive::links::Membership;
 use crate::drive::shares::{Result, ShareError};
 use crate::{Error, Principal};
 
-/// A row is written shortly before the user becomes a member, at most the duration of a request. If it is older than
-/// this and the user is not a member, it is deleted.
+/// A note of a share is written shortly before the user becomes a member, at most one request's duration earlier. If
+/// the note is older than this and the user is not a member, it is deleted.
 const ROW_LIFE: Duration = Duration::from_secs(24 * 60 * 60);
-/// Owners whose records are read concurrently.
+/// The number of owners whose records are read concurrently.
 const LOOKUPS_MAX: usize = 32;
 const SUGGESTIONS_MAX: usize = 10;
 
@@ -51,7 +52,7 @@ pub struct SharedWithMe {
     pub name: String,
     pub owner: String,
     pub member: MemberRecord,
-    /// The user as a member of it.
+    /// The user as an actor in the shared folder.
     pub actor: Actor,
     /// The shared folder or file.
     pub top: Entry,
@@ -106,11 +107,11 @@ impl ShareService {
         Ok(each.iter().map(|users| users.iter().filter(|user| existing.contains_key(*user)).count()).collect())
     }
 
-    /// Who is removed from a whole team space also loses what is shared with them inside it.
+    /// Removes a member. A user who is removed from a whole team space also loses what is shared with them inside it.
     pub async fn remove_member(&self, actor: &Actor, at: At, user: &str) -> Result<()> {
         let (folder, member) = futures::try_join!(self.entry_id(actor, at), self.user(user))?;
         if folder == EntryId::ROOT {
-            // First, so that an interrupted removal can be repeated.
+            // The shares inside are ended first, so that an interrupted removal can be repeated.
             Box::pin(self.remove_inside(actor, member.id)).await?;
         }
         self.drive.remove_member(actor, folder, member.id).await?;
@@ -127,7 +128,7 @@ impl ShareService {
             let is_own = notes.iter().any(|note| note.team.is_none());
             if is_own && owner == actor.principal.user && folder != EntryId::ROOT {
                 match self.drive.remove_member(actor, folder, user).await {
-                    // A note outlasts its share.
+                    // The note of a share may outlast the share.
                     Err(Error::Refused(Refusal::NotAMember)) => {}
                     removed => removed?,
                 }
@@ -184,8 +185,8 @@ impl ShareService {
         Ok(found)
     }
 
-    /// Returns the folders and files that the actor or their teams are members of: those of one owner, or of all. Each is
-    /// there once, with the best role.
+    /// Returns the folders and files that the actor or their teams are members of, from the owner `by` or from all
+    /// owners. Each appears once, with the highest role.
     pub async fn shared_with(&self, actor: &Actor, by: Option<UserId>) -> Result<Vec<SharedWithMe>> {
         let mut rows = Vec::new();
         for ((owner, folder), notes) in self.notes(actor.principal.user).await? {
@@ -227,7 +228,8 @@ impl ShareService {
         Ok(None)
     }
 
-    /// Does not check the membership. Returns `None` if the owner was deleted or disabled.
+    /// Returns `who` as an actor in the folder, without checking the membership. Returns `None` if the owner was
+    /// deleted or disabled.
     async fn actor_without_check(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Option<Actor>> {
         let owner = self.accounts.principal(root.owner).await?;
         let member =
@@ -267,7 +269,7 @@ impl ShareService {
     }
 }
 
-/// Lets a member act with the record of a team, or with their own.
+/// Returns the actor with the membership that admits them: that of `team`, or their own if it is `None`.
 fn through(actor: Actor, team: Option<UserId>, role: MemberRole) -> Actor {
     let is_manager = role == MemberRole::Manager;
     Actor { member: actor.member.map(|member| Member { team, is_manager, ..member }), ..actor }

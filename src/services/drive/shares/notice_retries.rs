@@ -1,5 +1,6 @@
-//! Stores a notice for many people, and repeats the steps that fail for a while.
-//! Invariant: one failure costs no other person their notice. A repeated commit may repeat a notice.
+//! Stores a notice for many people, and retries failed steps for a while.
+//!
+//! Invariant: one failure does not cost another person their notice. A retried commit may duplicate a notice.
 
 use std::time::Duration;
 
@@ -8,14 +9,14 @@ use tokio::time::sleep;
 
 use crate::{Error, ErrorKind, Result};
 
-/// People in a row for whom the store stays unavailable, after which the others are not tried.
+/// After the store has stayed unavailable for this many people in a row, the remaining people are skipped.
 const UNAVAILABLE_IN_A_ROW_MAX: usize = 3;
 
 fn may_pass(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Overloaded | ErrorKind::OutcomeUnknown)
 }
 
-/// While the step fails in a way that may pass, repeats it after each of the pauses.
+/// Runs `step`, and retries it after each of the pauses as long as it fails with a transient error.
 pub(super) async fn retried<T, F>(pauses: &[Duration], step: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
@@ -30,7 +31,7 @@ where
     }
 }
 
-/// Logs the notices that are lost.
+/// Calls `store` for each user, with retries, and logs how many notices were lost.
 pub(super) async fn store_for_each<F>(users: &[UserId], pauses: &[Duration], store: impl Fn(UserId) -> F)
 where
     F: Future<Output = Result<()>>,

@@ -1,5 +1,6 @@
-//! Tells people by mail of new shares, and of uploads to their drop links.
-//! Invariant: a share or an upload that was made does not fail for its mail.
+//! Notifies people by mail of new shares, and of uploads to their drop links.
+//!
+//! Invariant: a share or an upload that has succeeded does not fail because of its mail.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::drive::shares::{LinkAccess, ShareService};
 use crate::mail::Notice;
 
 impl ShareService {
-    /// Sets a member, and tells them unless only their role changes.
+    /// Sets a member, and notifies them unless only their role changes.
     pub(super) async fn set_and_tell(
         &self,
         actor: &Actor,
@@ -33,8 +34,8 @@ impl ShareService {
         Ok(())
     }
 
-    /// Tells these users, except the actor, that the actor has shared the entry with them. `pauses` are those
-    /// between the attempts at one step.
+    /// Notifies these users, except the actor, that the actor has shared the entry with them. `pauses` are the delays
+    /// between the retries of one step.
     pub(super) async fn tell_of_share(&self, actor: &Actor, entry: EntryId, users: &[UserId], pauses: &[Duration]) {
         if self.mail.has_server() {
             warn_of(Box::pin(self.notify_all(actor, entry, users, pauses)).await);
@@ -55,7 +56,7 @@ impl ShareService {
         Ok(())
     }
 
-    /// Tells the owner of a drop link, or the managers of its space.
+    /// Notifies the owner of a drop link, or the managers of its space, of an upload.
     pub async fn tell_of_upload(&self, access: &LinkAccess, stored: &Entry) {
         if access.link.role == LinkRole::Drop && self.mail.has_server() {
             warn_of(Box::pin(self.notify_of_upload(access, stored)).await);
@@ -79,7 +80,7 @@ impl ShareService {
     }
 }
 
-/// The folders above it are not the reader's business.
+/// Returns only the entry's name, because the recipient must not learn of the folders above it.
 fn name_of(entry: &Entry) -> String {
     entry.path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or("/").to_owned()
 }

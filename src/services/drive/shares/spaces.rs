@@ -1,6 +1,6 @@
-//! Team spaces: users that nobody signs in as, whose whole drive has members (docs/files/teams.md).
-//! Owns: creating and finding them, and which roles an entry can give.
-//! Does not own: their quota and their deletion, which are those of any user (`identity`).
+//! Team spaces are users that nobody can sign in as, and whose whole drive has members (docs/files/teams.md). This
+//! module creates and finds them, and decides which roles an entry can give. Their quota and deletion work as for any
+//! user (`identity`).
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -22,11 +22,11 @@ use crate::drive::actor::Actor;
 use crate::drive::{bucket_names, name};
 use crate::{Error, Principal};
 
-/// Managers who get mail of one upload. Each costs a command.
+/// The most managers who get mail about one upload. Each mail costs a command.
 const TOLD_MAX: usize = 20;
 
 impl ShareService {
-    /// The name must have passed `check_user_name`. The drive is created at its first use.
+    /// Creates a team space. The name must have passed `check_user_name`. The drive is created at its first use.
     pub async fn create_space(&self, name: &str, quota_bytes: Option<u64>) -> Result<()> {
         if name::entry_name(name).is_err() {
             return Err(ShareError::Invalid("the name of a space must also be valid for a folder"));
@@ -48,7 +48,7 @@ impl ShareService {
         Ok(spaces)
     }
 
-    /// Takes the name as people type it.
+    /// Finds a space by its name as people type it, for example in a different case.
     pub async fn space_by_name(&self, name: &str) -> crate::Result<Option<UserRecord>> {
         let typed = name.to_owned();
         self.metadata.read_system(move |view| user_name::find_space(view, &typed)).await
@@ -85,8 +85,9 @@ impl ShareService {
         Ok(buckets)
     }
 
-    /// Cached, so that listings of buckets cost no more in a store without spaces. Other nodes therefore list the bucket
-    /// of the very first space up to half a second late.
+    /// Returns whether the cluster has any team space. The answer is cached, so that listing buckets costs nothing
+    /// extra in a cluster without spaces. Other nodes therefore list the bucket of the very first space up to half a
+    /// second late.
     async fn has_spaces(&self) -> crate::Result<bool> {
         let now = Instant::now();
         if let Some(known) = self.has_spaces.get(&(), now) {
@@ -106,7 +107,8 @@ impl ShareService {
         Ok(has_spaces)
     }
 
-    /// Only a space shares its whole drive, and only that has managers.
+    /// Checks that the entry can be shared with this role. Only a space can share its whole drive, and only such a
+    /// share can have managers.
     pub(super) async fn check_shareable(&self, actor: &Actor, entry: EntryId, role: MemberRole) -> Result<()> {
         match (entry == EntryId::ROOT, role) {
             (true, _) if self.is_space(actor.principal.user).await? => Ok(()),
@@ -120,7 +122,7 @@ impl ShareService {
         self.metadata.read_system(move |view| space::is_space(view, user)).await
     }
 
-    /// Returns the first enabled people who manage the actor's space, themselves or through a team.
+    /// Returns up to `TOLD_MAX` enabled people who manage the actor's space, directly or through a team.
     pub(super) async fn managers(&self, actor: &Actor) -> crate::Result<BTreeSet<UserId>> {
         let mut members = self.drive.members(actor, EntryId::ROOT).await?;
         members.retain(|(_, member)| member.role == MemberRole::Manager);

@@ -1,6 +1,8 @@
-//! Tells the members of a team of a new share, after the request: a large team takes a commit for each of thousands.
-//! Invariant: the tasks of a node are bounded, and one user has only some of them. A crash loses the mail that is not
-//! stored yet, but never the share.
+//! Notifies the members of a team of a new share. This runs after the request, because a large team needs thousands of
+//! commits, one per member.
+//!
+//! Invariants: the number of tasks on a node is bounded, and one user can have only some of them. A crash loses the
+//! mail that is not stored yet, but never the share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +18,15 @@ use crate::drive::actor::Actor;
 
 const TASKS_MAX: usize = 64;
 const TASKS_OF_USER_MAX: usize = 8;
-/// Between the attempts at one step. A minute in all, in which a node can restart.
+/// The pauses between the retries of one step. They add up to a minute, in which a node can restart.
 const PAUSES: &[Duration] =
     &[Duration::from_secs(1), Duration::from_secs(4), Duration::from_secs(15), Duration::from_secs(40)];
 
-/// For each running task, the user who has shared. Cheap to clone.
+/// The running mail tasks, each represented by the user who shared. It is cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct MailTasks(Arc<Mutex<Vec<UserId>>>);
 
-/// Released when it is dropped.
+/// The permit for one mail task, which is released when it is dropped.
 struct Permit {
     tasks: MailTasks,
     user: UserId,
@@ -51,7 +53,8 @@ impl Drop for Permit {
 }
 
 impl ShareService {
-    /// Without a permit, the request does the work itself. That slows down who shares too fast, and drops no mail.
+    /// Notifies a team in a background task. If no permit is free, the request does the work itself, which slows down a
+    /// user who shares too fast and drops no mail.
     pub(super) async fn tell_team(&self, actor: &Actor, entry: EntryId, team: UserId) {
         let Some(permit) = self.mail_tasks.take(actor.user()) else {
             return self.tell_members(actor, entry, team).await;

@@ -1,6 +1,7 @@
-//! Shares with teams: a team is a member like a user, under its own number (docs/files/teams.md).
-//! Owns: the notes by which people find what is shared with them or their teams.
-//! Invariant: every team that is a member has a note, because it is written first.
+//! Shares with teams. A team is a member like a user, under its own id (docs/files/teams.md). This module also reads
+//! the notes by which people find what is shared with them or their teams.
+//!
+//! Invariant: every team that is a member has a note, because the note is written first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,16 +25,16 @@ const SUGGESTIONS_MAX: usize = 10;
 
 type Names = BTreeMap<UserId, String>;
 
-/// Says that a folder may be shared with a user. It gives no access.
+/// A hint that a folder may be shared with a user. It gives no access.
 #[derive(Clone, Copy)]
 pub(super) struct Note {
-    /// `None`: it is the user's own.
+    /// The team that the note belongs to. `None` if it is the user's own note.
     pub(super) team: Option<UserId>,
     pub(super) noted_ms: u64,
 }
 
 impl ShareService {
-    /// Shares with a team and tells its members, or changes its role.
+    /// Shares an entry with a team and notifies its members, or changes the team's role.
     pub async fn set_team(&self, actor: &Actor, at: At, name: &str, role: MemberRole) -> Result<FolderMember> {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
@@ -52,7 +53,8 @@ impl ShareService {
         Ok(FolderMember { id, user: team.name, is_team: true, member })
     }
 
-    /// A team that is removed from a whole space also loses its shares inside, and so do its members.
+    /// Removes a team from an entry's members. A team that is removed from a whole space also loses its shares inside
+    /// the space, and so do its members.
     pub async fn remove_team(&self, actor: &Actor, at: At, name: &str) -> Result<()> {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
@@ -75,7 +77,7 @@ impl ShareService {
         Ok(names.filter(|name| name.to_lowercase().starts_with(&beginning)).take(SUGGESTIONS_MAX).collect())
     }
 
-    /// Returns the names for those of the numbers that belong to a team.
+    /// Returns the names for those ids that belong to a team.
     pub async fn team_names(&self, numbers: BTreeSet<UserId>) -> Result<Names> {
         if numbers.is_empty() {
             return Ok(BTreeMap::new());
@@ -90,7 +92,8 @@ impl ShareService {
         Ok(names.await?)
     }
 
-    /// Returns the names of the users among the numbers, and those of the teams. Deleted ones are in neither.
+    /// Returns the names of the users among the ids, and the names of the teams. Deleted users and teams are in neither
+    /// map.
     pub async fn users_and_teams(&self, numbers: BTreeSet<UserId>) -> Result<(Names, Names)> {
         if numbers.is_empty() {
             return Ok((Names::new(), Names::new()));

@@ -1,5 +1,6 @@
-//! The colours of a thumbnail: a picture's ICC profile goes with it, or its pixels are converted to sRGB.
-//! Invariant: a profile that cannot be used costs the exact colours, and not the thumbnail.
+//! Colour management for thumbnails: either the picture's ICC profile is kept, or its pixels are converted to sRGB.
+//!
+//! Invariant: if a profile cannot be used, the thumbnail is still made, with inexact colours.
 
 use std::io::Cursor;
 
@@ -11,13 +12,14 @@ use zune_jpeg::zune_core::bytestream::ZCursor;
 use zune_jpeg::zune_core::colorspace::ColorSpace;
 use zune_jpeg::zune_core::options::DecoderOptions;
 
-/// A larger profile would outweigh the thumbnail.
+/// The largest profile that is kept. A larger one would outweigh the thumbnail.
 const KEPT_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Profile(pub Vec<u8>);
 
 impl Profile {
-    /// The crate `image` limits a TIFF's profile by the size of its pixels, and so drops most of them.
+    /// Reads the profile of a TIFF. The `image` crate limits a TIFF's profile by the size of its pixels, and so drops
+    /// most profiles.
     pub(super) fn of_tiff(bytes: &[u8]) -> Option<Self> {
         tiff::decoder::Decoder::new(Cursor::new(bytes)).ok()?.get_tag_u8_vec(Tag::IccProfile).ok().map(Self)
     }
@@ -26,7 +28,8 @@ impl Profile {
         self.0.get(16..20) == Some(space)
     }
 
-    /// Returns the small picture in sRGB if the file is in CMYK. The crate `image` converts inks without their profile.
+    /// Returns the shrunk picture in sRGB if the file is in CMYK. The `image` crate would convert CMYK without the
+    /// profile.
     pub(super) fn of_inks(&self, bytes: &[u8], edge: u32) -> Option<DynamicImage> {
         let inks = match image::guess_format(bytes).ok().filter(|_| self.is_for(b"CMYK"))? {
             ImageFormat::Jpeg => inks_of_jpeg(bytes)?,
@@ -38,7 +41,8 @@ impl Profile {
         RgbImage::from_raw(inks.width(), inks.height(), pixels).map(DynamicImage::from)
     }
 
-    /// Returns the picture, and the profile to store with it. A profile that stays keeps the colours outside of sRGB.
+    /// Returns the picture, and the profile to store with it. A small RGB profile is kept, which preserves colours
+    /// outside sRGB; otherwise the pixels are converted where possible.
     pub(super) fn applied(self, picture: DynamicImage) -> (DynamicImage, Option<Vec<u8>>) {
         let converted = if self.is_for(b"RGB ") && self.0.len() <= KEPT_BYTES_MAX {
             return (picture, Some(self.0));
@@ -66,7 +70,7 @@ pub(super) fn shrunk(picture: DynamicImage, edge: u32) -> DynamicImage {
     if picture.width().max(picture.height()) > edge { picture.thumbnail(edge, edge) } else { picture }
 }
 
-/// The four channels are the inks.
+/// Decodes a CMYK JPEG. The four channels of the result hold C, M, Y and K.
 fn inks_of_jpeg(bytes: &[u8]) -> Option<RgbaImage> {
     let options = DecoderOptions::default().set_strict_mode(false).set_max_width(usize::MAX).set_max_height(usize::MAX);
     let options = options.jpeg_set_out_colorspace(ColorSpace::CMYK);
@@ -74,7 +78,7 @@ fn inks_of_jpeg(bytes: &[u8]) -> Option<RgbaImage> {
     decoder.decode_headers().ok()?;
     decoder.input_colorspace().filter(|space| matches!(space, ColorSpace::CMYK | ColorSpace::YCCK))?;
     let (mut inks, info) = (decoder.decode().ok()?, decoder.info()?);
-    // JPEG has them inverted, as Photoshop writes them.
+    // JPEG stores the channels inverted, as Photoshop writes them.
     for ink in &mut inks {
         *ink = !*ink;
     }

@@ -1,5 +1,5 @@
-//! Maker: the process that turns one file, its standard input, into one thumbnail on its standard output.
-//! Does not own: its limits (`sandbox`).
+//! The child process that reads one file from its standard input and writes one thumbnail to its standard output.
+//! `sandbox` sets its limits.
 
 use std::io::{self, Cursor, Write};
 use std::path::PathBuf;
@@ -19,7 +19,8 @@ pub(super) const COMMAND: &str = "make-thumbnail";
 
 const PIXELS_MAX: u64 = 120_000_000;
 const JPEG_QUALITY: u8 = 80;
-/// Containers that hold their own frames. Playlists, which name other files and URLs, are not among them.
+/// The allowed video containers, which all hold their own frames. Playlists are excluded, because they name other files
+/// and URLs.
 const VIDEO_FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,ogg,flv,asf,tiff_pipe";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -55,8 +56,8 @@ impl Source {
     }
 }
 
-/// Returns `None` unless the process was started to make a thumbnail. Call it before any thread is started, because
-/// Landlock confines only the calling one.
+/// Makes a thumbnail if this process was started for it, and otherwise returns `None`. Call it before any thread is
+/// started, because Landlock confines only the calling thread.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != COMMAND {
@@ -84,7 +85,7 @@ fn run(source: Source, edge: u32, program: Option<PathBuf>) -> Result<ExitCode> 
 
 fn arguments(source: Source, edge: u32) -> String {
     match source {
-        // The first frames are often black, so the most typical of some is taken.
+        // The first frames are often black, so the most representative of several frames is taken.
         Source::Video => format!(
             "-nostdin -loglevel error -threads 1 -filter_threads 1 -max_pixels {PIXELS_MAX} -protocol_whitelist file \
              -format_whitelist {VIDEO_FORMATS} -i /proc/self/fd/0 -an -sn -map_metadata -1 \
@@ -96,8 +97,8 @@ fn arguments(source: Source, edge: u32) -> String {
     }
 }
 
-/// Returns a PNG if the picture has transparent parts, else a JPEG. It stands upright, and has none of the metadata,
-/// such as the place of a photo.
+/// Returns the thumbnail of a picture: a PNG if it has transparent parts, and otherwise a JPEG. The thumbnail is
+/// rotated upright, and has none of the original's metadata, such as the location of a photo.
 fn of_picture(bytes: &[u8], edge: u32) -> Result<Vec<u8>> {
     let mut decoder = ImageReader::new(Cursor::new(bytes)).with_guessed_format()?.into_decoder()?;
     let (width, height) = decoder.dimensions();

@@ -1,7 +1,8 @@
-//! Thumbnails in a folder of the machine, so that a restart does not lose them (docs/internals/file-tree.md).
-//! Owns: the names and the encryption of these files, the limit of their size, and removing those whose revision is gone.
-//! Invariant: the folder is a cache. Whatever is missing, damaged or cannot be written is made again, so nothing is synced
-//! and no fault of the disk fails a request.
+//! The disk cache for thumbnails, so that a restart does not lose them (docs/internals/file-tree.md). This module names
+//! and encrypts the files, limits their total size, and removes those whose revision is gone.
+//!
+//! Invariant: the folder is only a cache. A thumbnail that is missing, damaged or cannot be written is made again, so
+//! nothing is synced and no disk fault fails a request.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
@@ -26,18 +27,18 @@ use crate::drive::thumbnails::EDITION;
 use crate::drive::thumbnails::maker::Source;
 use crate::drive::{DriveService, space};
 
-/// A file counts in whole blocks, which also limits their number.
+/// File sizes are rounded up to whole blocks, which also limits the number of files.
 const BLOCK_BYTES: u64 = 4096;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// After a sweep that could not ask all groups, as at a start. It doubles up to the interval.
+/// The first pause after a sweep that could not reach all groups, as at startup. It doubles up to `SWEEP_INTERVAL`.
 const RETRY_MIN: Duration = Duration::from_secs(1);
-/// Revisions that one read looks for.
+/// The number of revisions that one read checks.
 const REVISIONS_AT_ONCE: usize = 200;
-/// A disk that hangs keeps no more threads than these, and a request no longer than this.
+/// A disk that hangs blocks at most this many threads, and blocks a request for at most `WAIT_MAX`.
 const THREADS_MAX: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Cheap to clone.
+/// The disk cache for thumbnails. It is cheap to clone.
 #[derive(Clone)]
 pub struct OnDisk(Arc<Folder>);
 
@@ -50,16 +51,17 @@ pub struct DiskBudget {
 struct Folder {
     path: PathBuf,
     budget: DiskBudget,
-    /// `None` until the folder has been listed. It may be too high, but not too low.
+    /// The size of the cache, or `None` until the folder has been listed. It may be too high, but never too low.
     used_bytes: Mutex<Option<u64>>,
-    /// Each disk of the machine has a task for sweeps, because any of them may leave. One at a time does them.
+    /// Held by the task that sweeps. Each disk of the machine runs such a task, because any disk may leave, but only
+    /// one works at a time.
     sweeper: tokio::sync::Mutex<()>,
     threads: Arc<Semaphore>,
-    /// A request has waited in vain, and the disk has ended no work since.
+    /// Whether a request has timed out waiting for the disk, and the disk has finished no work since.
     is_late: AtomicBool,
 }
 
-/// What a thumbnail is of.
+/// The revision that a thumbnail was made from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Original {
     tree: (OwnerKey, BucketId),
@@ -74,7 +76,8 @@ impl Original {
         Some(Self { tree: (OwnerKey(next()?), BucketId(next()?)), entry: EntryId(next()?), rev: next()? })
     }
 
-    /// A file in the trash is still there, because it may come back.
+    /// Returns whether the revision was deleted permanently. A file in the trash still counts, because it may be
+    /// restored.
     fn is_gone(self, view: &dyn MetadataView) -> onggi_cluster::Result<bool> {
         let space = space(self.tree.0, self.tree.1);
         let Some((record, _)) = tree::query::wherever(view, space, self.entry)? else { return Ok(true) };
@@ -82,7 +85,8 @@ impl Original {
     }
 }
 
-/// Returns the name of the file, and what its encryption is bound to: a restored backup may repeat the numbers.
+/// Returns the name of the cache file, and the text that its encryption is bound to. That text includes the MD5,
+/// because a restored backup may reuse the numbers.
 fn names(file: &StoredFile, source: Source, edge: u32) -> (String, String) {
     let (tree, entry, revision) = (file.tree.0, file.entry.record.id, &file.revision);
     let name = format!("{:x}-{:x}-{:x}-{:x}-{edge}", tree.owner.0, tree.bucket.0, entry.0, revision.rev);
@@ -90,7 +94,7 @@ fn names(file: &StoredFile, source: Source, edge: u32) -> (String, String) {
 }
 
 impl OnDisk {
-    /// The folder is made when it is first needed, if its parent exists.
+    /// Creates the cache. Its folder is created when it is first needed, if the parent exists.
     pub fn new(path: PathBuf, budget: DiskBudget) -> Self {
         let threads = Arc::new(Semaphore::new(THREADS_MAX));
         let (used_bytes, sweeper, is_late) = Default::default();
@@ -111,7 +115,8 @@ impl OnDisk {
         .await?
     }
 
-    /// Like `blocking`, for a request. While the disk is late, the work is only begun, which shows when it is back.
+    /// Like `blocking`, with a timeout for requests. While the disk is late, the work is started but not awaited; its
+    /// completion shows that the disk is back.
     async fn in_time<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,
@@ -168,7 +173,8 @@ impl OnDisk {
         }
     }
 
-    /// A group that does not answer keeps only its own thumbnails from being checked.
+    /// Removes the thumbnails whose revision is gone. If a group does not answer, only its own thumbnails stay
+    /// unchecked.
     async fn sweep(&self, drive: &DriveService) -> Result<(), BoxError> {
         let names = self.blocking(|folder| Ok(folder.trim(&mut folder.used_bytes.lock(), 0)?)).await?;
         let mut kept: Vec<_> = names.into_iter().filter_map(|name| Some((Original::of_name(&name)?, name))).collect();
@@ -201,7 +207,8 @@ impl Folder {
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let (mut file, mut bytes) = (File::open(self.path.join(name))?, Vec::new());
         file.read_to_end(&mut bytes)?;
-        // The time of a file is that of its last use. A disk that takes no writes still serves it.
+        // A file's modification time records its last use. Errors are ignored, so that a read-only disk still serves
+        // the file.
         let _ = file.set_modified(SystemTime::now());
         Ok(bytes)
     }
@@ -220,15 +227,15 @@ impl Folder {
             return Ok(());
         }
         if used.is_none_or(|used| used + bytes > self.budget.bytes_max) {
-            // Space for many is freed at once, because it takes a listing.
+            // Space for many thumbnails is freed at once, because trimming needs a listing of the folder.
             self.trim(&mut used, bytes.max(self.budget.bytes_max / 10))?;
         }
         *used = used.map(|used| used + bytes);
         fs::write(self.path.join(name), sealed)
     }
 
-    /// Removes those that were used longest ago, until there is space for `wanted_bytes`. Returns the names of the
-    /// others.
+    /// Removes the least recently used files until there is space for `wanted_bytes`. Returns the names of the
+    /// remaining files.
     fn trim(&self, used: &mut Option<u64>, wanted_bytes: u64) -> io::Result<Vec<String>> {
         let mut files = Vec::new();
         for entry in present(fs::read_dir(&self.path))?.into_iter().flatten() {

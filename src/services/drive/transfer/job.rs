@@ -1,5 +1,6 @@
-//! Job: the leader of the system group runs the transfers (docs/internals/transfer.md).
-//! Owns: the order of the steps, which transfers run at once, and which errors end one.
+//! The job that runs transfers on the leader of the system group (docs/internals/transfer.md). It orders the steps,
+//! decides which transfers run concurrently, and which errors end a transfer.
+//!
 //! Invariant: an attempt claims the copy before it decides anything, so that no earlier attempt can still link it.
 
 use std::collections::HashMap;
@@ -21,19 +22,21 @@ use crate::drive::transfer::side::Side;
 use crate::drive::transfer::{KEPT_MS, TransferService, bytes_with_history};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Time between two looks for new transfers, and for changes of a running one.
+/// The time between two polls for new transfers, and for changes to a running transfer.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Far below the time after which the tree job drops a copy without steps.
+/// How often a running attempt renews its claim on the copy. This is far below the time after which the tree job drops
+/// an idle copy.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
-/// Transfers that copy concurrently, each from another drive.
+/// The most transfers that copy concurrently, each from a different drive.
 const AT_ONCE_MAX: usize = 4;
-/// Failed attempts after which a transfer is given up. The pause between them grows up to `PAUSE_MAX`.
+/// The number of failed attempts after which a transfer is given up. The pause between attempts grows up to
+/// `PAUSE_MAX`.
 const FAILURES_MAX: u32 = 100;
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The source is sealed after a pass that took less than this, or after `PASSES_MAX`.
 const QUICK_PASS: Duration = Duration::from_secs(1);
 const PASSES_MAX: u32 = 10;
-/// How long errors are retried under the seal, which also keeps links and members from being revoked.
+/// How long errors are retried while the source is sealed. The seal also keeps links and members from being revoked.
 const SEALED_RETRY_TIME: Duration = Duration::from_secs(15);
 
 /// The task of each running transfer, with the owner of its source.
@@ -116,7 +119,7 @@ impl TransferService {
         }
     }
 
-    /// Returns false if the transfer has ended already.
+    /// Makes one attempt to advance a transfer. Returns false if the transfer has already ended.
     async fn attempt(&self, id: u64, is_last: bool) -> Result<bool> {
         let job = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await?;
         let Some(job) = job.filter(|job| job.state.is_running()) else { return Ok(false) };
@@ -136,7 +139,7 @@ impl TransferService {
                 if is_cancelled || now.run != begun.run || self.owners(&now).await.is_ok_and(|now| now != owners) {
                     return;
                 }
-                // One file may take longer than a copy is kept without a step.
+                // Renew the claim, because copying one file may take longer than an idle copy is kept.
                 if claimed.elapsed() >= CLAIM_INTERVAL
                     && let Some(copy) = now.copy
                     && let Ok(Some(to)) = side(now.to).await
@@ -207,7 +210,8 @@ impl TransferService {
             return Err(Error::Refused(Refusal::NoSuchUser));
         };
         let copy = match earlier {
-            // Its members and comments may be out of date once the seal is gone, and no step takes them off.
+            // The copy's members and comments may be out of date once the seal is gone, and no step removes them, so
+            // start again.
             Earlier::Hidden(copy) if job.state == TransferState::Switching => {
                 from.step(TransferStep::Stay).await?;
                 to.drop_copy(copy).await?;
@@ -254,7 +258,7 @@ impl TransferService {
         }
         self.check_arrivals(&mirror.from).await?;
         match self.check_giver(job).await {
-            // It ends like the transfer of a deleted user.
+            // The transfer ends like that of a deleted user.
             Err(Error::Refused(Refusal::StaleTransfer)) => return Err(Error::Refused(Refusal::NoSuchUser)),
             checked => checked?,
         }
@@ -293,14 +297,15 @@ impl TransferService {
         self.check_arrivals(&mirror.from).await?;
         mirror.pass(since).await?;
         mirror.attach(keeps_shares).await?;
-        // Links that end are read, too: the source cannot delete more of them than can arrive.
+        // The links are read even if they are not kept, to enforce the limit: the source cannot delete more links than
+        // could be transferred.
         let links = mirror.links().await?;
         let links = if keeps_shares { links } else { Vec::new() };
         Ok(Some(TransferStep::Arrive { copy: mirror.copy, totals, links }))
     }
 
-    /// Fails while a transfer into this drive has linked its copy and not ended, because it has yet to forward links
-    /// that may be in the folder. Such a transfer waits for no other.
+    /// Fails while a transfer into this drive has linked its copy but not ended, because that transfer has yet to
+    /// forward links that may be in the folder. Such a transfer never waits for another.
     async fn check_arrivals(&self, source: &Side) -> Result<()> {
         let jobs = self.drive.metadata.read_system(transfer::transfers).await?;
         for job in jobs {
@@ -315,7 +320,8 @@ impl TransferService {
         Ok(())
     }
 
-    /// Follows the arrival. A link opens the source until the source deletes it, so it is forwarded first.
+    /// Finishes a transfer after the copy was linked: forwards the links and trashes the source. A link leads to the
+    /// source until the source deletes it, so it is forwarded first.
     async fn leave(&self, job: &mut TransferRecord, from: Option<&Side>) -> Result<()> {
         if let Some(from) = from
             && from.is_sealed().await?

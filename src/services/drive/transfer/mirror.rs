@@ -1,5 +1,6 @@
-//! Mirror: makes the hidden copy in the target equal to the folder in the source (docs/internals/transfer.md).
-//! Owns: finding what differs, and storing the bytes again, because trees of different owners share none.
+//! Makes the hidden copy in the target equal to the folder in the source (docs/internals/transfer.md). It finds the
+//! differences and stores the bytes again, because trees of different owners share no data.
+//!
 //! Invariant: after a pass, only what has changed since the pass began can differ.
 
 use futures::future::try_join_all;
@@ -24,14 +25,14 @@ use crate::drive::revisions::stored_content;
 use crate::drive::transfer::side::Side;
 use crate::error::{Error, Result};
 
-/// Entries that are copied concurrently, so that small files share a sync of the disk.
+/// The number of entries that are copied concurrently, so that small files share a disk sync.
 const AT_ONCE: usize = 8;
 const PAGE: usize = 500;
-/// Attachments in one command. Each has up to 8 KiB.
+/// The most attachments in one command. Each has up to 8 KiB.
 const ATTACHMENTS: usize = 100;
-/// The history of a file is compared in memory.
+/// The most revisions that a file may have, because its history is compared in memory.
 const REVISIONS_MAX: u64 = 50_000;
-/// How often a file is read whose revisions are removed meanwhile.
+/// The most attempts to read a file whose revisions are removed in the meantime.
 const READS_MAX: u32 = 3;
 
 pub(super) struct Mirror {
@@ -46,11 +47,11 @@ pub(super) struct Mirror {
 struct Pair {
     source: EntryId,
     copy: EntryId,
-    /// What has not changed after this seq is equal in both.
+    /// Entries that have not changed after this seq are already equal in the source and the copy.
     since: Option<u64>,
 }
 
-/// An entry that is in a folder.
+/// A live entry, with its name and revisions.
 struct Stored {
     name: String,
     record: EntryRecord,
@@ -59,7 +60,8 @@ struct Stored {
 }
 
 impl Mirror {
-    /// `since` is the seq at which the last complete pass began. Without it, everything is compared.
+    /// Runs one pass over the folder. `since` is the seq at which the last complete pass began. Without it, everything
+    /// is compared.
     pub async fn pass(&self, since: Option<u64>) -> Result<()> {
         let mut open = vec![Pair { source: self.folder, copy: self.copy, since }];
         while let Some(pair) = open.pop() {
@@ -113,7 +115,8 @@ impl Mirror {
         }
     }
 
-    /// Copies a file, or an empty folder, whose pair it returns.
+    /// Copies one entry. For a folder, it creates only the folder itself, and returns the pair whose contents are still
+    /// to be copied.
     async fn entry(&self, pair: Pair, spelled: String, record: EntryRecord) -> Result<Option<Pair>> {
         let place = ArrivingEntry { parent: pair.copy, name: name::part(&spelled), created_ms: record.created_ms };
         if record.is_folder() {
@@ -165,7 +168,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns `Vanished` if the revision was removed.
+    /// Copies the bytes of a revision to the target. Fails with `Vanished` if the revision was removed.
     async fn store_again(&self, entry: EntryId, rev: u64) -> Result<NewContent> {
         let found = self.from.read(move |view, tree| {
             let Some((record, _)) = tree::query::wherever(view, tree, entry)? else { return Ok(None) };
@@ -231,7 +234,8 @@ impl Mirror {
         }
     }
 
-    /// Tells a member, which is a user or a team, where an entry will be. A deleted one gets no note.
+    /// Stores the note by which a member, a user or a team, will find the entry in the target. A deleted member gets no
+    /// note.
     async fn note(&self, member: UserId, folder: EntryId) -> Result<()> {
         let (metadata, by) = (&self.to.drive.metadata, self.to.user());
         let user = metadata.read_system(move |view| account::query::user(view, member)).await?;
@@ -293,15 +297,16 @@ fn stored(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> onggi_clu
     Ok(Some(Stored { name: name.name, record, revisions }))
 }
 
-/// Returns a revision without what belongs to its tree.
+/// Returns a revision without the fields that are specific to its tree.
 fn portable(revision: &RevisionRecord) -> RevisionRecord {
     let mut portable = RevisionRecord { rev: 0, content: Content::Empty, ..revision.clone() };
-    // An older release accepted longer ones.
+    // An older release accepted longer media types.
     portable.headers.content_type.take_if(|text| text.len() > MEDIA_TYPE_BYTES);
     portable
 }
 
-/// Returns whether a history begins with these revisions. A folder has none, and continues nothing.
+/// Returns whether `history` starts with the revisions of `beginning`. It is false for a folder, which has no
+/// revisions.
 fn continues(history: &[RevisionRecord], beginning: &[RevisionRecord]) -> bool {
     (1..=history.len()).contains(&beginning.len())
         && history.iter().zip(beginning).all(|(one, other)| portable(one) == portable(other))

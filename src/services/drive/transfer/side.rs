@@ -1,4 +1,5 @@
-//! Side: the source's or the target's tree, as one attempt at a transfer reads and changes it.
+//! One side of a transfer: the source's or the target's tree, as one attempt reads and changes it.
+//!
 //! Invariant: it never creates a tree, which would keep a user from being deleted.
 
 use onggi_cluster::id::{EntryId, UserId};
@@ -19,9 +20,9 @@ use crate::drive::feed::version_of;
 use crate::drive::transfer::actor_of;
 use crate::error::{Error, Result};
 
-/// Links that are read at once, and rows that one command removes.
+/// The number of links per read, and of rows that one command removes.
 const PAGE: u32 = 1_000;
-/// The links of a folder arrive in one command.
+/// The most links that a folder may have, because they are all transferred in one command.
 const LINKS_MAX: usize = 5_000;
 
 pub(super) struct Side {
@@ -35,7 +36,7 @@ pub(super) struct Side {
 }
 
 impl Side {
-    /// Returns `None` if the user or the drive was deleted.
+    /// Opens a user's tree. Returns `None` if the user or the drive was deleted.
     pub async fn open(drive: &DriveService, user: Option<UserRecord>, run: TransferRun) -> Result<Option<Self>> {
         let Some(user) = user else { return Ok(None) };
         let (is_enabled, actor) = (user.enabled, actor_of(user));
@@ -68,7 +69,7 @@ impl Side {
         Ok(outcome)
     }
 
-    /// For a step that begins a hidden copy. Returns that copy.
+    /// Commits a step that begins a hidden copy, and returns the copy's id.
     pub async fn begin(&self, step: TransferStep) -> Result<EntryId> {
         match self.step(step).await? {
             Outcome::CopyBegun { copy } => Ok(copy),
@@ -108,12 +109,12 @@ impl Side {
         Ok(departure.is_some_and(|departure| departure.is_sealed && departure.run.transfer == self.run.transfer))
     }
 
-    /// Returns whether a copy was linked here. A copy gets a place in no other way.
+    /// Returns whether a copy was linked into this tree. Linking is the only way in which a copy gets a place record.
     pub async fn has_linked(&self, copy: EntryId) -> Result<bool> {
         Ok(self.read(move |view, tree| tree::query::wherever(view, tree, copy)).await?.is_some())
     }
 
-    /// Forwards to this drive those of its links that are still looked for in the deleted drive of `gone`.
+    /// Forwards to this drive those of its links whose tokens still resolve to the deleted drive of `gone`.
     pub async fn inherit_links(&self, gone: UserId) -> Result<()> {
         let (metadata, mut after) = (&self.drive.metadata, None);
         loop {

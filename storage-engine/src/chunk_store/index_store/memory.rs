@@ -34,7 +34,7 @@ impl MemoryIndexStore {
         lock(&self.state).unflushed.len()
     }
 
-    /// Returns what a crash leaves that kept the first `batches` of those not flushed.
+    /// Returns the store as it would be after a crash that kept only the first `batches` unflushed batches.
     pub fn after_crash(&self, batches: usize, fuse: Fuse) -> Self {
         let state = lock(&self.state);
         let mut map = state.flushed.clone();

@@ -1,9 +1,10 @@
-//! Memory: an in-memory database that replaces RocksDB in simulations. It has no threads and no files, and the
-//! simulation chooses what a crash leaves.
-//! Owns: the guarantees that the stores rely on. After a crash, logged writes come back in their order, including all
-//! that were synced. What was not logged comes back as of the last flush, in all column families at the same moment.
-//! Does not own: when there is a crash. RocksDB may flush at any time, but this database never does so by itself. A
-//! simulation calls `flush`, or takes the state after a flush (`after_flush`).
+//! An in-memory database that replaces RocksDB in simulations. It has no threads and no files, and the simulation
+//! chooses when it crashes and what the crash leaves.
+//!
+//! It gives the guarantees that the stores rely on. After a crash, logged writes come back in their order, including
+//! all that were synced. What was not logged comes back as of the last flush, in all column families at the same
+//! moment. RocksDB may flush at any time, but this database never does so by itself. A simulation calls `flush`, or
+//! takes the state after a flush (`after_flush`).
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -48,7 +49,7 @@ pub enum Change {
 }
 
 impl MemoryDatabase {
-    /// Returns the database as the next process finds it. This one stays as it is.
+    /// Returns a copy of the database as the next process would find it after `crash`. `self` is not changed.
     pub fn after_crash(&self, crash: Crash, dice: &mut dyn FnMut() -> u64) -> Self {
         let state = self.state.lock();
         let kept = match crash {
@@ -75,7 +76,7 @@ impl MemoryDatabase {
         Self { state: Arc::new(Mutex::new(state)), witness: StepListener::default() }
     }
 
-    /// Returns a hash of everything that a process finds here.
+    /// Returns a hash of all current records.
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.families().hash(&mut hasher);

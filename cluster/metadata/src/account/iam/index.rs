@@ -1,9 +1,10 @@
-//! IAM index: finds the identities and limited keys of an account that refer to something, without reading the others.
-//! Owns: the terms of each record, and every write of an identity, so that the index follows.
-//! Cost: the names that are returned. An account from before format level 3, or from a backup, gets its index with its
-//! first change, `INDEXED_MAX` records in each command. Until then, each search reads the whole account.
+//! The IAM index finds the identities and limited keys of an account that refer to something, without reading the
+//! others. This module defines the search terms of each record. Every write of an identity goes through it, so that the
+//! index stays current.
+//! Cost: linear in the names that are returned. An account from before format level 3, or from a backup, gets its index
+//! with its first change, `INDEXED_MAX` records in each command. Until then, each search reads the whole account.
 //! Invariant: while an account has a complete `IamIndexRecord`, its rows in `iam_term` are exactly the terms of its
-//! records. While the index is being built, keys may come and go, but no identity changes.
+//! records. While the index is being built, keys may be added and deleted, but no identity changes.
 
 use std::ops::ControlFlow;
 
@@ -19,7 +20,7 @@ use crate::key::{self, Key, SystemKey, SystemSpace};
 use crate::replication::query::rows;
 use crate::view::{MetadataView, first_keys, record};
 
-/// Identities and keys that one command adds to a new index. An identity may have 100 KB of tags and policies.
+/// The most identities and keys that one command adds to a new index. An identity may have 100 KB of tags and policies.
 const INDEXED_MAX: usize = 250;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
@@ -29,14 +30,14 @@ pub struct IamIndexRecord {
     pub identities: u64,
     /// Limited keys.
     pub keys: u64,
-    /// The stored key of the record with which building goes on. `None`: the index is complete.
+    /// The stored key of the next record to index. `None` if the index is complete.
     pub unindexed_from: Option<Bytes>,
 }
 
 /// What can be searched for.
 #[derive(Clone, Copy, Debug)]
 pub enum Term<'a> {
-    /// The members of the group with this stored name, or those that have this managed policy.
+    /// The members of the group with this stored name, or the identities to which this managed policy is attached.
     LinkedTo(&'a str),
     Id(&'a str),
     /// The roles whose trust policy may name an IAM user without its id, as older releases stored it.
@@ -46,7 +47,7 @@ pub enum Term<'a> {
 }
 
 impl Term<'_> {
-    /// The text in stored keys.
+    /// Returns the term as it is written in stored keys.
     fn text(self) -> String {
         match self {
             Self::LinkedTo(name) => format!("link:{name}"),
@@ -64,7 +65,8 @@ fn terms(identity: &IamUserRecord) -> Vec<String> {
     links.chain([Term::Id(&identity.id)]).chain(is_unpinned.then_some(Term::Unpinned)).map(Term::text).collect()
 }
 
-/// The pins follow the document after a NUL, one for each ARN. An escape in the document could hide an ARN.
+/// Returns whether a trust policy may name an IAM user without pinning its id. The pins follow the document after a
+/// NUL, one for each ARN. An escape in the document could hide an ARN.
 fn may_be_unpinned(trust: &str) -> bool {
     let (document, pins) = trust.split_once('\0').unwrap_or((trust, ""));
     document.contains('\\') || document.matches(":user/").count() > pins.matches(":user/").count()
@@ -117,18 +119,18 @@ pub(super) fn count_identities(view: &dyn MetadataView, account: UserId) -> Resu
     }
 }
 
-/// Zero for an account without an index.
+/// Returns the number of limited keys, or zero for an account without an index.
 pub(super) fn count_keys(view: &dyn MetadataView, account: UserId) -> Result<u64> {
     Ok(index_of(view, account)?.map_or(0, |index| index.keys))
 }
 
-/// `None` until the index is complete.
+/// Returns the account's index record, or `None` until the index is complete.
 fn index_of(view: &dyn MetadataView, account: UserId) -> Result<Option<IamIndexRecord>> {
     let index: Option<IamIndexRecord> = record(view, &SystemSpace.iam_index(account))?;
     Ok(index.filter(|index| index.unindexed_from.is_none()))
 }
 
-/// Pairs of a term and a stored name, in the order of the names.
+/// Returns all pairs of a term and a stored name, in the order of the names.
 fn terms_of_identities(view: &dyn MetadataView, account: UserId) -> Result<Vec<(String, String)>> {
     let (mut all, mut read) = (Vec::new(), Ok(()));
     view.scan(SystemSpace.iam_users(account).bounds(), &mut |_, value| {
@@ -150,8 +152,8 @@ fn terms_of_keys(view: &dyn MetadataView, account: UserId) -> Result<Vec<(String
 
 // ---- changes ----
 
-/// Gives the account its index, if it has none and the format level allows it. Returns false if another command must
-/// go on with it.
+/// Builds the account's index, if it has none and the format level allows it. Returns false if another command must
+/// continue the build.
 pub(super) fn ensure(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
     if draft.level < Level(3) {
         return Ok(true);
@@ -160,7 +162,7 @@ pub(super) fn ensure(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
     let mut index = match standing {
         Some(index) if index.unindexed_from.is_none() => return Ok(true),
         Some(index) => index,
-        // A restore leaves the rows of the index that it outdates.
+        // A restore leaves the rows of the outdated index behind, so they are deleted first.
         None if delete(draft, account)? => IamIndexRecord::default(),
         None => return Ok(false),
     };
@@ -181,7 +183,7 @@ pub(super) fn ensure(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
     Ok(index.unindexed_from.is_none())
 }
 
-/// The stored keys of the limited keys and identities from `from` on: those of one command, and one more.
+/// Returns the stored keys of the limited keys and identities from `from` on: as many as one command indexes, plus one.
 fn unindexed(view: &dyn MetadataView, account: UserId, from: &[u8]) -> Result<Vec<Vec<u8>>> {
     let mut rows = Vec::new();
     for range in [SystemSpace.user_limited_keys(account), SystemSpace.iam_users(account)] {
@@ -193,7 +195,7 @@ fn unindexed(view: &dyn MetadataView, account: UserId, from: &[u8]) -> Result<Ve
     Ok(rows)
 }
 
-/// Ends the index, and deletes one step of its rows. Returns true if none is left.
+/// Deletes the index record and one batch of its rows. Returns true if no row is left.
 pub(super) fn delete(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
     draft.delete_if_present(SystemSpace.iam_index(account))?;
     draft.delete_step(&SystemSpace.iam_terms(account))
@@ -233,7 +235,7 @@ pub(super) fn add_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Resu
     Ok(())
 }
 
-/// Returns true if the key was not in the index yet.
+/// Adds the key to the index. Returns true if it was not there yet.
 fn mark_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<bool> {
     let row = row_of_key(limited);
     let is_new = !draft.exists(&row)?;

@@ -12,9 +12,9 @@ use crate::id::UserId;
 use crate::key::SystemSpace;
 use crate::view::{KeyRange, MetadataView};
 
-/// As many as the largest page of AWS has.
+/// The most records that one page reads. This is the largest page size of AWS.
 const ROWS_MAX: usize = 1_000;
-/// An identity may have 100 KB of tags and trust policy.
+/// The size at which a page ends early. An identity may have 100 KB of tags and trust policy.
 const PAGE_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,14 +22,14 @@ pub struct ListIdentities {
     /// The prefix of the stored names: `ROLE`, `GROUP` or `MANAGED_POLICY`, and empty for users.
     pub kind: &'static str,
     pub path_prefix: String,
-    /// A name without that prefix.
+    /// The page begins after this name, which is given without the prefix of its kind.
     pub after: String,
     pub limit: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IdentityPage {
-    /// Their `policies` are left out.
+    /// The identities, without their `policies`.
     pub identities: Vec<IamUserRecord>,
     /// `after` for the next page. `None`: this page is the last.
     pub next: Option<String>,
@@ -75,7 +75,8 @@ pub fn list_identities(view: &dyn MetadataView, account: UserId, list: &ListIden
     Ok(page)
 }
 
-/// Users have no prefix, so they lie around the ranges of the other kinds.
+/// Returns the key ranges of one kind of identity. Users have no prefix, so they lie around the ranges of the other
+/// kinds.
 fn ranges_of(account: UserId, kind: &str) -> Vec<KeyRange> {
     let of = |kind| KeyRange::of_prefix(SystemSpace.iam_user(account, kind));
     if !kind.is_empty() {
@@ -86,7 +87,8 @@ fn ranges_of(account: UserId, kind: &str) -> Vec<KeyRange> {
     ends.into_iter().map(|(from, to)| KeyRange { from, to }).collect()
 }
 
-/// Lists the members of a group, or those that have a managed policy. `name` and `after` are stored names.
+/// Lists the members of a group, or the identities to which a managed policy is attached. `name` and `after` are stored
+/// names.
 pub fn list_linked(
     view: &dyn MetadataView,
     account: UserId,

@@ -13,7 +13,7 @@ use crate::key::SystemSpace;
 use crate::limits::IAM_USERS;
 use crate::outcome::{Outcome, Refusal};
 
-/// Records of members that one command writes. Each may have 100 KB of tags and policies.
+/// The most bytes of member records that one command writes. Each may have 100 KB of tags and policies.
 const MEMBER_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn rename(draft: &mut Draft<'_>, account: UserId, user: IamUserRecord, name: &str) -> Decision<Outcome> {
@@ -36,7 +36,7 @@ pub(super) fn rename(draft: &mut Draft<'_>, account: UserId, user: IamUserRecord
     Ok(Outcome::Done)
 }
 
-/// Returns true if none is left.
+/// Moves one batch of access keys to the new name. Returns true if none is left.
 fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
     let mut moved = 0;
     for access_key in find(draft.view(), account, Term::KeyOf(Some(former)), "", draft.step())? {
@@ -54,7 +54,7 @@ fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -
     Ok(moved < draft.step())
 }
 
-/// Returns true if none is left.
+/// Points one batch of members to the new name. Returns true if none is left.
 fn move_members(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
     let (mut moved, mut bytes) = (0, 0);
     for linked in find(draft.view(), account, Term::LinkedTo(former), "", draft.step())? {

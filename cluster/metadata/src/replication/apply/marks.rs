@@ -16,7 +16,8 @@ use crate::replication::{
     Destination, DestinationId, ReplicaTags, ReplicationRecord, ReplicationState, ResyncRecord, query,
 };
 
-/// Destinations, and sources, that a bucket remembers. Forgetting the least recent one only causes a needless repair.
+/// The most destinations, and the most sources, that a bucket remembers. Forgetting the least recent one only causes a
+/// needless repair.
 const ENTRIES_MAX: usize = 4_096;
 
 /// Beyond this number the oldest backfills are merged, which makes a repair send more.
@@ -71,7 +72,7 @@ pub fn change_marks(
     Ok(Outcome::Done)
 }
 
-/// Keeps the entries in the order of their last change.
+/// Inserts or replaces an entry, keeping the entries in the order of their last change.
 fn replace<K: Clone + PartialEq, V>(entries: &mut Vec<(K, V)>, key: &K, value: V) {
     entries.retain(|(known, _)| known != key);
     if entries.len() >= ENTRIES_MAX {
@@ -80,7 +81,7 @@ fn replace<K: Clone + PartialEq, V>(entries: &mut Vec<(K, V)>, key: &K, value: V
     entries.push((key.clone(), value));
 }
 
-/// Returns the numbers under which the rules send to the destination. A refill runs under the first one.
+/// Returns the IDs under which the rules send to the destination. A refill runs under the first one.
 fn numbers_of(bucket: &BucketDraft<'_, '_>, destination: &Destination) -> Vec<DestinationId> {
     let all = bucket.rules.iter().flat_map(|rules| &rules.destinations);
     all.filter(|known| known.destination == *destination).map(|known| known.id).collect()
@@ -145,7 +146,8 @@ fn adopt(
     Ok(())
 }
 
-/// A refill that is in progress begins again, and covers both. Does nothing if no rule names the destination.
+/// Begins a repair of the versions in `range`. A refill that is in progress begins again and covers both. Does nothing
+/// if no rule names the destination.
 fn begin_repair(bucket: &mut BucketDraft<'_, '_>, destination: &Destination, range: ClockRange) -> Result<()> {
     let Some(number) = numbers_of(bucket, destination).first().copied() else {
         return Ok(());

@@ -43,7 +43,7 @@ impl BucketDraft<'_, '_> {
         )
     }
 
-    /// Adds one row for each destination, unless the version has a key of the client.
+    /// Adds one outbox row for each destination, unless the version is encrypted with a customer key (SSE-C).
     pub(crate) fn enqueue(
         &mut self,
         key: &str,
@@ -72,7 +72,7 @@ impl BucketDraft<'_, '_> {
         Ok(())
     }
 
-    /// Whether the rules on record have this destination.
+    /// Returns whether the stored rules have this destination.
     pub(crate) fn names(&self, destination: DestinationId) -> bool {
         self.rules.iter().any(|rules| rules.destinations.iter().any(|known| known.id == destination))
     }
@@ -124,7 +124,7 @@ impl ReplicationState {
         }
     }
 
-    /// Counts one row less.
+    /// Decrements the count of rows, and records the result.
     pub(crate) fn settle(&mut self, result: &Settlement) {
         if let Self::Sent { rows, dead_letters, has_arrived } = self {
             *rows = rows.saturating_sub(1);
@@ -137,7 +137,7 @@ impl ReplicationState {
         self.forget_if_nowhere();
     }
 
-    /// Counts one dead letter less.
+    /// Decrements the count of dead letters.
     pub(crate) fn take_letter(&mut self) {
         if let Self::Sent { dead_letters, .. } = self {
             *dead_letters = dead_letters.saturating_sub(1);

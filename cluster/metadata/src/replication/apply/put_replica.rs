@@ -1,7 +1,7 @@
-//! Put replica: inserts a version that was written elsewhere.
+//! Inserts a replica, which is a version that was written elsewhere.
 //! Cost: linear in the parts of the version.
-//! Invariants: an id that exists here, or was deleted here for good, is not written again; a replica adds no row to the
-//! outbox.
+//! Invariants: an id that exists here, or was permanently deleted here, is not written again. A replica adds no row to
+//! the outbox.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ use crate::upload::apply::{At, PARTS_MAX};
 use crate::upload::complete::etag_of_parts;
 use crate::upload::{self, PartRecord, PartReference, UploadRecord};
 
-/// A clock that is further ahead would keep its writes above all others for as long.
+/// How far a replica's clock may be ahead. A clock that is further ahead would keep its writes above all others for as
+/// long.
 const CLOCK_AHEAD_MS_MAX: u64 = 60 * 60 * 1000;
 
 pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> Decision<Outcome> {
@@ -78,7 +79,7 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
     Ok(Outcome::ReplicaStands)
 }
 
-/// `clock` is the latest one in the command.
+/// Checks that the bucket has versioning, and that `clock`, the latest one in the command, is not too far ahead.
 pub(crate) fn check(bucket: &BucketDraft<'_, '_>, clock: u64) -> Result<(), Refusal> {
     if bucket.record.versioning != Versioning::Enabled {
         return Err(Refusal::NotVersioned);
@@ -105,10 +106,10 @@ fn abandon(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica) -> Result<()> {
     Ok(())
 }
 
-/// Bytes, and their key if it is under a named one.
+/// Stored content, with its sealed key if it is encrypted under a named key.
 type Stored = (Content, Option<SealedKey>);
 
-/// The content of the replica, with its reference. `None`: the bytes were not sent.
+/// Returns the content of the replica and adds its reference. Returns `None` if the bytes were not sent.
 fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaObject) -> Decision<Option<Stored>> {
     let owner = bucket.space.owner;
     let (new, sealed_key) = match &put.content {
@@ -177,7 +178,8 @@ fn with_content(object: &ReplicaObject, content: Content) -> ObjectRecord {
 
 // Replica tags: tags of a version that were changed elsewhere.
 
-/// Adds no row to the outbox: the region that took the change sends it to all others.
+/// Applies tags that were changed elsewhere. It adds no row to the outbox, because the region in which they changed
+/// sends them to all others.
 pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplicaTags) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, set.bucket)?;
     check(&bucket, set.tags.clock)?;
@@ -195,8 +197,8 @@ pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplica
 }
 
 impl VersionRecord {
-    /// `false`: the version's tags are later. With equal clocks the greater tags win, which gives the same result in
-    /// all regions.
+    /// Replaces the version's tags if `new` is later, and returns whether it did. With equal clocks the greater tags
+    /// win, which gives the same result in all regions.
     pub(crate) fn take_later_tags(&mut self, new: &ReplicaTags) -> bool {
         let VersionKind::Object(object) = &mut self.kind else {
             return false;

@@ -1,4 +1,4 @@
-//! Rows of the outbox that were delivered, given up or are needed again, and the memory of deleted versions.
+//! Handles outbox rows that were delivered, given up or are needed again, and remembers deleted versions.
 //! Cost: linear in the rows that the command names or asks for.
 
 use std::ops::ControlFlow;
@@ -20,10 +20,10 @@ use crate::replication::{
     ReplicationRecord, ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
 };
 
-// Absent: what is remembered of versions that are not here, as long as another region may still send something about
-// them.
+// Absent versions are remembered for as long as another region may still send something about them.
 
-/// A sender repeats itself if an answer was lost, and a version may arrive this long after its tags.
+/// How long an absent version is remembered. A sender repeats itself if an answer was lost, and a version may arrive
+/// this long after its tags.
 const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 /// Expired records that are deleted with each new one. More than one, so that they do not pile up.
@@ -126,7 +126,8 @@ pub(crate) fn drop_unnamed(bucket: &mut BucketDraft<'_, '_>) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a dead letter and returns its version, with its count lowered. `None`: the version was deleted for good.
+/// Deletes a dead letter and returns its version with its count lowered, or `None` if the version was permanently
+/// deleted.
 fn take(
     bucket: &mut BucketDraft<'_, '_>,
     destination: DestinationId,
@@ -146,7 +147,7 @@ fn take(
 
 // Settle: deletes rows that were delivered or never will be, and updates the state of their versions.
 
-/// A missing row was settled before, and is skipped.
+/// Records the results of outbox rows and deletes the rows. A missing row was settled before, and is skipped.
 pub fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleOutbox) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, settle.bucket)?;
     for settled in &settle.settled {
@@ -197,7 +198,7 @@ pub fn refill(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, refill: 
     }
 }
 
-/// Restarts a refill that is in progress.
+/// Begins a refill, or restarts one that is in progress.
 pub(crate) fn begin(
     bucket: &mut BucketDraft<'_, '_>,
     destination: DestinationId,

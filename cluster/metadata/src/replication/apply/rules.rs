@@ -46,8 +46,8 @@ pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -
     Ok(Outcome::Done)
 }
 
-/// A destination that is still named keeps its numbers and their rows. `is_needed`: something is still to be sent under
-/// the number.
+/// Assigns a destination ID to each rule. A destination that is still named keeps its IDs and their rows. `is_needed`
+/// says whether something is still to be sent under an ID.
 fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(DestinationId) -> bool) {
     let ReplicationRecord { rules, destinations, last_destination, .. } = record;
     let has_rule = |known: &RuleDestination| rules.iter().any(|rule| known.is_of(rule));
@@ -76,7 +76,7 @@ impl RuleDestination {
 }
 
 impl ReplicationRecord {
-    /// The destination that has this number, among others if several rules name it.
+    /// Returns the destination with this ID. A destination has several IDs if several rules name it.
     fn destination(&self, id: DestinationId) -> Option<&Destination> {
         self.destinations.iter().find(|known| known.id == id).map(|known| &known.destination)
     }
@@ -85,19 +85,20 @@ impl ReplicationRecord {
         self.destinations.iter().find(|known| known.is_of(rule)).map(|known| known.id)
     }
 
-    /// `false`: the destination is only kept for what its former rule has left to send.
+    /// Returns whether the destination's rule still exists. If not, the entry is only kept for what that rule has left
+    /// to send.
     pub fn has_rule(&self, known: &RuleDestination) -> bool {
         self.rules.iter().any(|rule| known.is_of(rule))
     }
 
-    /// The one number of the same destination under which a refill runs, so that each version is checked once,
+    /// Returns the one ID of this destination under which a refill runs, so that each version is checked once,
     /// whichever rules send it.
     pub(crate) fn filled_under(&self, id: DestinationId) -> Option<DestinationId> {
         let sought = self.destination(id)?;
         self.destinations.iter().find(|known| known.destination == *sought).map(|known| known.id)
     }
 
-    /// The destinations that get existing versions by these rules, and did not by those `before`.
+    /// Returns the destinations that get existing versions under these rules, but did not under the rules `before`.
     fn newly_filled(&self, before: &ReplicationRecord) -> Vec<DestinationId> {
         let is_new = |known: &&RuleDestination| {
             let is_first = self.filled_under(known.id) == Some(known.id);
@@ -121,13 +122,13 @@ impl ReplicationRecord {
         record
     }
 
-    /// Whether any rule wants the version at the destination of `id`.
+    /// Returns whether any rule sends the version to the destination of `id`.
     pub fn want_at(&self, id: DestinationId, key: &str, kind: &VersionKind) -> bool {
         let sought = self.destination(id);
         self.wanted_at(key, kind).into_iter().any(|wanted| self.destination(wanted) == sought)
     }
 
-    /// The destinations of a version that was just written.
+    /// Returns the destinations of a version that was just written.
     pub fn wanted_at(&self, key: &str, kind: &VersionKind) -> Vec<DestinationId> {
         match kind {
             VersionKind::Object(object) => self.deciding(key, Some(&object.tags), |_| true),
@@ -135,8 +136,8 @@ impl ReplicationRecord {
         }
     }
 
-    /// The destinations of changed tags: all that the old or the new tags select. One that lacks the version does not
-    /// get it this way: as in Amazon S3, the tags at the time of the write decide.
+    /// Returns the destinations of changed tags: all that the old or the new tags select. A destination that lacks the
+    /// version does not get it this way. As in Amazon S3, the tags at the time of the write decide that.
     pub fn tags_wanted_at(&self, key: &str, old: &Pairs, new: &Pairs, state: ReplicationState) -> Vec<DestinationId> {
         let sends = |rule: &ReplicationRule| match state {
             ReplicationState::Replica { .. } => rule.replica_modifications == Some(true),
@@ -149,7 +150,7 @@ impl ReplicationRecord {
         wanted
     }
 
-    /// For each destination, the matching rule with the greatest priority decides whether it `sends` this.
+    /// Returns the destinations for which `sends` is true of the matching rule with the greatest priority.
     fn deciding(
         &self,
         key: &str,

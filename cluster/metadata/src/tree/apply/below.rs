@@ -1,5 +1,5 @@
-//! Below: a change whose paths begin at an entry instead of the root. The caller need not know the entry's path, which
-//! may change before the command is decided. Used by other regions, and for new contents of a file.
+//! Changes whose paths begin at an entry instead of the root. The caller need not know the entry's path, which may
+//! change before the command is decided. Other regions use them, as do writes of new contents to a file.
 //! Invariant: a change that was planned for an entry is refused if that entry has changed since.
 
 use crate::apply::Decision;
@@ -20,7 +20,7 @@ pub(crate) fn copy_of(kept: &KeptRevision) -> TreeChange {
     TreeChange::Copy { from, rev: Some(kept.rev), to: vec![rename.name(1)], rename: Some(rename) }
 }
 
-/// The same change with paths from the root.
+/// Returns the same change with paths from the root.
 pub(crate) fn placed(tree: &TreeDraft<'_, '_>, folder: EntryId, change: &TreeChange) -> Decision<TreeChange> {
     let above = query::path_to(tree.bucket.draft.view(), tree.space, folder)?.ok_or(Refusal::NoSuchEntry)?;
     let mut placed = change.clone();

@@ -1,7 +1,7 @@
-//! Brake: a device that deletes most of a tree is held until the owner decides (docs/files/sharing.md).
-//! Owns: which deletes count, and how many are too many.
-//! Invariant: at most `DEVICES_MAX` devices are remembered. For a new one, the device that deleted longest ago is
-//! forgotten; a held one only if all are held.
+//! The brake on mass deletion: a device that deletes most of a tree is blocked until the owner decides
+//! (docs/files/sharing.md). This module decides which deletes count, and how many are too many.
+//! Invariant: at most `DEVICES_MAX` devices are remembered. A new device evicts the one that deleted longest ago, and a
+//! blocked device only if all are blocked.
 
 use crate::apply::Decision;
 use crate::error::Result;
@@ -50,7 +50,7 @@ pub(crate) fn release(tree: &mut TreeDraft<'_, '_>, device: &str, allowed_until_
     Ok(Outcome::Done)
 }
 
-/// The deletes of the author's device in the current minute; none if a new minute begins.
+/// Returns the deletes of the author's device in its current window, or an empty count if a new window begins.
 fn standing(tree: &TreeDraft<'_, '_>) -> Result<DeviceDeletes> {
     let beginning = beginning(tree, &tree.author.device)?;
     let known = query::brake(tree.bucket.draft.view(), tree.space)?.devices;
@@ -97,7 +97,8 @@ impl DeviceDeletes {
         self.largest = self.largest.max(entries);
     }
 
-    /// The largest delete does not count: a person deleted one folder on purpose, and it is one item of the trash.
+    /// Returns whether the deletes exceed the brake's limits. The largest delete does not count, because a person may
+    /// have deleted one folder on purpose, and it is one item of the trash.
     fn is_too_much(&self, brake: Brake) -> bool {
         let counted = self.entries - self.largest;
         counted > brake.entries && counted.saturating_mul(100) > self.of_entries.saturating_mul(brake.percent)

@@ -1,6 +1,5 @@
-//! Copy: new entries that reference the same bytes. Only the newest revisions are copied; history stays with the
-//! original.
-//! Owns: the limit of one command; larger folders are copied in steps.
+//! Copies files and folders as new entries that reference the same bytes. Only the newest revisions are copied, and the
+//! history stays with the original. Folders beyond the limit of one command are copied in steps.
 //! Cost: linear in the entries of the command, `ENTRIES_MAX` at most. Linking a copy may measure it (`path_limits`).
 
 use crate::apply::Decision;
@@ -21,8 +20,8 @@ use crate::tree::{
     RevisionReason, RevisionRecord, Totals,
 };
 
-/// Each entry costs about a dozen look-ups and rows: this many take some ten milliseconds, during which the owner's
-/// group does nothing else.
+/// The most entries that one command copies. Each costs about a dozen look-ups and rows, so this many take some ten
+/// milliseconds, during which the owner's group does nothing else.
 pub(crate) const ENTRIES_MAX: u64 = 1_000;
 
 pub(crate) fn copy(
@@ -115,7 +114,7 @@ pub(crate) fn new_folder(tree: &TreeDraft<'_, '_>, id: EntryId, folder: FolderRe
     EntryRecord { id, created_ms: tree.time_ms(), changed_seq: 0, kind: EntryKind::Folder(folder) }
 }
 
-/// The revision of the copy, which adds a reference to the same bytes.
+/// Returns the revision for a copy, and adds a reference to the same bytes.
 pub(crate) fn name_again(tree: &mut TreeDraft<'_, '_>, revision: RevisionRecord) -> Result<RevisionRecord> {
     object::references::name_again(tree.bucket.draft, tree.space.0.owner, &revision.content)?;
     tree.bucket.change.versions += 1;
@@ -141,7 +140,8 @@ pub(crate) fn begin_copy(
     let reserved = original.bytes;
     check_target(tree, from, to, rename)?;
     let id = tree.next_entry();
-    // Older than the change that will link the copy, as everything that arrives with a folder must be.
+    // This seq is older than the change that will link the copy, as the seq of everything that arrives with a folder
+    // must be.
     let seq = tree.record.seq;
     let folder = FolderRecord { subtree_seq: seq, ..FolderRecord::default() };
     let copy = CopyRecord {
@@ -160,11 +160,10 @@ pub(crate) fn begin_copy(
     Ok(Outcome::CopyBegun { copy: id })
 }
 
-// Copy steps: a folder of any size is copied by many commands, which begin the copy, fill it, and finally link or drop
-// it.
-// Owns: the contents of a copy in progress, and the quota reserved for it.
-// Does not own: the contents of the original. The caller reads them in one consistent state (`query::originals`).
-// Invariant: no path leads to a copy in progress: the folder at its top has no `place` until it is linked.
+// A folder of any size is copied by many commands, which begin the copy, fill it, and finally link or drop it. They
+// maintain the contents of the copy and the quota reserved for it. The caller reads the contents of the original in one
+// consistent state (`query::originals`).
+// Invariant: no path leads to a copy in progress, because its top folder has no `place` until it is linked.
 
 /// Checks whether the copy could be linked now, to refuse it early. Creates nothing.
 fn check_target(
@@ -250,8 +249,8 @@ fn take_in(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, entry: &CopiedEn
     Ok(())
 }
 
-/// The revision to copy, wherever the file is by now. If that revision was removed since, the newest one; `None` if the
-/// file is gone for good.
+/// Returns the revision to copy, wherever the file is by now. If that revision was removed since, it returns the newest
+/// one, and `None` if the file was permanently deleted.
 fn revision_then(tree: &TreeDraft<'_, '_>, original: EntryId, rev: u64) -> Result<Option<RevisionRecord>> {
     let Some((record, _)) = query::wherever(tree.bucket.draft.view(), tree.space, original)? else {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! Departure: the source's side of a transfer (docs/internals/transfer.md).
-//! Cost: linear in the depth, and in the links that leave. A tree that no folder is leaving reads nothing here.
+//! The source's side of a transfer of a folder to another owner (docs/internals/transfer.md).
+//! Cost: linear in the depth, and in the links that leave. Nothing is read here for a tree without a departing folder.
 //! Invariant: a sealed folder is live, and nothing in it changes until it stays or leaves.
 
 use crate::apply::Decision;
@@ -12,7 +12,8 @@ use crate::tree::command::{At, TreeChange};
 use crate::tree::transfer::{Departure, TransferRun, attachment, names_below};
 use crate::tree::{EntryRecord, query};
 
-/// Replaces the departure of another transfer unless it is sealed. That transfer then begins another attempt.
+/// Marks a folder as departing. It replaces the departure of another transfer unless that is sealed, and the other
+/// transfer then begins a new attempt.
 pub(super) fn depart(tree: &mut TreeDraft<'_, '_>, run: TransferRun, folder: EntryId) -> Decision<Outcome> {
     if !movable(tree, &At::Entry(folder))?.record.is_folder() {
         return Err(Refusal::NotAFolder.into());
@@ -62,15 +63,17 @@ pub(super) enum Guard {
     Nothing,
     /// The sealed folder must still have this record, which changes with every entry below it.
     Unchanged(Box<EntryRecord>),
-    /// The history of this file changes, which its `changed_seq` would not show.
+    /// The history of this file changes, which its `changed_seq` would not show, so the file must be marked as changed.
     Mark(EntryId),
 }
 
-/// Called before any change of a tree is decided.
+/// Checks a change against a departing folder, and returns what to do once it is decided. Called before every change of
+/// a tree.
 pub(super) fn before(tree: &TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Guard> {
     let Some(departure) = tree.record.departure else { return Ok(Guard::Nothing) };
     let view = tree.bucket.draft.view();
-    // The entry of a change that the folders above it do not notice, and whether the change concerns its history.
+    // Find the entry of a change that leaves no trace in the folders above it, and whether the change concerns the
+    // entry's history.
     let (entry, is_of_history) = match change {
         TreeChange::Transfer { .. } => return Ok(Guard::Nothing),
         TreeChange::MarkRevision { entry, .. }

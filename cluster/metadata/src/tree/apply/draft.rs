@@ -1,7 +1,6 @@
-//! Tree draft: the changes that one command makes to one tree.
-//! Owns: the rows of entries in their folders, the totals and `subtree_seq` of every ancestor, counters and quota at
-//! the end.
-//! Does not own: the feed's rows (`feed`), or what each change means (its own file).
+//! A tree draft collects the changes that one command makes to one tree. It writes the rows of entries in their
+//! folders, updates the totals and `subtree_seq` of every ancestor, and settles counters and quota at the end. The
+//! feed's rows are in `feed`, and each kind of change has its own file.
 
 use std::cell::Cell;
 
@@ -112,17 +111,17 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         self.bucket.draft.time_ms
     }
 
-    /// A live entry.
+    /// Returns a live entry. Refused if there is none.
     pub(crate) fn find(&self, at: &At) -> Decision<Found> {
         Ok(query::find(self.bucket.draft.view(), self.space, at)?.ok_or(Refusal::NoSuchEntry)?)
     }
 
-    /// The entry with this name in a folder.
+    /// Returns the entry with this name in a folder.
     pub(crate) fn child(&self, route: &Route, name: &EntryName) -> Result<Option<Found>> {
         query::child(self.bucket.draft.view(), self.space, route, &name.key)
     }
 
-    /// The folder at `path`. Missing folders are created.
+    /// Returns the route to the folder at `path`, and creates missing folders.
     pub(crate) fn ensure_folders(&mut self, path: &[EntryName]) -> Decision<Route> {
         let mut route = Route::root();
         for name in path {
@@ -229,12 +228,12 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     }
 }
 
-/// The answer to a change of an entry.
+/// Returns the outcome for a changed entry.
 pub(crate) fn changed(found: Found) -> Outcome {
     Outcome::EntryChanged(EntryChanged { path: found.path(), entry: found.record, unchanged: false, trashed: None })
 }
 
-/// The answer if the entry was already as asked for.
+/// Returns the outcome for an entry that was already as requested.
 pub(crate) fn unchanged(found: Found) -> Outcome {
     Outcome::EntryChanged(EntryChanged { path: found.path(), entry: found.record, unchanged: true, trashed: None })
 }

@@ -1,6 +1,6 @@
-//! Feed: the rows that tell cursors what changed.
+//! Writes and trims the change feed, whose rows tell cursors what changed.
 //! Cost: trimming reads `TRIMMED_MAX` rows at most, and passes each row of an entry once.
-//! Invariant: an entry has one row, for its own last change; a vacated place has one row, the newest. From format
+//! Invariant: an entry has one row, for its own last change, and a vacated place has one row, the newest. From format
 //! level 3 on, the row of a file is also in `file_change`.
 
 use onggi_storage_engine::format::Level;
@@ -44,7 +44,7 @@ impl TreeDraft<'_, '_> {
         self.record.seq
     }
 
-    /// Makes this change the entry's newest one.
+    /// Gives the entry a new seq, and replaces its row in the feed.
     pub(crate) fn note_change(&mut self, record: &mut EntryRecord) -> Result<()> {
         self.forget_change(record)?;
         record.changed_seq = self.next_seq();
@@ -75,7 +75,7 @@ impl TreeDraft<'_, '_> {
         Ok(())
     }
 
-    /// Tells cursors that the entry has left its place.
+    /// Records in the feed that the entry has left its place. Returns the seq of the row.
     pub(crate) fn vacate(&mut self, found: &Found) -> Result<u64> {
         let (parent, folded) = (found.route.folder(), &found.name.key);
         let place = self.space.vacated(parent, folded);
@@ -97,7 +97,7 @@ impl TreeDraft<'_, '_> {
         Ok(seq)
     }
 
-    /// The last entry that left this place.
+    /// Returns the record of the last entry that left this place.
     pub(crate) fn last_here(&self, parent: EntryId, folded: &str) -> Result<Option<VacatedRecord>> {
         self.bucket.draft.get(&self.space.vacated(parent, folded))
     }

@@ -1,6 +1,7 @@
-//! Finish: the pieces of a session, or the parts of an upload through S3, become a file without being moved.
+//! Turns the pieces of a session, or the parts of an upload through S3, into a file without moving their data.
 //! Cost: linear in the parts.
-//! Invariant: a refused finish leaves the session as it was; a finished session gives the same answer until it expires.
+//! Invariant: a refused finish leaves the session as it was, and a finished session gives the same answer until it
+//! expires.
 
 use crate::apply::Decision;
 use crate::bucket::draft::signed;
@@ -77,7 +78,7 @@ fn check_gapless(parts: &[PartRecord]) -> Decision<()> {
     Ok(())
 }
 
-/// The content of the revision: a single part as it is, several through a manifest.
+/// Returns the content of the revision. A single part is used as it is, and several get a manifest.
 fn join(tree: &mut TreeDraft<'_, '_>, session: &SessionRecord, parts: &[PartRecord]) -> Result<Content> {
     match parts {
         [] => Ok(Content::Empty),
@@ -103,7 +104,7 @@ fn remember(tree: &mut TreeDraft<'_, '_>, session: SessionRecord, found: &Found)
     tree.bucket.draft.put(tree.space.session(record.session), &record);
 }
 
-/// CompleteMultipartUpload in a drive's bucket: the object becomes a revision.
+/// Decides CompleteMultipartUpload in a drive's bucket, where the object becomes a revision.
 pub(crate) fn complete_upload(tree: &mut TreeDraft<'_, '_>, complete: &CompleteFile) -> Decision<Outcome> {
     let completion = Completion {
         key: &complete.key,

@@ -7,7 +7,7 @@ use crate::tree::LinkRecord;
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{At, LinkUpdate};
 
-/// Replaces a link of the same id, so that it can be repeated.
+/// Creates a share link. It replaces a link with the same id, so that the command can be repeated.
 pub(crate) fn create(tree: &mut TreeDraft<'_, '_>, link: &LinkRecord) -> Decision<Outcome> {
     tree.find(&At::Entry(link.entry))?;
     let record =
@@ -37,7 +37,7 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Decision<Out
     Ok(Outcome::Done)
 }
 
-/// Decided here, so that the last allowed download is given out once.
+/// Counts a download. It is decided in `apply`, so that the last allowed download is granted only once.
 pub(crate) fn count_download(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Decision<Outcome> {
     let mut record = standing(tree, link)?;
     let is_over = record.expires_ms.is_some_and(|expires_ms| expires_ms <= tree.time_ms());

@@ -1,5 +1,5 @@
-//! Litter: what programs leave behind skips the trash when it is deleted (docs/internals/file-tree.md).
-//! Owns: which deleted entries nobody would want back. Does not own: the names (`helper_files`).
+//! Decides which deleted entries skip the trash: the lock, temporary and backup files that programs leave behind, and
+//! that nobody would want back (docs/internals/file-tree.md). Their names are in `helper_files`.
 //! Cost: linear in the revisions that are removed, `ROWS_MAX` at most.
 //! Invariant: no rename lets an entry skip the trash.
 
@@ -21,10 +21,10 @@ use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRec
 const ROWS_MAX: u32 = 1_000;
 /// How many files of a folder, rows of the feed and revisions of a file are looked at.
 const NEARBY: usize = 8;
-/// The oldest former places of an entry that has moved more often may be forgotten.
+/// If an entry has moved more often than this, its oldest former places may have been forgotten.
 const MOVES_MAX: usize = 16;
 
-/// Moves an entry to the trash, or deletes it for good if it is litter.
+/// Moves an entry to the trash, or deletes it permanently if it is a leftover of a program (`is_litter`).
 pub(crate) fn throw_away(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> {
     if tree.bucket.draft.level < Level(3) || !is_litter(tree, &found)? {
         return into_trash(tree, found);
@@ -34,7 +34,7 @@ pub(crate) fn throw_away(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision
     Ok(Outcome::EntryChanged(EntryChanged { path, entry, unchanged: false, trashed: None }))
 }
 
-/// The entry must have fewer than `ROWS_MAX` rows.
+/// Deletes an entry permanently. The entry must have fewer than `ROWS_MAX` rows.
 pub(crate) fn delete_for_good(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<()> {
     if let Outcome::EntryChanged(EntryChanged { trashed: Some(seq), .. }) = into_trash(tree, found)? {
         purge(tree, seq, ROWS_MAX)?;
@@ -77,7 +77,7 @@ fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
     Ok(true)
 }
 
-/// Whether it is a helper file, or a temporary or backup file that has no contents of its own.
+/// Returns whether the entry is a helper file, or a temporary or backup file that has no contents of its own.
 fn is_spare_file(
     tree: &TreeDraft<'_, '_>,
     (folder, is_in_helper): (EntryId, bool),
@@ -89,7 +89,7 @@ fn is_spare_file(
     }
     let view = tree.bucket.draft.view();
     let Some(file) = record.file().filter(|file| file.revision_bytes == 0) else { return Ok(false) };
-    // Which names are backups depends on the original, and is checked below. A spreadsheet allows the most.
+    // Which names are backups depends on the original, and is checked below. A spreadsheet has the most backup names.
     if !(is_in_helper || is_backup_of(&name.name, ".xlsx")) || !query::stood(view, tree.space, record.id)?.is_empty() {
         return Ok(false);
     }
@@ -110,7 +110,7 @@ fn is_spare_file(
     Ok(false)
 }
 
-/// The entry that had this name before, and those that changed last.
+/// Returns the entry that had this name before, and the entries that changed last.
 fn neighbours(tree: &TreeDraft<'_, '_>, folder: EntryId, name: &EntryName) -> Result<Vec<EntryId>> {
     let mut entries = Vec::from_iter(tree.last_here(folder, &name.key)?.map(|last| last.entry));
     for seq in (1..=tree.record.seq).rev().take(NEARBY) {

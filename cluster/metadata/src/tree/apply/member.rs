@@ -1,6 +1,5 @@
-//! Members: users who have access to a folder or a file of the tree, and what they may change there
-//! (docs/internals/file-tree.md).
-//! Owns: the checks that a member's change begins and ends in the folder, and deletes nothing for good.
+//! Members are users who have access to a folder or a file of the tree (docs/internals/file-tree.md). This module
+//! checks that a member's change begins and ends in the shared folder, and deletes nothing permanently.
 //! Cost: adding a member or a note reads the others, 1,000 at most.
 //! Invariant: changes that are not listed here are reserved for the owner.
 
@@ -18,7 +17,7 @@ use crate::tree::query::{self, SharedFolder, shared_folder};
 use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TreePath};
 use crate::view::MetadataView;
 
-/// Members are listed all at once.
+/// The most members of one folder. Members are listed all at once.
 const MEMBERS_MAX: usize = 1_000;
 
 /// Adds a member, or changes the role of one.
@@ -47,9 +46,9 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, folder: EntryId, user: UserId
 
 /// A change that its author, a member of the folder, may make.
 pub(crate) struct Admitted {
-    /// With paths from the root.
+    /// The change, with paths from the root.
     pub(crate) change: TreeChange,
-    /// `None`: the author leaves the folder.
+    /// The shared folder, or `None` if the author is leaving it.
     folder: Option<SharedFolder>,
 }
 
@@ -94,7 +93,7 @@ struct Within<'t, 'd, 'a> {
 }
 
 impl Within<'_, '_, '_> {
-    /// The same change with paths from the root. Refused unless all entries that it names are in the folder.
+    /// Returns the same change with paths from the root. Refused unless all entries that it names are in the folder.
     fn placed(&self, change: TreeChange) -> Decision<TreeChange> {
         Ok(match change {
             TreeChange::PutFile(put) => TreeChange::PutFile(PutFile { path: self.below(&put.path)?, ..put }),
@@ -126,7 +125,7 @@ impl Within<'_, '_, '_> {
             TreeChange::FinishSession(finish) => {
                 TreeChange::FinishSession(FinishSession { path: self.below(&finish.path)?, ..finish })
             }
-            // The service checks whose session it is; that never changes.
+            // The service checks who owns the session, which never changes.
             TreeChange::CreateSession(_)
             | TreeChange::AppendSession(_)
             | TreeChange::DeclareSession { .. }
@@ -135,7 +134,8 @@ impl Within<'_, '_, '_> {
         })
     }
 
-    /// A shared file only gets revisions. A renamed copy would lie among entries that are not shared.
+    /// Returns the change of a shared file with its path from the root. The file can only get revisions, because a
+    /// renamed copy would lie among entries that are not shared.
     fn on_file(&self, change: TreeChange) -> Decision<TreeChange> {
         let (shared, path) = (self.folder, self.folder.rooted(&[]));
         match change {
@@ -157,8 +157,8 @@ impl Within<'_, '_, '_> {
         }
     }
 
-    /// Refuses the shared folder itself: it is among entries that are not shared, and an automatic rename would put the
-    /// new entry there, too.
+    /// Returns a member's path as a path from the root. It refuses the shared folder itself, which is among entries
+    /// that are not shared, where an automatic rename would put the new entry too.
     fn below(&self, path: &[EntryName]) -> Decision<TreePath> {
         if path.is_empty() {
             return Err(Refusal::IntoItself.into());
@@ -180,7 +180,7 @@ impl Within<'_, '_, '_> {
 }
 
 impl TreeDraft<'_, '_> {
-    /// Called for an entry that is deleted for good.
+    /// Deletes the member records of an entry that is deleted permanently.
     pub(crate) fn forget_members(&mut self, folder: EntryId) -> Result<()> {
         for (user, _) in query::members(self.bucket.draft.view(), self.space, folder)? {
             self.bucket.draft.delete(self.space.member(folder, user));
@@ -189,10 +189,10 @@ impl TreeDraft<'_, '_> {
     }
 }
 
-// Shared: where a user finds folders of others (docs/internals/file-tree.md). Access is decided by the folder owner's
-// records.
+// Share notes let a user find the folders of others (docs/internals/file-tree.md). The records of the folder's owner
+// decide about access.
 
-/// Limit for each user who shares, so that nobody can fill the list of somebody else.
+/// The most entries that one user may share with another, so that nobody can flood somebody else's list.
 const SHARED_BY_ONE_MAX: usize = 1_000;
 
 pub(crate) fn note_shared(draft: &mut Draft<'_>, owner: OwnerKey, by: UserId, folder: EntryId) -> Decision<Outcome> {

@@ -1,9 +1,9 @@
-//! Path limits: what is created, moved, copied or restored must leave no path beyond the limits
-//! (docs/internals/file-tree.md).
-//! Owns: the upper bound of the paths in each folder, and measuring a folder whose bound is missing or too high.
-//! Cost: the depth. Measuring reads `MEASURED_MAX` entries in one command, and its result is stored.
-//! Invariant: no path in a folder exceeds its bound. An entry can always take a path that is no longer than the one that
-//! it has, so paths that exceeded the limits before format level 3 can be moved up.
+//! Ensures that nothing which is created, moved, copied or restored leaves a path beyond the limits
+//! (docs/internals/file-tree.md). It keeps an upper bound of the paths in each folder, and measures a folder whose
+//! bound is missing or too high.
+//! Cost: linear in the depth. Measuring reads `MEASURED_MAX` entries in one command, and its result is stored.
+//! Invariant: no path in a folder exceeds its bound. An entry can always take a path that is no longer than the one
+//! that it has, so paths that exceeded the limits before format level 3 can be moved up.
 
 use onggi_storage_engine::format::{Level, Record};
 
@@ -18,28 +18,28 @@ use crate::tree::query::list::entry_at;
 use crate::tree::{EntryName, EntryRecord, PathBoundRecord, PathSize};
 use crate::view::{Cursor, MetadataView, record};
 
-/// Entries that one command measures, in some ten milliseconds. More than one command copies, and more than a path
-/// within the limit on bytes has names, so that every command gets further than the one before.
+/// The most entries that one command measures, which takes some ten milliseconds. It is more than one command copies,
+/// and more than the names of a path within the byte limit, so that every command gets further than the one before.
 pub(super) const MEASURED_MAX: usize = 5_000;
 
-/// The limit on bytes leaves out the first slash.
+/// The longest path. The limit on bytes does not count the first slash.
 const PATH_MAX: PathSize = PathSize { names: ENTRY_PATH_NAMES as u64, bytes: ENTRY_PATH_BYTES as u64 + 1 };
 
 impl PathSize {
-    /// As a former path, it lets an entry go anywhere.
+    /// When passed as the former path, this size lets an entry go anywhere.
     pub(super) const ANY: Self = Self { names: u64::MAX, bytes: u64::MAX };
 
     pub(super) fn of_path(path: &str) -> Self {
         Self { names: path.matches('/').count() as u64, bytes: path.len() as u64 }
     }
 
-    /// The path of an entry with this name in the last folder of `route`.
+    /// Returns the size of the path of an entry with this name in the last folder of `route`.
     pub(super) fn at(route: &Route, name: &EntryName) -> Self {
         let above = route.spots().iter().skip(1);
         above.fold(Self::default().below(&name.name), |size, spot| size.below(&spot.name))
     }
 
-    /// The same path with one more name in front.
+    /// Returns the size of the same path with one more name in front.
     fn below(self, name: &str) -> Self {
         let bytes = 1 + name.trim_end_matches('/').len() as u64;
         Self { names: self.names.saturating_add(1), bytes: self.bytes.saturating_add(bytes) }
@@ -53,7 +53,7 @@ impl PathSize {
         Self { names: self.names.max(other.names), bytes: self.bytes.max(other.bytes) }
     }
 
-    /// What is left of this limit after `used`.
+    /// Returns what is left of this limit after `used`.
     fn less(self, used: Self) -> Result<Self, Refusal> {
         let names = self.names.checked_sub(used.names).ok_or(Refusal::PathTooDeep)?;
         Ok(Self { names, bytes: self.bytes.checked_sub(used.bytes).ok_or(Refusal::PathTooLong)? })
@@ -61,7 +61,8 @@ impl PathSize {
 }
 
 impl TreeDraft<'_, '_> {
-    /// Refused if the entry, or one below it, would exceed a limit that its new path comes closer to than `former`.
+    /// Refuses the new `path` if the entry, or one below it, would exceed a limit. Only the limits that `path` comes
+    /// closer to than `former` are checked.
     pub(super) fn check_paths(&mut self, entry: &EntryRecord, former: PathSize, path: PathSize) -> Decision<()> {
         let level = self.bucket.draft.level;
         if level < Level(3) {
@@ -141,7 +142,8 @@ struct Measuring<'v> {
 }
 
 impl<'v> Measuring<'v> {
-    /// Continues a measurement, unless what that has found so far exceeds this limit.
+    /// Begins to measure a folder. It resumes the measurement `under_way`, unless the bound found so far exceeds
+    /// `limit`.
     fn begin(
         view: &'v dyn MetadataView,
         space: TreeSpace,

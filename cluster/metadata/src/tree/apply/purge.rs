@@ -1,7 +1,6 @@
-//! Purge: deletes an item of the trash for good, some rows in each command; also the contents of a copy that was
-//! dropped.
-//! Cost: linear in the limit and the depth. It ends when the draft is full.
-//! Invariant: the totals of the trash are exact after every step; those of folders inside the purged item are not
+//! Permanently deletes an item of the trash, or the contents of a dropped copy, some rows in each command.
+//! Cost: linear in the limit and the depth. A command ends when the draft is full.
+//! Invariant: the totals of the trash are exact after every step. The totals of folders inside the purged item are not
 //! updated.
 
 use onggi_storage_engine::format::Level;

@@ -1,4 +1,4 @@
-//! Revisions of a file: restore, keep, label, date, remove.
+//! Changes of a file's revisions: restoring, keeping, labelling, dating and removing them.
 
 use crate::apply::Decision;
 use crate::bucket::draft::signed;
@@ -11,7 +11,7 @@ use crate::tree::command::At;
 use crate::tree::{EntryKind, EntryRecord, RevisionReason, RevisionRecord, query};
 use crate::tree::{comments, dav};
 
-/// The longest time between an upload and the date that belongs to it.
+/// The longest time after an upload in which setting the file's date still counts as part of that upload.
 const DATING_MS_MAX: u64 = 60_000;
 
 /// Makes the old contents a new revision. No bytes are copied.
@@ -36,7 +36,7 @@ pub(crate) fn restore(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) ->
     Ok(changed(tree.write_revision(found, revision)?))
 }
 
-/// This is no change of the file's contents, so the feed gets no row.
+/// Sets `keep` and the label of a revision. The file's contents do not change, so the feed gets no row.
 pub(crate) fn mark(
     tree: &mut TreeDraft<'_, '_>,
     entry: EntryId,
@@ -60,8 +60,9 @@ pub(crate) fn mark(
     Ok(changed(found))
 }
 
-/// The history does not grow. The head gets a new number, by which sync clients notice the date, unless the date ends
-/// an upload: that device still holds the number, in an ETag.
+/// Sets the client's modification time of a revision, without adding a revision. The head gets a new number, by which
+/// sync clients notice the date. If the date only completes an upload, the number stays, because that device still
+/// holds it in an ETag.
 pub(crate) fn set_modified(
     tree: &mut TreeDraft<'_, '_>,
     entry: EntryId,
@@ -88,7 +89,7 @@ pub(crate) fn set_modified(
     Ok(changed(found))
 }
 
-/// Removes the revision for good and releases its bytes.
+/// Permanently removes the revision and releases its bytes.
 pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) -> Decision<Outcome> {
     let mut found = file(tree, entry)?;
     let removed = tree.stored_revision(&found.record, rev)?.ok_or(Refusal::NoSuchRevision)?;
@@ -141,7 +142,7 @@ fn file(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Decision<Found> {
 }
 
 impl TreeDraft<'_, '_> {
-    /// The newest revision or an older one.
+    /// Returns the revision `rev` of a file, whether it is the head or an older one.
     pub(crate) fn stored_revision(&self, record: &EntryRecord, rev: u64) -> Result<Option<RevisionRecord>> {
         query::revision(self.bucket.draft.view(), self.space, record, rev)
     }

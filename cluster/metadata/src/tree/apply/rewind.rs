@@ -1,9 +1,8 @@
-//! Rewind: one step of bringing a folder back to an earlier state (docs/internals/file-tree.md).
-//! Owns: carrying out the verdict about each entry. Nothing is lost: removed entries go to the trash, replaced contents
-//! become revisions.
-//! Does not own: the verdict (`query::tree::past`), the loop over all steps (the caller).
-//! Cost: `ENTRIES_MAX` verdicts at most (`query::past`). A step ends early when they were costly, the draft is full, or
-//! a folder is still being measured (`path_limits`).
+//! One step of a rewind, which brings a folder back to an earlier state (docs/internals/file-tree.md). It carries out
+//! the verdict that `query::past` gives about each entry, and the caller loops over the steps. Nothing is lost: removed
+//! entries go to the trash, and replaced contents become revisions.
+//! Cost: `ENTRIES_MAX` verdicts at most. A step ends early if they were costly, the draft is full, or a folder is still
+//! being measured (`path_limits`).
 
 use onggi_storage_engine::format::Level;
 
@@ -60,7 +59,7 @@ impl Tally {
     }
 }
 
-/// Returns false if the next step must go on with this entry.
+/// Carries out the verdict about one entry. Returns false if the next step must continue with this entry.
 fn rewind_entry(
     tree: &mut TreeDraft<'_, '_>,
     rewind: &Rewind,
@@ -106,7 +105,8 @@ fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
     Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level, recalled: &tree.recalled }
 }
 
-/// Moves an entry back to where it was, after the folders above it, so that no folder can end up inside itself.
+/// Moves an entry back to where it was. The folders above it are moved back first, so that no folder can end up inside
+/// itself.
 fn put_back(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, entry: EntryId, counts: &mut RewindCounts) -> Decision<()> {
     let Some(standing) = past(tree, rewind).standing(entry)? else {
         return Ok(());
@@ -128,7 +128,7 @@ fn put_back(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, entry: EntryId, count
     Ok(())
 }
 
-/// Returns true if the entry is at that place afterwards.
+/// Moves or restores an entry to its former place. Returns true if it is there afterwards.
 fn place_entry(
     tree: &mut TreeDraft<'_, '_>,
     rewind: &Rewind,
@@ -186,7 +186,8 @@ fn place_entry(
     Ok(true)
 }
 
-/// The path that an entry has, or had when it was deleted. Empty for one in a deleted folder.
+/// Returns the size of the path that an entry has, or had when it was deleted. It is zero for an entry in a deleted
+/// folder.
 fn current_path(tree: &TreeDraft<'_, '_>, standing: &PastEntry) -> Result<PathSize> {
     let path = match &standing.place {
         PlaceRecord::Live { parent, name } => {
@@ -197,8 +198,8 @@ fn current_path(tree: &TreeDraft<'_, '_>, standing: &PastEntry) -> Result<PathSi
     Ok(path.unwrap_or_default())
 }
 
-/// Frees the name of an entry that came later. It is deleted if it is new and empty, otherwise renamed until its own
-/// turn comes, since its contents may be old.
+/// Frees a name that a later entry has taken. That entry goes to the trash if it is new and empty. Otherwise it is
+/// renamed until its own turn comes, since its contents may be old.
 fn make_room(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, found: Found, counts: &mut RewindCounts) -> Decision<bool> {
     let id = found.record.id;
     let past = past(tree, rewind);
@@ -223,7 +224,7 @@ fn make_room(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, found: Found, counts
     Ok(true)
 }
 
-/// Takes an entry out of the trash, or out of a folder in the trash. `None` if that is being purged.
+/// Takes an entry out of the trash, or out of a folder in the trash. Returns `None` if that item is being purged.
 fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<EntryRecord>> {
     let (parent, name) = match standing.place {
         PlaceRecord::Trashed { seq } => {
@@ -259,7 +260,7 @@ fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<
     Ok(Some(standing.record))
 }
 
-/// The pattern for a free name beside this one: `stem (1).ext`.
+/// Returns the pattern for a free name beside this one: `stem (1).ext`.
 fn beside(name: &EntryName, is_folder: bool) -> AutoRename {
     let dots = |text: &str| text.rfind('.').filter(|at| *at > 0 && !is_folder);
     let part = |name: &str, key: &str| EntryName { name: name.to_owned(), key: key.to_owned() };
@@ -274,8 +275,8 @@ fn beside(name: &EntryName, is_folder: bool) -> AutoRename {
     AutoRename { stem, label: part("", ""), extension }
 }
 
-// Stood: what a rewind relies on: where entries were, and how far the tree was at which time.
-// Invariant: every change of an entry's place leaves a row; purging an entry deletes its rows.
+// The history on which a rewind relies: the former places of entries, and the tree's counters over time.
+// Invariant: every change of an entry's place leaves a row, and purging an entry deletes its rows.
 
 /// Former places that are remembered for one entry. Beyond this, the oldest is forgotten.
 const STOOD_MAX: usize = 64;
@@ -300,7 +301,7 @@ impl TreeDraft<'_, '_> {
         Ok(())
     }
 
-    /// The first change in a span of time records how far the tree was before it.
+    /// Records the tree's counters from before this command, if it is the first change in its span of time.
     pub(crate) fn note_moment(&mut self, before: &TreeRecord) -> Result<()> {
         let key = self.space.moment(self.time_ms() / MomentRecord::SPAN_MS);
         if self.record.seq != before.seq && !self.bucket.draft.exists(&key)? {
@@ -310,7 +311,7 @@ impl TreeDraft<'_, '_> {
         Ok(())
     }
 
-    /// Deletes all moments before the time but the last, which says how far back a rewind can go.
+    /// Deletes all moments before `before_ms` except the last one, which says how far back a rewind can go.
     pub(crate) fn trim_moments(&mut self, before_ms: u64, limit: usize) -> Result<()> {
         let oldest = query::moments(self.bucket.draft.view(), self.space, 0, limit)?;
         let old = oldest.iter().filter(|(span, _)| (span + 1) * MomentRecord::SPAN_MS <= before_ms).count();

@@ -1,5 +1,6 @@
-//! Save: a program replaces a file by way of other names, and the file keeps its entry (docs/internals/file-tree.md).
-//! Owns: which moves, copies and uploads continue an earlier file. Does not own: the names (`helper_files`).
+//! Detects a safe save, in which a program replaces a file by way of temporary and backup names, so that the file keeps
+//! its entry (docs/internals/file-tree.md). It decides which moves, copies and uploads continue an earlier file. The
+//! names are in `helper_files`.
 //! Cost: a save reads up to `LINKS_MAX` links, because links have no index by entry.
 //! Invariant: a save loses no contents, and moves no link or member from one entry to another.
 
@@ -22,14 +23,14 @@ use crate::tree::{Author, EntryName, PlaceRecord, RevisionRecord, TrashRecord, c
 const VACANT_MS_MAX: u64 = 5 * 60_000;
 /// The greatest age of a temporary file.
 pub(super) const DRAFT_MS_MAX: u64 = 60 * 60_000;
-/// Some clients upload a file several times while a program writes it.
+/// The most revisions of a temporary file. Some clients upload a file several times while a program writes it.
 const DRAFT_REVISIONS_MAX: usize = 16;
 const LINKS_MAX: usize = 1_000;
 
-/// Where the file is that has just left its name.
+/// The whereabouts of a file that has just left its name.
 pub(crate) enum Departed {
     Trashed(TrashRecord),
-    /// It has a backup name.
+    /// The file was renamed to a backup name.
     Renamed(Found),
 }
 
@@ -60,7 +61,7 @@ fn over(tree: &mut TreeDraft<'_, '_>, from: &Found, file: Found, save: &SaveFile
         return Err(Refusal::IntoItself.into());
     }
     let is_named_so = is_named_as_draft(from, &file.name);
-    // Under any other name, a file that replaces a backup or a younger file is renamed.
+    // Unless `from` has a temporary name, replacing its own backup or a younger file is a plain rename.
     let may_be_draft = match is_named_so {
         true => !is_temporary(&file.name.name),
         false => from.record.id > file.record.id && !is_backup_of(&file.name.name, &from.name.name),
@@ -95,8 +96,8 @@ pub(crate) fn to_vacated(
     take_contents(tree, from, file, is_move).map(Some)
 }
 
-/// The file that the author has just taken away from a free name, in order to save it. A temporary file that takes
-/// the name is a better sign of a save than an upload, so `has_draft` allows more backup names.
+/// Returns the file that the author has just moved away from a free name, in order to save it. A temporary file that
+/// takes the name is a better sign of a save than an upload, so `has_draft` allows more backup names.
 pub(crate) fn departed(
     tree: &TreeDraft<'_, '_>,
     route: &Route,
@@ -154,7 +155,7 @@ pub(crate) fn bring_back(
     tree.arrive(route, name, record, None)
 }
 
-/// Whether an upload to the name of a deleted file may continue that file, although `departed` did not find it.
+/// Returns whether an upload to the name of a deleted file may continue that file, although `departed` did not find it.
 pub(crate) fn may_continue(tree: &TreeDraft<'_, '_>, item: &TrashRecord) -> Result<bool> {
     if tree.bucket.draft.level < Level(3) {
         return Ok(true);
@@ -173,7 +174,8 @@ fn is_named_as_draft(from: &Found, name: &EntryName) -> bool {
     is_draft_of(&from.name.name, &name.name) || is_in_helper_folder(from)
 }
 
-/// Whether a name that no known program uses may be temporary. `log` becomes `log.1` or `log~` by a real rename.
+/// Returns whether a name that no known program uses may be temporary. It excludes real renames, such as `log` to
+/// `log.1` or `log~`.
 fn may_be_named_as_draft(name: &str, file: &str) -> bool {
     (is_random(name, file) || has_other_extension(name, file)) && !file.starts_with(name) && !is_backup_of(file, name)
 }
@@ -182,7 +184,7 @@ fn is_in_helper_folder(file: &Found) -> bool {
     file.route.spots().iter().any(|folder| is_helper(&folder.name))
 }
 
-/// Whether the author has just written the file, and nothing would end with its entry.
+/// Returns whether the author has just written the file, and deleting its entry would lose nothing.
 fn is_new(tree: &TreeDraft<'_, '_>, file: &Found, is_named_as_draft: bool) -> Result<bool> {
     let Some(record) = file.record.file() else { return Ok(false) };
     Ok(record.head.author.user == tree.author.user
@@ -192,7 +194,7 @@ fn is_new(tree: &TreeDraft<'_, '_>, file: &Found, is_named_as_draft: bool) -> Re
         && is_shared(tree, file.record.id)? != Some(true))
 }
 
-/// Whether the entry has members, comments or links. `None`: the tree has too many links to tell.
+/// Returns whether the entry has members, comments or links, or `None` if the tree has too many links to check.
 fn is_shared(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Result<Option<bool>> {
     let view = tree.bucket.draft.view();
     if !query::members(view, tree.space, entry)?.is_empty() || comments::has_any(tree, entry)? {
@@ -230,8 +232,8 @@ fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is
     Ok(file)
 }
 
-/// A program that knows nothing of permissions must not make a private file readable for all. A client that knows them
-/// sends `executable`.
+/// Carries the `private` flag over to the next revision, because a program that knows nothing of permissions must not
+/// make a private file readable for all. A client that knows permissions sends `private` or `executable` itself.
 pub(crate) fn keep_private(file: &Found, next: &mut RevisionRecord) {
     let Some(file) = file.record.file() else { return };
     let pairs = &mut next.headers.user_metadata;

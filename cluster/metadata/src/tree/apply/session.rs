@@ -17,12 +17,13 @@ use crate::tree::{SessionKind, SessionPartRecord, SessionRecord, query};
 use crate::upload::apply::NewUpload;
 use crate::upload::{self, PartRecord};
 
-/// More than S3's 10,000, which small pieces of 256 KiB would use up within 2.5 GiB.
+/// The most pieces of a session. It is more than S3's 10,000, which small pieces of 256 KiB would use up within 2.5
+/// GiB.
 pub(crate) const PARTS_MAX: u16 = 60_000;
 /// Where pieces of a concurrent session may begin (Dropbox: "a multiple of 4,194,304 bytes").
 const CONCURRENT_STEP_BYTES: u64 = 4 << 20;
 
-/// Repeating it changes nothing.
+/// Creates an upload session. Repeating it changes nothing.
 pub(crate) fn create(tree: &mut TreeDraft<'_, '_>, create: &CreateSession) -> Decision<Outcome> {
     if tree.session(create.session)?.is_some() {
         return Ok(Outcome::UploadCreated { upload: create.session });
@@ -97,7 +98,7 @@ pub(crate) fn append(tree: &mut TreeDraft<'_, '_>, append: &AppendSession) -> De
     Ok(Outcome::SessionAppended { received: session.received })
 }
 
-/// Repeating it changes nothing.
+/// Sets the size of a session that began without one. Repeating it changes nothing.
 pub(crate) fn declare(tree: &mut TreeDraft<'_, '_>, id: UploadId, bytes: u64) -> Decision<Outcome> {
     let mut session = tree.open_session(id)?;
     if session.bytes.is_some_and(|declared| declared != bytes) || bytes < session.received {
@@ -165,7 +166,7 @@ fn store_part(tree: &mut TreeDraft<'_, '_>, append: &AppendSession, number: u16)
     Ok(replaced.bytes)
 }
 
-/// Bytes that have arrived need no reserve.
+/// Updates the session's reserved quota to the announced bytes that have not arrived yet.
 fn settle_reserve(tree: &mut TreeDraft<'_, '_>, session: &mut SessionRecord) {
     let still = session.bytes.unwrap_or(0).saturating_sub(session.received);
     tree.record.reserved_bytes = (tree.record.reserved_bytes + still).saturating_sub(session.reserved);
@@ -177,7 +178,7 @@ impl TreeDraft<'_, '_> {
         self.bucket.draft.get(&self.space.session(session))
     }
 
-    /// A session that is not finished.
+    /// Returns a session that is not finished.
     pub(crate) fn open_session(&self, session: UploadId) -> Decision<SessionRecord> {
         let record = self.session(session)?.ok_or(Refusal::NoSuchSession)?;
         if record.finished.is_some() {
@@ -191,7 +192,7 @@ impl TreeDraft<'_, '_> {
         upload::query::parts(self.bucket.draft.view(), owner, bucket, session.session, 0, usize::from(PARTS_MAX))
     }
 
-    /// The upload is over: releases its reserve, and deletes its running hashes.
+    /// Releases the reserved quota of a session that has ended, and deletes its running hashes.
     pub(crate) fn end_session(&mut self, session: &SessionRecord) -> Result<()> {
         self.record.reserved_bytes = self.record.reserved_bytes.saturating_sub(session.reserved);
         self.bucket.change.uploads -= 1;

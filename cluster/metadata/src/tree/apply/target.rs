@@ -1,5 +1,5 @@
-//! Target: where new contents of a file go, and writing them there.
-//! Owns: the table of modes in docs/files/api.md. Equal contents are never a conflict.
+//! Decides where the new contents of a file go, and writes them there. It implements the table of write modes in
+//! docs/files/api.md. Equal contents are never a conflict.
 
 use crate::apply::Decision;
 use crate::error::Result;
@@ -89,7 +89,7 @@ fn holds(head: &RevisionRecord, wanted: &Wanted<'_>) -> bool {
 }
 
 impl TreeDraft<'_, '_> {
-    /// A new revision. Its `rev` is set when it is written, to the seq of that change.
+    /// Returns a new revision. Its `rev` is set when it is written, to the seq of that change.
     pub(crate) fn revision(&self, file: &NewFile, content: Content, bytes: u64) -> RevisionRecord {
         RevisionRecord {
             rev: 0,
@@ -160,7 +160,8 @@ impl TreeDraft<'_, '_> {
         Ok(found)
     }
 
-    /// The file that an upload to this free name continues: one that is being saved, or the last one deleted here.
+    /// Returns the file that an upload to this free name continues: one that is being saved, or the last one deleted
+    /// here.
     fn predecessor(&self, route: &Route, name: &EntryName) -> Result<Option<Departed>> {
         if let Some(departed) = save::departed(self, route, name, false)? {
             return Ok(Some(departed));

@@ -1,5 +1,5 @@
-//! Transfer: decides the steps of a transfer, and builds the hidden copy in the target (docs/internals/transfer.md).
-//! Does not own: the source's side (`departure`); linking, dropping and expiring a hidden copy (`copy`).
+//! Decides the steps of a transfer, and builds the hidden copy in the target's tree (docs/internals/transfer.md). The
+//! source's side is in `departure`. Linking, dropping and expiring a hidden copy are in `copy`.
 //! Cost: linear in the depth for each entry, attachment or link of a step.
 //! Invariant: a step changes only entries in the copy. The `subtree_seq` of the copy is its greatest revision.
 
@@ -64,7 +64,8 @@ fn empty_copy(tree: &mut TreeDraft<'_, '_>, run: TransferRun) -> CopyRecord {
     }
 }
 
-/// Older than the change that will link the copy, as everything that arrives with a folder must be.
+/// Returns a new empty folder. Its seq is older than the change that will link the copy, as the seq of everything that
+/// arrives with a folder must be.
 fn empty_folder(tree: &mut TreeDraft<'_, '_>) -> EntryRecord {
     let (id, seq) = (tree.next_entry(), tree.record.seq);
     let folder = FolderRecord { subtree_seq: seq, ..FolderRecord::default() };
@@ -173,7 +174,8 @@ fn add_revision(
     Ok(Outcome::Done)
 }
 
-/// A second copy takes the entry, so that it can be removed in steps while the totals of this one stay exact.
+/// Removes an entry from the copy by moving it into a second hidden copy. There it can be deleted in steps, while the
+/// totals of this copy stay exact.
 fn discard(tree: &mut TreeDraft<'_, '_>, run: TransferRun, copy: &mut CopyRecord, entry: EntryId) -> Decision<Outcome> {
     let found = query::wherever(tree.bucket.draft.view(), tree.space, entry)?;
     let Some((record, PlaceRecord::Live { parent, name })) = found else { return Err(Refusal::NoSuchEntry.into()) };

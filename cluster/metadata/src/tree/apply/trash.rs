@@ -1,4 +1,4 @@
-//! Trash and restore: changes one entry, however much is below it.
+//! Trashes, restores, moves and creates entries. Each of these changes one entry, however much is below it.
 
 use crate::apply::Decision;
 use crate::bucket::draft::signed;
@@ -97,7 +97,7 @@ impl TreeDraft<'_, '_> {
         Ok(item.entry)
     }
 
-    /// Files in the trash do not count as objects of the bucket.
+    /// Adds the files to the bucket's count of objects, or subtracts them. Files in the trash do not count as objects.
     pub(crate) fn count_files(&mut self, totals: Totals, sign: i64) {
         self.bucket.change.objects += sign * signed(totals.files);
     }
@@ -152,7 +152,7 @@ pub(crate) fn spell(tree: &mut TreeDraft<'_, '_>, mut found: Found, name: &Entry
     Ok(changed(found))
 }
 
-/// Any live entry but the root.
+/// Returns a live entry. Refused for the root, which cannot be moved or deleted.
 pub(crate) fn movable(tree: &TreeDraft<'_, '_>, at: &At) -> Decision<Found> {
     let found = tree.find(at)?;
     if found.record.id == EntryId::ROOT {
@@ -161,7 +161,7 @@ pub(crate) fn movable(tree: &TreeDraft<'_, '_>, at: &At) -> Decision<Found> {
     Ok(found)
 }
 
-/// Marks the entry as one that brought along what is below it.
+/// Marks a folder as having brought its contents along.
 pub(crate) fn whole(mut record: EntryRecord) -> EntryRecord {
     if let EntryKind::Folder(folder) = &mut record.kind {
         folder.arrived_whole = true;
@@ -171,7 +171,7 @@ pub(crate) fn whole(mut record: EntryRecord) -> EntryRecord {
 
 // New folders, and free names for entries whose wanted name is taken.
 
-/// Names that are tried. Each costs one look-up.
+/// The most alternative names that are tried. Each costs one look-up.
 const RENAMES_MAX: u32 = 1_000;
 
 pub(crate) fn create_folder(
@@ -183,7 +183,7 @@ pub(crate) fn create_folder(
     Ok(changed(tree.add_folder(&route, &name)?))
 }
 
-/// A place for a new entry: `path`, or a free name beside it.
+/// Returns a place for a new entry: `path`, or a free name beside it.
 pub(crate) fn free_place(
     tree: &mut TreeDraft<'_, '_>,
     path: &[EntryName],
@@ -201,7 +201,8 @@ pub(crate) fn free_place(
     Ok((route, name))
 }
 
-/// The first free name. `None` if no other name is allowed, or all that were tried are taken.
+/// Returns the first free alternative name, or `None` if renaming is not allowed or all names that were tried are
+/// taken.
 pub(crate) fn free_name(
     tree: &TreeDraft<'_, '_>,
     route: &Route,

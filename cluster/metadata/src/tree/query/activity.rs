@@ -1,8 +1,8 @@
-//! Activity: the feed read backwards, as what last happened to each entry below a folder.
-//! Cost: the depth for each row of the page. If few rows are about the folder, a page reads up to `ROWS_MAX`.
-//! Recent files have their own rows, so folders and deleted files cost nothing. Files elsewhere or in a deleted folder,
-//! and the feed from before format level 3, cost `ROWS_PER_FILE_MAX` for each file that is asked for.
-//! Invariant: it names nothing that was never in the folder, and nothing that was deleted for good.
+//! Reads the feed backwards, to list what last happened to each entry below a folder.
+//! Cost: the depth for each row of the page. If few rows are about the folder, a page reads up to `ROWS_MAX`. Recent
+//! files have their own rows, so folders and deleted files cost nothing. Files elsewhere or in a deleted folder, and
+//! the feed from before format level 3, cost `ROWS_PER_FILE_MAX` for each file that is asked for.
+//! Invariant: it names nothing that was never in the folder, and nothing that was permanently deleted.
 
 use std::ops::ControlFlow;
 
@@ -28,7 +28,7 @@ pub enum Action {
     Changed,
     /// It came back from the trash, or got earlier contents again.
     Restored,
-    /// `from` is missing if its folder was elsewhere then.
+    /// The entry was renamed. `from` is `None` if its folder was outside the requested folder at that time.
     Renamed {
         from: Option<String>,
     },
@@ -41,7 +41,7 @@ pub enum Action {
 pub struct Happening {
     pub action: Action,
     pub time_ms: u64,
-    /// Only revisions and the trash record it.
+    /// The author, if known. Only revisions and the trash record one.
     pub by: Option<Author>,
     pub event: TreeEvent,
 }
@@ -56,8 +56,8 @@ pub struct Activity {
     pub limit: usize,
 }
 
-/// Returns the newest first, and `before` for the next page. A page reads a bounded number of rows, so it may be empty
-/// although more follows.
+/// Returns a page of activity, newest first, and `before` for the next page. A page reads a bounded number of rows, so
+/// it may be empty although more follows.
 pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> Result<(Vec<Happening>, Option<u64>)> {
     let view = &Metered::new(view);
     let asked = Asked { view, space, folder: wanted.folder, recursive: true };
@@ -89,13 +89,13 @@ pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> 
 
 type Rows = Vec<(u64, ChangeRecord)>;
 
-/// Rows of the feed, newest first.
+/// Returns the rows of the feed before `seq`, newest first.
 fn feed_rows_before(view: &dyn MetadataView, space: TreeSpace, seq: u64, limit: usize) -> Result<Rows> {
     last_rows(view, &space.change(0), &space.change(seq), limit)
 }
 
-/// The same without most of the rows that are not about files. Below the oldest row in `file_change`, the feed may
-/// have files from before format level 3.
+/// Like `feed_rows_before`, but skips most rows that are not about files. Below the oldest row in `file_change`, the
+/// feed may have files from before format level 3.
 fn file_rows_before(view: &dyn MetadataView, space: TreeSpace, seq: u64, limit: usize) -> Result<Rows> {
     let mut rows = last_rows(view, &space.file_change(0), &space.file_change(seq), limit)?;
     let oldest = rows.last().map_or(seq, |(seq, _)| *seq);
@@ -148,7 +148,8 @@ fn of_contents(record: &EntryRecord) -> (Action, u64, Option<Author>) {
     (action, file.head.modified_ms, Some(file.head.author.clone()))
 }
 
-/// An entry that is in the folder again, or still, has a row of its own.
+/// Returns the deletion or the move out of the folder that vacated this place. An entry that is in the folder again, or
+/// still, is skipped, because it has a row of its own.
 fn of_vacated(asked: &Asked<'_>, parent: EntryId, key: &str, seq: u64) -> Result<Option<Happening>> {
     let Some(event @ TreeEvent::Removed { entry, time_ms, .. }) = asked.removed(parent, key)? else { return Ok(None) };
     if let Some(item) = trash_item(asked.view, asked.space, seq)? {

@@ -1,7 +1,6 @@
-//! As bucket: a tree as S3 shows it. Keys are paths without the first slash, versions are revisions, a file in the
-//! trash is a delete marker.
-//! Does not own: how a key is folded (services). A key finds a file whatever its spelling; a listing shows the actual
-//! spelling.
+//! Presents a tree as an S3 bucket. Keys are paths without the first slash, versions are revisions, and a file in the
+//! trash is a delete marker. The services fold keys, so a key finds a file whatever its spelling, while a listing shows
+//! the actual spelling.
 //! Cost: the depth for each key or common prefix (`file_keys`).
 
 use crate::error::{Error, ErrorKind, Result};
@@ -52,7 +51,7 @@ pub fn file_at(view: &dyn MetadataView, space: TreeSpace, path: &[EntryName]) ->
     Ok(item.map(|item| FileAt { entry: item.entry.clone(), trashed: Some(item) }))
 }
 
-/// The selected version of a key, and whether it is the latest.
+/// Returns the selected version of a key, and whether it is the latest.
 pub fn version(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -185,7 +184,7 @@ pub fn list_versions(view: &dyn MetadataView, space: TreeSpace, list: &ListVersi
     Ok(page)
 }
 
-/// Revisions of a file, newest first; only those before `before_rev` if it is given.
+/// Returns the revisions of a file as versions, newest first. With `before_rev`, it returns only those before it.
 fn versions_of(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -206,7 +205,7 @@ fn versions_of(
     Ok(listed.collect())
 }
 
-/// Where the next page continues.
+/// Returns where the next page continues.
 fn last_listed(page: &VersionPage) -> Option<VersionsAfter> {
     let version = page
         .versions

@@ -1,6 +1,5 @@
-//! Changes: the feed after a seq, with each row as an event for clients.
-//! Owns: the contents of a folder that arrived whole come right after it; entries that are in the trash by now are left
-//! out.
+//! Reads the feed after a seq, and turns each row into an event for clients. The contents of a folder that arrived
+//! whole come right after it, and entries that are in the trash by now are left out.
 //! Cost: the depth for each row of the page. If few rows are about the folder, a page reads up to `ROWS_MAX`.
 
 use onggi_storage_engine::format::Record;
@@ -24,7 +23,8 @@ pub(crate) const ROWS_MAX: usize = 10_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangesAfter {
     pub seq: u64,
-    /// Set in the middle of a folder that the row of `seq` brought: a value of `WalkPage::next`.
+    /// Set if the page ended within the contents of a folder that the row of `seq` brought. It is a value of
+    /// `WalkPage::next`.
     pub within: Option<String>,
 }
 
@@ -51,8 +51,8 @@ pub struct ChangesPage {
     pub has_more: bool,
 }
 
-/// Events below `folder` (only directly in it, unless `recursive`), oldest first. A page covers at least one row of the
-/// feed.
+/// Returns the events below `folder` (only directly in it, unless `recursive`), oldest first. A page covers at least
+/// one row of the feed.
 pub fn changes(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -96,7 +96,7 @@ impl TreeEvent {
     }
 }
 
-/// Returns the row at a cursor over the feed with its seq, and moves on.
+/// Returns the row at a cursor over the feed with its seq, and advances the cursor.
 fn take_row(feed: &mut Cursor<'_>) -> Result<Option<(u64, ChangeRecord)>> {
     let row = feed.peek()?.map(|(key, value)| feed_row(key, value)).transpose()?;
     feed.advance();
@@ -131,8 +131,8 @@ impl Asked<'_> {
         Ok(self.held(parent, seq)?.then_some(TreeEvent::Removed { path, entry, was_folder, time_ms }))
     }
 
-    /// Whether `parent` was in the requested folder at the change `seq`. An entry that left `parent` before `parent`
-    /// came here was never here, and those who may only see this folder must not learn its name.
+    /// Returns whether `parent` was in the requested folder at the change `seq`. An entry that left `parent` before
+    /// `parent` came here was never here, and users who may only see this folder must not learn its name.
     pub(super) fn held(&self, parent: EntryId, seq: u64) -> Result<bool> {
         let mut at = parent;
         for _ in 0..ROUTE_MAX {
@@ -152,7 +152,8 @@ impl Asked<'_> {
         Ok(false)
     }
 
-    /// An entry and what arrived with it, from `within` on, and where to continue if that is more than `limit`.
+    /// Returns the events for an entry and for what arrived with it, from `within` on, and where to continue if there
+    /// are more than `limit`.
     fn changed(
         &self,
         entry: EntryId,
@@ -193,15 +194,16 @@ impl Asked<'_> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct VacatedPage {
-    /// Each with its folder and its folded name.
+    /// The vacated places, each with its folder and its folded name.
     pub places: Vec<(EntryId, String, VacatedRecord)>,
     /// The feed has no other vacated place up to this seq.
     pub read_through: u64,
-    /// The rows ran out before the places did. `TrimFeed` lets the next page begin after them.
+    /// Whether the limit of rows was reached before the limit of places. `TrimFeed` lets the next page begin after
+    /// those rows.
     pub is_cut: bool,
 }
 
-/// The oldest vacated places whose row is still in the feed: `limit` at most, from `rows_max` rows at most.
+/// Returns the oldest vacated places whose row is still in the feed: `limit` at most, from `rows_max` rows at most.
 pub fn vacated_places(view: &dyn MetadataView, space: TreeSpace, limit: usize, rows_max: usize) -> Result<VacatedPage> {
     let floor = record::<TreeRecord>(view, &space.tree())?.map_or(0, |tree| tree.feed_floor);
     let read_through = record::<FeedTrimRecord>(view, &space.feed_trim())?.unwrap_or_default().seq.max(floor);

@@ -15,9 +15,9 @@ pub(crate) struct FileKeys<'v> {
     prefix: &'v str,
     view: &'v dyn MetadataView,
     space: TreeSpace,
-    /// From the root down.
+    /// The open folders, from the root down.
     levels: Vec<Level<'v>>,
-    /// Begins with the path of each level.
+    /// The current key. The path of each open folder is a prefix of it.
     path: String,
 }
 
@@ -41,7 +41,7 @@ impl<'v> FileKeys<'v> {
         self.levels.push(Level { folder, path_bytes: self.path.len(), cursor });
     }
 
-    /// The next file.
+    /// Returns the next file without advancing.
     pub(crate) fn peek(&mut self) -> Result<Option<(String, EntryRecord)>> {
         while let Some(level) = self.levels.last_mut() {
             let Some((name, entry)) = entry_at(&mut level.cursor)? else {

@@ -13,7 +13,8 @@ use crate::view::{MetadataView, record};
 
 /// Limit of folders above a new entry, the root included, before format level 3. The limits on paths are lower.
 pub const DEPTH_MAX: usize = 128;
-/// Before format level 3, a moved folder could take its contents deeper than `DEPTH_MAX`. More than this is a cycle.
+/// The longest route that is followed. Anything longer is a cycle. Before format level 3, a moved folder could take its
+/// contents deeper than `DEPTH_MAX`.
 pub(crate) const ROUTE_MAX: usize = 1 << 16;
 
 pub fn tree(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<TreeRecord>> {
@@ -23,7 +24,7 @@ pub fn tree(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Resul
 /// A live entry and its place.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Found {
-    /// The folders above it; empty for the root.
+    /// The folders above the entry. Empty for the root.
     pub route: Route,
     pub name: EntryName,
     pub record: EntryRecord,
@@ -48,7 +49,7 @@ impl Route {
         Self { spots: vec![Spot { id: EntryId::ROOT, parent: EntryId::NONE, name: String::new() }] }
     }
 
-    /// The last folder of the route, which contains the entry.
+    /// Returns the last folder of the route, which contains the entry.
     pub fn folder(&self) -> EntryId {
         self.spots.last().map_or(EntryId::NONE, |spot| spot.id)
     }
@@ -65,14 +66,14 @@ impl Route {
         &self.spots
     }
 
-    /// The path of the last folder: a slash before each name, and so empty for the root.
+    /// Returns the path of the last folder, with a slash before each name. It is empty for the root.
     pub fn path(&self) -> String {
         self.spots.iter().skip(1).flat_map(|spot| ["/", &spot.name]).collect()
     }
 }
 
 impl Found {
-    /// `/A/b.txt`; empty for the root.
+    /// Returns the entry's path, such as `/A/b.txt`. It is empty for the root.
     pub fn path(&self) -> String {
         match self.route.spots.is_empty() {
             true => String::new(),
@@ -80,7 +81,7 @@ impl Found {
         }
     }
 
-    /// The route into this folder.
+    /// Returns the route that ends in this folder. Refused for a file.
     pub fn into_route(self) -> Result<Route, Refusal> {
         if !self.record.is_folder() {
             return Err(Refusal::NotAFolder);
@@ -92,7 +93,7 @@ impl Found {
     }
 }
 
-/// `None`: the entry does not exist, or is in the trash.
+/// Finds a live entry. Returns `None` if it does not exist or is in the trash.
 pub fn find(view: &dyn MetadataView, space: TreeSpace, at: &At) -> Result<Option<Found>> {
     match at {
         At::Path(path) => find_path(view, space, path),
@@ -105,7 +106,7 @@ fn find_path(view: &dyn MetadataView, space: TreeSpace, path: &[EntryName]) -> R
     find_below(view, space, root, path)
 }
 
-/// The entry at `path` below a live entry; without a path, that entry itself.
+/// Finds the entry at `path` below a live entry. With an empty path, it returns that entry itself.
 pub fn find_below(view: &dyn MetadataView, space: TreeSpace, top: Found, path: &[EntryName]) -> Result<Option<Found>> {
     let mut found = top;
     for name in path {
@@ -134,7 +135,7 @@ fn find_entry(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Resu
     found.filter(|found| found.record.id == entry).map(Some).ok_or_else(|| misplaced(entry))
 }
 
-/// An entry and its place, also in the trash. `None`: it is gone for good.
+/// Returns an entry and its place, also if it is in the trash, or `None` if it was permanently deleted.
 pub fn wherever(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -161,7 +162,7 @@ fn root(view: &dyn MetadataView, space: TreeSpace) -> Result<Found> {
     Ok(Found { route: Route::default(), name, record })
 }
 
-/// The route from the root to a folder; `None` if the folder or one above it is in the trash.
+/// Returns the route from the root to a folder, or `None` if the folder or one above it is in the trash.
 pub fn route_of(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Option<Route>> {
     let mut spots = Vec::new();
     let mut at = folder;
@@ -180,7 +181,7 @@ pub fn route_of(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> R
     Ok(Some(route))
 }
 
-/// The names from the root to a live folder, as given and folded.
+/// Returns the names from the root to a live folder, as given and folded.
 pub(crate) fn path_to(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Option<TreePath>> {
     let Some(route) = route_of(view, space, folder)? else {
         return Ok(None);
@@ -195,7 +196,7 @@ pub(crate) fn path_to(view: &dyn MetadataView, space: TreeSpace, folder: EntryId
     Ok(Some(path))
 }
 
-/// The entry with the folded name in the last folder of `route`.
+/// Returns the entry with the folded name in the last folder of `route`.
 pub(crate) fn child(view: &dyn MetadataView, space: TreeSpace, route: &Route, folded: &str) -> Result<Option<Found>> {
     Ok(named(view, space, route.folder(), folded)?.map(|(name, record)| Found { route: route.clone(), name, record }))
 }

@@ -16,13 +16,13 @@ use crate::view::{Cursor, KeyRange, MetadataView, record};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FolderPage {
-    /// By name, in the byte order of S3 keys.
+    /// The entries, ordered by name in the byte order of S3 keys.
     pub entries: Vec<(String, EntryRecord)>,
     /// Where to continue; `None`: this page is the last.
     pub next: Option<String>,
 }
 
-/// `after` is a value of `FolderPage::next`.
+/// Returns a page of a folder's entries. `after` is a value of `FolderPage::next`.
 pub fn list_folder(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -47,7 +47,7 @@ pub fn list_folder(
     Ok(FolderPage { entries, next: last.filter(|_| has_more) })
 }
 
-/// The name in the key, with the slash of a folder.
+/// Returns the name in an entry's key, with the slash of a folder.
 fn standing_name(key: TreeKey) -> Result<String> {
     match key {
         TreeKey::Entry { name, .. } => Ok(name),
@@ -55,7 +55,7 @@ fn standing_name(key: TreeKey) -> Result<String> {
     }
 }
 
-/// The entry at a cursor over a folder, and its name with the slash of a folder.
+/// Returns the entry at a cursor over a folder, and its name with the slash of a folder.
 pub(crate) fn entry_at(cursor: &mut Cursor<'_>) -> Result<Option<(String, EntryRecord)>> {
     match cursor.peek()? {
         Some((key, value)) => Ok(Some((standing_name(tree_key(key)?)?, EntryRecord::from_bytes(value)?))),
@@ -63,7 +63,7 @@ pub(crate) fn entry_at(cursor: &mut Cursor<'_>) -> Result<Option<(String, EntryR
     }
 }
 
-/// The entries of a folder from the key `from` on, with their names, as given and folded.
+/// Returns the entries of a folder from the key `from` on, with their names, as given and folded.
 pub(crate) fn named_children(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -82,7 +82,7 @@ pub(crate) fn named_children(
     Ok(children)
 }
 
-/// All revisions but the head, newest first; only those before `before_rev` if it is given.
+/// Returns a file's revisions except the head, newest first. With `before_rev`, it returns only those before it.
 pub fn revisions(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -100,7 +100,7 @@ pub fn revisions(
     Ok(page(view, &range, limit)?.into_iter().map(|(_, revision)| revision).collect())
 }
 
-/// Revisions of all files except their heads, by file and then newest first, starting after `after`.
+/// Returns the revisions of all files except their heads, by file and then newest first, starting after `after`.
 pub fn all_revisions(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -119,7 +119,7 @@ pub fn all_revisions(
     rows.into_iter().map(of_file).collect()
 }
 
-/// The head of `entry`, or another revision.
+/// Returns the revision `rev` of `entry`, whether it is the head or an older one.
 pub fn revision(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -133,7 +133,7 @@ pub fn revision(
     }
 }
 
-/// Items of the trash, newest first; only those deleted before `before_seq` if it is given.
+/// Returns items of the trash, newest first. With `before_seq`, it returns only those deleted before it.
 pub fn trash(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -153,7 +153,7 @@ pub fn trash_item(view: &dyn MetadataView, space: TreeSpace, seq: u64) -> Result
     record(view, &space.trash(seq))
 }
 
-/// The recent deletes of each device.
+/// Returns the recent deletes of each device.
 pub fn brake(view: &dyn MetadataView, space: TreeSpace) -> Result<BrakeRecord> {
     Ok(record(view, &space.brake())?.unwrap_or_default())
 }
@@ -162,7 +162,7 @@ pub fn session(view: &dyn MetadataView, space: TreeSpace, session: UploadId) -> 
     record(view, &space.session(session))
 }
 
-/// Upload sessions, oldest first, starting after `after`.
+/// Returns upload sessions, oldest first, starting after `after`.
 pub fn sessions(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -176,7 +176,7 @@ pub fn sessions(
     Ok(page(view, &range, limit)?.into_iter().map(|(_, session)| session).collect())
 }
 
-/// The digests of the pieces of a concurrent session, by part number.
+/// Returns the digests of the pieces of a concurrent session, by part number.
 pub fn session_parts(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -203,7 +203,7 @@ pub fn link(view: &dyn MetadataView, space: TreeSpace, link: LinkId) -> Result<O
     record(view, &space.link(link))
 }
 
-/// Share links in the order of their ids, starting after `after`.
+/// Returns share links in the order of their ids, starting after `after`.
 pub fn links(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -217,7 +217,7 @@ pub fn links(
     Ok(page(view, &range, limit)?.into_iter().map(|(_, link)| link).collect())
 }
 
-/// The membership of a user in a folder of this tree.
+/// Returns the membership of a user in a folder of this tree.
 pub fn member(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -227,7 +227,7 @@ pub fn member(
     record(view, &space.member(folder, user))
 }
 
-/// The members of a folder, in the order of their numbers.
+/// Returns the members of a folder, in the order of their numbers.
 pub fn members(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Vec<(UserId, MemberRecord)>> {
     let rows = page::<MemberRecord>(view, &space.members_of(folder), usize::MAX)?;
     let of_user = |(key, member)| match key {
@@ -237,7 +237,7 @@ pub fn members(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Re
     rows.into_iter().map(of_user).collect()
 }
 
-/// The members of all folders and files of the tree, each with the entry.
+/// Returns the members of all folders and files of the tree, each with the entry.
 pub fn all_members(view: &dyn MetadataView, space: TreeSpace) -> Result<Vec<(EntryId, UserId)>> {
     let range = KeyRange { from: space.members_of(EntryId(0)).from, to: space.members_of(EntryId(u64::MAX)).to };
     let pair = |(key, _)| match key {
@@ -247,9 +247,7 @@ pub fn all_members(view: &dyn MetadataView, space: TreeSpace) -> Result<Vec<(Ent
     page::<MemberRecord>(view, &range, usize::MAX)?.into_iter().map(pair).collect()
 }
 
-// Page: the first records of a range of a table.
-
-/// The first `limit` records of `range`, with their keys.
+/// Returns the first `limit` records of `range`, with their keys.
 pub(crate) fn page<R: Record>(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<(TreeKey, R)>> {
     let mut rows: Vec<(Vec<u8>, onggi_storage_engine::error::Result<R>)> = Vec::new();
     if limit == 0 {

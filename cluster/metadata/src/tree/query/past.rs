@@ -1,9 +1,9 @@
-//! Past: where the entries of a folder were at a time, and what restores that state (docs/internals/file-tree.md).
-//! Owns: the verdict about one entry, for a rewind (`apply`) as for its preview.
-//! Cost: a verdict reads the former places, 64 at most, of each folder above the entry, and finds the revision
-//! of a file by bisection. Before format level 3, it reads all revisions since that time.
-//! Invariant: the verdict depends on the records alone, and an entry that is as it was has none: repeating a finished
-//! rewind does nothing.
+//! Finds out where the entries of a folder were at an earlier time, and what restores that state
+//! (docs/internals/file-tree.md). Its verdict about an entry serves both a rewind (`apply`) and its preview.
+//! Cost: a verdict reads the former places, 64 at most, of each folder above the entry, and finds the revision of a
+//! file by bisection. Before format level 3, it reads all revisions since that time.
+//! Invariant: the verdict depends on the records alone, and an entry that is as it was has none, so repeating a
+//! finished rewind does nothing.
 
 use std::cell::Cell;
 
@@ -21,7 +21,7 @@ use crate::view::MetadataView;
 
 /// Revisions of a file that are read at once.
 const REVISIONS: usize = 16;
-/// Present and former places after which a step of a rewind begins no further verdict.
+/// Once a step of a rewind has read this many present and former places, it begins no further verdict.
 const RECALLED_MAX: usize = 20_000;
 
 /// A folder at an earlier time.
@@ -32,7 +32,7 @@ pub(crate) struct Past<'v> {
     pub(crate) folder: EntryId,
     pub(crate) to_ms: u64,
     pub(crate) level: Level,
-    /// Places that the step has looked at so far.
+    /// The number of places that the step has read so far.
     pub(crate) recalled: &'v Cell<usize>,
 }
 
@@ -50,12 +50,13 @@ pub(crate) struct FolderPlace {
 }
 
 pub(crate) enum PastPlace {
-    /// It was in the folder: the entry and the folders above it up to that one, from the bottom up, with their places.
+    /// The entry was in the folder. The list has the entry and the folders above it up to that one, from the bottom up,
+    /// with their places.
     Inside(Vec<(EntryId, FolderPlace)>),
     Outside(FolderPlace),
-    /// It did not exist yet, or was in the trash.
+    /// The entry did not exist yet, or was in the trash.
     Away,
-    /// A folder that it was in is gone for good.
+    /// A folder that the entry was in has been permanently deleted.
     Lost,
 }
 
@@ -98,13 +99,13 @@ impl RewindAction {
 }
 
 impl Past<'_> {
-    /// Whether the rest is left to another step. Counting entries is not enough: each folder above one may have been
-    /// moved many times.
+    /// Returns whether the step has read so much that it must leave the rest to another step. Counting entries is not
+    /// enough, because each folder above one may have been moved many times.
     pub(crate) fn is_spent(&self) -> bool {
         self.level >= Level(3) && self.recalled.get() >= RECALLED_MAX
     }
 
-    /// Returns the work of a stage on an entry, if there is any.
+    /// Returns what a stage of the rewind has to do with an entry, if anything.
     pub(crate) fn verdict(&self, stage: RewindStage, entry: EntryId) -> Result<Option<RewindAction>> {
         if entry == self.folder || entry == EntryId::ROOT {
             return Ok(None);
@@ -131,7 +132,7 @@ impl Past<'_> {
         })
     }
 
-    /// The number of entries that leave a folder, which is itself to be removed, when this one moves back.
+    /// Returns how many entries leave a folder that is itself to be removed, when this entry moves back.
     pub(crate) fn leaving(&self, entry: EntryId) -> Result<u64> {
         match self.standing(entry)? {
             Some(standing) if self.is_below(&standing)? && self.goes_with_its_folder(&standing)? => {
@@ -170,7 +171,7 @@ impl Past<'_> {
         Ok(PastPlace::Inside(way))
     }
 
-    /// Where the entry was, whatever became of the folder that it was in.
+    /// Returns where the entry was at the time, whatever became of the folder that it was in.
     fn then(&self, standing: &PastEntry) -> Result<Then> {
         if standing.record.created_ms > self.to_ms {
             return Ok(Then::Absent);
@@ -207,7 +208,7 @@ impl Past<'_> {
         Ok((!holds(file, &then)).then_some(RewindAction::Reset { rev: then.rev }))
     }
 
-    /// The newest of the remaining revisions from before the time.
+    /// Returns the newest remaining revision from before the time.
     fn revision_then(&self, entry: EntryId) -> Result<Option<RevisionRecord>> {
         let mut before_rev = None;
         loop {
@@ -243,7 +244,7 @@ impl Past<'_> {
         }
     }
 
-    /// Whether the entry is live and below the folder.
+    /// Returns whether the entry is live and below the folder.
     fn is_below(&self, standing: &PastEntry) -> Result<bool> {
         match standing.place {
             PlaceRecord::Live { parent, .. } => {
@@ -254,7 +255,7 @@ impl Past<'_> {
         }
     }
 
-    /// Whether the folder that contains the entry is itself to be removed.
+    /// Returns whether the folder that contains the entry is itself to be removed.
     fn goes_with_its_folder(&self, standing: &PastEntry) -> Result<bool> {
         match standing.place {
             PlaceRecord::Live { parent, .. } if parent != self.folder => match self.standing(parent)? {
@@ -282,7 +283,7 @@ fn holds(file: &FileRecord, then: &RevisionRecord) -> bool {
     file.head.content == then.content || (is_same && file.head.bytes == then.bytes)
 }
 
-/// Former places of an entry, oldest first, each with the seq of the change that ended it.
+/// Returns the former places of an entry, oldest first, each with the seq of the change that ended it.
 pub(crate) fn stood(
     view: &dyn MetadataView,
     space: TreeSpace,

@@ -1,5 +1,5 @@
-//! Rewind: the rows that a rewind checks, page by page, and a preview of what it would do.
-//! Owns: how far back the records reach. Does not own: the verdict about an entry (`past`), carrying it out (`apply`).
+//! Lists the rows that a rewind checks, page by page, previews what it would do, and says how far back the records
+//! reach. `past` gives the verdict about an entry, and `apply` carries it out.
 //! Cost: a verdict for each row of the page, which ends early if they are costly (`past`).
 
 use std::cell::Cell;
@@ -18,10 +18,10 @@ use crate::tree::query::past::{Past, PastPlace, RewindAction};
 use crate::tree::{ChangeRecord, MomentRecord, PlaceRecord, TreeRecord, VacatedRecord};
 use crate::view::{MetadataView, record};
 
-/// Moments that are read: they may be out of order, because clocks differ.
+/// How many moments are read. They may be out of order, because clocks differ.
 const MOMENTS: usize = 8;
 
-/// How far the tree was at a time: every change up to `seq` is older than that time.
+/// The counters of the tree at a time. Every change up to `seq` is older than that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Since {
     pub(crate) seq: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Since {
 /// The entries that a rewind checks next.
 pub(crate) struct RewindPage {
     pub(crate) entries: Vec<RewindEntry>,
-    /// Entries that existed at the time and are gone for good.
+    /// The number of entries that existed at the time and were permanently deleted.
     pub(crate) lost: u64,
     pub(crate) next: Option<RewindCursor>,
 }
@@ -47,13 +47,13 @@ pub(crate) struct RewindEntry {
 }
 
 impl RewindCursor {
-    /// `seq` is that of the tree's last change.
+    /// Returns the cursor at the beginning of a stage. `seq` is that of the tree's last change.
     pub(crate) fn begin(stage: RewindStage, seq: u64) -> Self {
         let at = if stage == RewindStage::Trash { seq.saturating_add(1) } else { 0 };
         Self { stage, at, until: seq }
     }
 
-    /// The beginning of the next stage; `None` after the last.
+    /// Returns the cursor at the beginning of the next stage, or `None` after the last.
     pub(crate) fn of_next_stage(self, seq: u64) -> Option<Self> {
         let stage = match self.stage {
             RewindStage::Trash => RewindStage::Places,
@@ -123,14 +123,14 @@ pub(crate) fn since(
     Ok(Ok(Since { seq: first.seq, last_entry: first.last_entry }))
 }
 
-/// The earliest time that a rewind can reach.
+/// Returns the earliest time that a rewind can reach.
 pub fn earliest(view: &dyn MetadataView, space: TreeSpace) -> Result<Option<u64>> {
     let first = moments(view, space, 0, 1)?.into_iter().next();
     // If the tree is older than its moments, the span of the first one is only known in part.
     Ok(first.map(|(span, moment)| (span + u64::from(moment.seq > 0)) * MomentRecord::SPAN_MS))
 }
 
-/// Moments, oldest first, from the span `from` on.
+/// Returns moments, oldest first, from the span `from` on.
 pub(crate) fn moments(
     view: &dyn MetadataView,
     space: TreeSpace,
@@ -192,12 +192,12 @@ pub(crate) fn rewind_page(past: &Past<'_>, since: Since, cursor: RewindCursor, l
     Ok(found)
 }
 
-/// Whether the entry that was there at the time is gone for good.
+/// Returns whether the entry that was at this place at the time has been permanently deleted.
 fn is_lost(past: &Past<'_>, since: Since, parent: EntryId, key: &str) -> Result<bool> {
     let Some(vacated) = record::<VacatedRecord>(past.view, &past.space.vacated(parent, key))? else {
         return Ok(false);
     };
-    // Only records of level 3 have an author. Older levels count as they did.
+    // Only records of format level 3 have an author. Older records are counted as they were before.
     let is_of_save = vacated.by.is_some() && is_temporary(&vacated.name);
     if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry || is_of_save {
         return Ok(false);

@@ -1,7 +1,7 @@
-//! Shared folder: a folder as one of its members sees it, as the root of all paths (docs/internals/file-tree.md).
-//! A shared file is the only entry below such a root.
-//! Owns: the contents of the folder, in one state of the tree. Does not own: what a role may change (`apply`).
-//! Cost: linear in the depth, and `shared` in what it returns.
+//! A shared folder as one of its members sees it: as the root of all paths, in one state of the tree
+//! (docs/internals/file-tree.md). A shared file is the only entry below such a root. `apply` decides what a role may
+//! change.
+//! Cost: linear in the depth, and `shared` is linear in what it returns.
 
 use std::ops::ControlFlow;
 
@@ -29,7 +29,7 @@ pub struct SharedFolder {
 }
 
 impl SharedFolder {
-    /// `None`: the user is not a member, or the folder is in the trash.
+    /// Opens a folder for a member. Returns `None` if the user is not a member, or the folder is in the trash.
     pub fn open(view: &dyn MetadataView, space: TreeSpace, folder: EntryId, user: UserId) -> Result<Option<Self>> {
         let Some(member) = member(view, space, folder, user)? else { return Ok(None) };
         let Some(above) = path_to(view, space, folder)? else { return Ok(None) };
@@ -42,12 +42,12 @@ impl SharedFolder {
         self.is_file
     }
 
-    /// Whether a single file is shared, and this is its path for members.
+    /// Returns whether a single file is shared, and `path` is its path for members.
     pub fn is_file_at(&self, path: &[EntryName]) -> bool {
         self.is_file && matches!((path, self.above.last()), ([asked], Some(own)) if asked.key == own.key)
     }
 
-    /// An editor may also see the history.
+    /// Returns whether the member is an editor or a manager, who may also see the history.
     pub fn is_editor(&self) -> bool {
         self.member.role != MemberRole::Viewer
     }
@@ -56,12 +56,13 @@ impl SharedFolder {
         self.member
     }
 
-    /// The name that its owner gave it; empty for the root.
+    /// Returns the name that the owner gave the folder. It is empty for the root.
     pub fn name(&self) -> &str {
         self.above.last().map_or("", |name| &name.name)
     }
 
-    /// The same path, from the root of the tree. Other names than that of a shared file lead below it, where nothing is.
+    /// Returns a member's path as a path from the root of the tree. For a shared file, any other name leads below the
+    /// file, where nothing is.
     pub fn rooted(&self, path: &[EntryName]) -> TreePath {
         if self.is_file_at(path) { self.above.clone() } else { [&self.above[..], path].concat() }
     }
@@ -79,12 +80,12 @@ impl SharedFolder {
         Ok(found.filter(|found| self.is(found) || found.route.contains(self.folder)))
     }
 
-    /// Whether the item was deleted from the folder, or from one below it.
+    /// Returns whether the item was deleted from the folder, or from one below it.
     pub fn holds_trashed(&self, view: &dyn MetadataView, item: &TrashRecord) -> Result<bool> {
         Ok(route_of(view, self.space, item.parent)?.is_some_and(|route| route.contains(self.folder)))
     }
 
-    /// Turns a path from the root into one for members, which does not tell where the folder is.
+    /// Turns a path from the root into one for members, which does not reveal where the folder is.
     pub fn shown(&self, path: &str) -> String {
         match path.strip_prefix(&self.path) {
             _ if self.is_file => format!("/{}", self.name()),
@@ -105,7 +106,7 @@ pub struct Shared {
     pub noted_ms: u64,
 }
 
-/// All folders that were noted for the owner of these records.
+/// Returns all folders of others that have a share note for this owner.
 pub fn shared(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<Shared>> {
     noted(view, &OwnerSpace(owner).all_shared())
 }

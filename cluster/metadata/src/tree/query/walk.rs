@@ -1,5 +1,5 @@
-//! Walk: the entries below a folder, page by page, in the byte order of S3 keys.
-//! Owns: resuming by path: the walk continues after the place of the last listed entry, even if that is gone.
+//! Lists the entries below a folder, page by page, in the byte order of S3 keys. A walk resumes by path: it continues
+//! after the place of the last listed entry, even if that entry is gone.
 //! Cost: the page and its depth, and up to `LEFT_OUT_MAX` entries that have changed.
 
 use crate::error::{Error, ErrorKind, Result};
@@ -44,8 +44,8 @@ const LEFT_OUT_MAX: usize = 10_000;
 
 struct Level<'v> {
     folder: EntryId,
-    /// The length of its path, with the slash at the end. All levels share one text, so that the memory of a walk is
-    /// linear in its depth.
+    /// The length of the folder's path, with the slash at the end. All levels share one string, so that the memory of a
+    /// walk is linear in its depth.
     path_bytes: usize,
     cursor: Cursor<'v>,
 }
@@ -55,7 +55,7 @@ pub fn limit_below(path: &str, limit: usize) -> usize {
     limit.min(PAGE_PATH_BYTES.div_ceil(path.len().max(1)))
 }
 
-/// A page may have fewer entries than `limit`, or none, although more follow.
+/// Returns a page of the walk. It may have fewer entries than `limit`, or none, although more follow.
 pub fn walk(view: &dyn MetadataView, space: TreeSpace, walk: &Walk) -> Result<WalkPage> {
     walk_where(view, space, walk, &|_, _| true)
 }
@@ -165,7 +165,7 @@ pub fn originals(
     Ok(OriginalsPage { entries, next: page.next })
 }
 
-/// Copies in progress, in the order of their ids, starting after `after`.
+/// Returns the copies in progress, in the order of their ids, starting after `after`.
 pub fn copies(
     view: &dyn MetadataView,
     space: TreeSpace,

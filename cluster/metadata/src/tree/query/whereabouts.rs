@@ -1,4 +1,4 @@
-//! Whereabouts: where entries are by now, and which of them changed, for another region.
+//! Reports where entries are now, and which of them changed, for the synchronisation with another region.
 //! Cost: `whereabouts` is linear in the depth.
 
 use crate::error::{Error, ErrorKind, Result};
@@ -21,10 +21,10 @@ pub enum Whereabouts {
     /// The entry itself was deleted, and can be restored.
     #[tag(2)]
     Trashed { seq: u64 },
-    /// In this folder, which is in the trash or below a folder that is.
+    /// The entry is in this folder, which is in the trash or below a folder that is.
     #[tag(3)]
     Buried { parent: EntryId },
-    /// Deleted for good.
+    /// The entry was permanently deleted.
     #[tag(4)]
     Gone,
 }
@@ -58,7 +58,7 @@ impl LiveEntry {
         matches!(self.item, LiveItem::Folder { .. })
     }
 
-    /// The revision of a file's head; 0 for a folder.
+    /// Returns the revision of a file's head, or 0 for a folder.
     pub fn rev(&self) -> u64 {
         match self.item {
             LiveItem::File { rev, .. } => rev,
@@ -66,7 +66,7 @@ impl LiveEntry {
         }
     }
 
-    /// Whether both are folders, or files with the same contents.
+    /// Returns whether both are folders, or files with the same contents.
     pub fn is_like(&self, other: &Self) -> bool {
         match (&self.item, &other.item) {
             (LiveItem::Folder { .. }, LiveItem::Folder { .. }) => true,
@@ -124,7 +124,7 @@ pub fn live(parent: EntryId, name: EntryName, record: EntryRecord) -> LiveEntry 
     LiveEntry { entry: record.id, parent, name, changed_seq: record.changed_seq, item }
 }
 
-/// The entry that has a folded name in a folder.
+/// Returns the entry that has a folded name in a folder.
 pub fn occupant(view: &dyn MetadataView, space: TreeSpace, parent: EntryId, key: &str) -> Result<Option<EntryId>> {
     let Some(NameRecord { name, is_folder }) = record(view, &space.name(parent, key))? else {
         return Ok(None);

@@ -1,6 +1,6 @@
-//! Attachments: the records by entry id that go along when a folder is transferred.
-//! A further kind needs a variant, a table in `attachments`, and an arm in each function here. Purging an entry must
-//! delete it, because that is how a failed transfer is undone.
+//! Attachments are the records, keyed by entry id, that move with a folder when it is transferred. A further kind needs
+//! a variant, a table in `attachments`, and an arm in each function here. Purging an entry must delete its attachments,
+//! because that is how a failed transfer is undone.
 
 use crate::error::Result;
 use crate::field::{Field, Record};

@@ -1,8 +1,8 @@
-//! CRC polynomial: the CRC of two consecutive pieces, from their CRCs and the length of the second.
-//! Owns: arithmetic of polynomials over GF(2) modulo a CRC's, in reflected bits (the highest bit is x⁰), as in zlib's
-//! `crc32_combine`.
+//! Computes the CRC of two consecutive pieces from their CRCs and the length of the second. It does arithmetic of
+//! polynomials over GF(2) modulo a CRC's, in reflected bits (the highest bit is x⁰), as in zlib's `crc32_combine`.
+//!
 //! A completion of 10,000 parts combines as many CRCs inside `apply`. That costs some µs for each length that parts
-//! have, and a tenth of a µs for each part; the matrices of a general library take 200 µs for each.
+//! have, and a tenth of a µs for each part. The matrices of a general library take 200 µs for each.
 
 use crate::object::ChecksumAlgorithm;
 
@@ -19,7 +19,7 @@ impl CrcPolynomial {
     const CRC32C: Self = Self { reflected: 0x82f6_3b78, width: 32 };
     const CRC64_NVME: Self = Self { reflected: 0x9a6c_9329_ac4b_c9b5, width: 64 };
 
-    /// `None`: the algorithm is not a CRC.
+    /// Returns the polynomial of an algorithm, or `None` if it is not a CRC.
     pub fn of(algorithm: ChecksumAlgorithm) -> Option<Self> {
         match algorithm {
             ChecksumAlgorithm::Crc32 => Some(Self::CRC32),
@@ -29,13 +29,13 @@ impl CrcPolynomial {
         }
     }
 
-    /// The factor that appends as many zero bytes to the input of a CRC.
+    /// Returns the factor that appends this many zero bytes to the input of a CRC.
     pub fn zeros(self, bytes: u64) -> u64 {
         self.power_of_x(u128::from(bytes) * 8)
     }
 
-    /// The CRC of a piece with CRC `first`, followed by one with CRC `second`, whose length went into `zeros`. The
-    /// initial value and the final inversion of these CRCs are equal, so they cancel.
+    /// Returns the CRC of a piece with CRC `first`, followed by one with CRC `second`, whose length went into `zeros`.
+    /// The initial value and the final inversion of these CRCs are equal, so they cancel.
     pub fn combine(self, first: u64, second: u64, zeros: u64) -> u64 {
         self.multiply(zeros, first) ^ second
     }
@@ -44,7 +44,7 @@ impl CrcPolynomial {
         1 << (self.width - 1)
     }
 
-    /// x to the power of `exponent`, by squaring.
+    /// Returns x to the power of `exponent`, by squaring.
     fn power_of_x(self, exponent: u128) -> u64 {
         let (mut power, mut square) = (self.one(), self.one() >> 1);
         let mut left = exponent;

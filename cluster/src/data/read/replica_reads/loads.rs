@@ -1,5 +1,4 @@
-//! How busy each disk is, as the reads of this node show it.
-//! Does not own: which disks are asked because of it.
+//! Estimates how busy each disk is, from the reads of this node. The callers decide which disks to ask.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,17 +13,18 @@ use crate::id::NodeId;
 /// After this time another source is asked, however slow it has been.
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Pieces take so long on average only if they wait for the disk or the network. With half of it, those that wait for a core
-/// would count, which parity only slows down.
+/// A disk is busy if its reads take this long on average, which they do only if they wait for the disk or the network.
+/// Half of it would include reads that wait for a core, which parity only slows down.
 const BUSY_READ: Duration = Duration::from_millis(30);
 
-/// Reads take so long on average only if many of them seek.
+/// Reads take this long on average only if many of them seek.
 const SEEKING_READ: Duration = Duration::from_millis(4);
 
-/// A disk that was overtaken is asked last for so long. One that stays slow then delays few reads.
+/// A disk that was overtaken by a hedged read is asked last for this long. A disk that stays slow then delays few
+/// reads.
 const LAGGING_FOR: Duration = Duration::from_secs(1);
 
-/// Cheap to clone; all clones share their state.
+/// The read load of each disk. Clones are cheap and share their state.
 #[derive(Clone, Default)]
 pub struct Loads(Arc<Mutex<BTreeMap<NodeId, Load>>>);
 
@@ -40,7 +40,7 @@ struct Load {
 }
 
 impl Loads {
-    /// Counts the read from its first poll until it ends or is given up.
+    /// Wraps a read, so that it counts as load of `node` from its first poll until it ends or is dropped.
     pub fn timed<T>(&self, node: NodeId, read: impl Future<Output = T> + Send + 'static) -> BoxFuture<'static, T> {
         let loads = self.clone();
         Box::pin(async move {
@@ -63,7 +63,7 @@ impl Loads {
         (pending + 2 <= first.pending).then_some(at)
     }
 
-    /// Notes that a node which was asked later answered first.
+    /// Records that `node` was overtaken: a node that was asked later answered first.
     pub fn note_overtaken(&self, node: NodeId) {
         self.0.lock().entry(node).or_default().overtaken_at = Some(Instant::now());
     }
@@ -86,7 +86,7 @@ impl Loads {
 }
 
 impl Load {
-    /// A read counts half after each second.
+    /// Returns the longest recent read time, which decays by half each second.
     fn longest(&self) -> Duration {
         self.longest.map_or(Duration::ZERO, |(time, at)| time.mul_f64(0.5_f64.powf(at.elapsed().as_secs_f64())))
     }

@@ -1,6 +1,6 @@
-//! Lets hard disks read a run of chunks into their page caches.
-//! Owns: which disks get a run, and how long a reader waits for them.
-//! Does not own: the size of a run and when it is due (`runs`), and errors, which the reads report.
+//! Asks hard disks to read a run of chunks into their page caches. This module chooses the disks, and limits how long a
+//! reader waits for them. `runs` decides the size of a run and when it is due. Errors are ignored, because the reads
+//! report them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,10 +17,11 @@ use crate::id::{BlobId, NodeId};
 
 const LEVEL: Level = Level(3);
 
-/// A disk that works reads a full queue of runs in this time. After it, hedged reads take over.
+/// The longest wait for a prefetch. A healthy disk reads a full queue of runs in this time. After it, hedged reads take
+/// over.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// More reads than a disk ever has pending.
+/// A cost that ranks parity shards last, because it is more reads than a disk ever has pending.
 const PARITY_LAST: usize = 1 << 16;
 
 impl ReplicaReads {
@@ -28,8 +29,9 @@ impl ReplicaReads {
         self.inner.is_on_hard_disks(set) && self.inner.level.now() >= LEVEL
     }
 
-    /// Returns when the disks from which these chunks will be read have them in memory, or have taken too long.
-    /// `shares_with_parity`: a disk with parity takes the place of a busier one, and not only of one that is down or slow.
+    /// Prefetches chunks, and returns when the disks from which they will be read have them in memory, or have taken
+    /// too long. With `shares_with_parity`, a disk with parity takes the place of a busier disk, and not only of one
+    /// that is down or slow.
     pub async fn prefetch(&self, blob: BlobId, chunks: Range<u32>, shares_with_parity: bool) {
         let (inner, Some(set)) = (&self.inner, self.set_of(blob)) else { return };
         if set.data_shards == 0 {
@@ -44,7 +46,7 @@ impl ReplicaReads {
         let recent = inner.recent.of(blob.chunk(chunks.start));
         let mut places = inner.ranked_places(&set, recent, if shares_with_parity { 0 } else { PARITY_LAST });
         places.truncate(set.data_shards.into());
-        // The reads then take the same shards.
+        // Remember the shards, so that the reads use the same ones.
         let shards = ShardSet::of(places.iter().map(|(_, shard)| *shard));
         for number in chunks.clone() {
             inner.recent.note(blob.chunk(number), shards);
@@ -58,7 +60,7 @@ impl ReplicaReads {
 }
 
 impl Sources {
-    /// `part`: the blob as this node stores it.
+    /// Prefetches chunks on one node. `part` is the ID under which that node stores the blob.
     fn prefetch_at(&self, node: NodeId, part: BlobId, chunks: Range<u32>) -> BoxFuture<'static, Result<()>> {
         let here = (node == self.node).then(|| self.chunks.clone());
         let (remote, loads) = (self.remote.clone(), self.loads.clone());

@@ -1,5 +1,6 @@
-//! The shards from which this node has lately read each chunk. Those of busy disks are then in the page cache, so the next
-//! read takes the same ones.
+//! Remembers from which shards this node has recently read each chunk. On busy disks those shards are then in the page
+//! cache, so the next read uses the same ones.
+//!
 //! Invariant: at most `CHUNKS_MAX` chunks are remembered, and none for longer than `REMEMBERED_FOR`.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,13 +11,14 @@ use tokio::time::Instant;
 
 use crate::id::ChunkId;
 
-/// 32 GiB of full chunks, which few page caches exceed.
+/// The most chunks that are remembered: 32 GiB of full chunks, which few page caches exceed.
 const CHUNKS_MAX: usize = 8192;
 
-/// Counted from the first read, so that a chunk which is read all the time is not restored from parity for ever.
+/// How long a chunk is remembered. It counts from the first read, so that a chunk which is read all the time is not
+/// restored from parity for ever.
 pub const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
-/// Numbers of shards, which are below 16.
+/// A set of shard numbers, which are below 16.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardSet(u16);
 

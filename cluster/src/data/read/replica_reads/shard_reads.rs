@@ -30,8 +30,8 @@ impl Columns {
     }
 }
 
-/// The nodes and shards of a volume, in the order in which they are asked. All rows of a chunk have the same, so that a disk
-/// reads its shard without seeking.
+/// The nodes and shards of a volume, in the order in which they are asked. All rows of a chunk use the same order, so
+/// that a disk reads its shard without seeking.
 #[derive(Clone)]
 pub struct RowSources {
     pub set: Arc<ReplicaSet>,
@@ -41,7 +41,7 @@ pub struct RowSources {
 }
 
 impl Sources {
-    /// `size`: of each shard. `range` is not empty.
+    /// Reads a range of an erasure-coded chunk. `size` is the size of each shard, and `range` must not be empty.
     pub(super) async fn read_shards(
         self: &Arc<Self>,
         set: Arc<ReplicaSet>,
@@ -68,13 +68,13 @@ impl Sources {
         if !lacks_data && !has_parity_cached && !data().any(|node| is_busy(*node)) {
             return None;
         }
-        // To compute with parity takes much less time than one seek.
+        // Decoding with parity takes much less time than one seek, so it costs nothing on hard disks.
         let places = self.ranked_places(&set, recent, usize::from(!seeks));
         Some(RowSources { set, places, lacks_data: lacks_data || (seeks && has_parity_cached) })
     }
 
-    /// Returns the nodes and their shards, the best first. `recent`: the shards that are probably cached. The first parity
-    /// is read if that saves waiting for more than `parity_cost` reads. The second one costs twice as much.
+    /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The first
+    /// parity is read if that saves waiting for more than `parity_cost` reads. The second one costs twice as much.
     pub(super) fn ranked_places(
         &self,
         set: &ReplicaSet,

@@ -1,4 +1,5 @@
-//! Decides which group's records are read next, and keeps the results. Has no clock of its own.
+//! Decides which group's records are read next, and keeps the results. The caller supplies the time.
+//!
 //! Invariant: each group has at most one pass at a time.
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use crate::metadata::field::{Field, Record};
 
 /// Time from a failed pass to the next attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
-/// The same, while a back-fill of the group is awaited.
+/// Time between two passes while a backfill of the group is awaited.
 const BACKFILL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Progress of a replica that gets the bytes of a group.
@@ -24,7 +25,7 @@ const BACKFILL_PAUSE: Duration = Duration::from_secs(1);
 pub struct BackfillProgress {
     /// Everything that is referenced in the records up to the wanted entry is here.
     pub complete: bool,
-    /// According to the running pass, or the last one.
+    /// What is missing according to the running pass, or the last one.
     pub blobs_left: u64,
     pub bytes_left: u64,
 }
@@ -39,7 +40,7 @@ pub struct Left {
 pub enum PassEnd {
     /// The walk found nothing missing.
     Clean,
-    /// The walk found something missing, and all of it was fetched. Only another walk can tell whether that was
+    /// The walk found something missing, and all of it was fetched. Only another walk can show whether that was
     /// everything.
     Brought,
     /// The missing blobs were referenced a moment ago, so they were left alone, and the result is not conclusive.
@@ -47,7 +48,7 @@ pub enum PassEnd {
     Failed,
 }
 
-/// Cheap to clone.
+/// The schedule of repair passes. Cheap to clone.
 #[derive(Clone)]
 pub struct PassSchedule {
     inner: Arc<ScheduleState>,
@@ -64,9 +65,10 @@ struct Entry {
     /// When the next pass is due; `None` means immediately. If this is set to `None` during a pass, another one follows
     /// it.
     due: Option<Instant>,
-    /// A back-fill is awaited that includes at least this entry.
+    /// The log entry that an awaited backfill must include, if there is one.
     wanted: Option<u64>,
-    /// The last entry that was known to be applied: for the next pass, and when the running pass began.
+    /// The last entry that was known to be applied: now (`applied`), and when the running pass began
+    /// (`running_applied`).
     applied: u64,
     running_applied: u64,
     clean_through: Option<u64>,
@@ -105,8 +107,8 @@ impl PassSchedule {
         BackfillProgress { complete, blobs_left: blobs, bytes_left: bytes }
     }
 
-    /// Returns the next group of `groups` that is due. Call `ended` after its pass. `groups` is in order, and the state
-    /// of all other groups is removed.
+    /// Returns the next group of `groups` that is due. Call `ended` after its pass. `groups` must be sorted, and the
+    /// state of all other groups is removed.
     pub fn take(&self, groups: &[GroupId], now: Instant) -> Option<GroupId> {
         let mut entries = self.inner.groups.lock();
         entries.retain(|group, entry| entry.running || groups.binary_search(group).is_ok());
@@ -122,7 +124,7 @@ impl PassSchedule {
         Some(group)
     }
 
-    /// Lets groups be taken again whose pass was ended by a panic. No pass may be running.
+    /// Marks all passes as not running, so that groups whose pass panicked can be taken again. No pass may be running.
     pub fn release_all(&self) {
         for entry in self.inner.groups.lock().values_mut() {
             entry.running = false;

@@ -1,5 +1,4 @@
-//! Finds the blobs that the records of some owners name, page by page, from one snapshot. Blocking.
-//! Does not own: which chunks are stored (the chunk index).
+//! Finds the blobs that the records of some owners reference, page by page, from one snapshot. Its calls block.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -12,7 +11,7 @@ use crate::metadata::key::OwnerSpace;
 use crate::metadata::object::Content;
 use crate::metadata::view::{KeyRange, MetadataView};
 
-/// Records on one page, which take some milliseconds.
+/// The most records on one page, which take some milliseconds to read.
 const PAGE_RECORDS: usize = 2000;
 
 pub struct Walk<V> {
@@ -21,7 +20,7 @@ pub struct Walk<V> {
 }
 
 impl<V: MetadataView> Walk<V> {
-    /// `owners`: first and last of each range.
+    /// Starts a walk. `owners` has the first and last key of each range.
     pub fn new(view: V, owners: &[(OwnerKey, OwnerKey)]) -> Self {
         let range = |(first, last): &(OwnerKey, OwnerKey)| KeyRange {
             from: OwnerSpace(*first).all().from,
@@ -30,8 +29,8 @@ impl<V: MetadataView> Walk<V> {
         Self { view, ranges: owners.iter().map(range).collect() }
     }
 
-    /// Returns the blobs that the next records name, or `None` after the last record. A blob is returned once for each
-    /// reference.
+    /// Returns the blobs that the next records reference, or `None` after the last record. A blob is returned once for
+    /// each reference.
     pub fn next_page(&mut self) -> Result<Option<Vec<BlobLayout>>> {
         let Some(range) = self.ranges.front_mut() else { return Ok(None) };
         let (mut blobs, mut records, mut last, mut damage) = (Vec::new(), 0, None, Ok(()));

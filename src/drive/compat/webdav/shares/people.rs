@@ -1,5 +1,5 @@
-//! Shares with users and teams in Nextcloud's API, and finding them. Its groups are teams.
-//! Owns: the numbers of such shares, and which permissions mean which role.
+//! Shares with users and teams in Nextcloud's API, and the search for recipients. Nextcloud's groups are teams. This
+//! module assigns numbers to such shares, and maps permissions to roles.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,10 +20,11 @@ use crate::compat::webdav::shares::{CREATE, Call, DELETE, MISSING_SETTINGS, READ
 use crate::compat::webdav::{not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
 
-/// Clients expect a list of each kind, though only the first two have entries here.
+/// The kinds of recipients. Clients expect a list for each kind, although only the first two have entries in Onggi.
 const SHAREE_KINDS: [&str; 8] = ["users", "groups", "remotes", "remote_groups", "emails", "circles", "rooms", "lookup"];
 
-/// Apps keep it in 32 bits with a sign. The ids of entries repeat from drive to drive, so a space counts, too.
+/// Returns the number by which Nextcloud's API identifies a member's share. Apps store it as a signed 32-bit number.
+/// Entry ids repeat from drive to drive, so a space's id is hashed too.
 fn number_of(home: &Home, entry: EntryId, user: UserId) -> u32 {
     let digest = Sha256::digest(match home {
         Home::Shared(mount) => format!("{} {} {}", entry.0, user.0, mount.shared.root.owner.0),
@@ -33,7 +34,8 @@ fn number_of(home: &Home, entry: EntryId, user: UserId) -> u32 {
 }
 
 impl Call<'_> {
-    /// Returns `None` if the number is not that of a member. It may be that of a link.
+    /// Finds the member's share with this number. Returns `None` if there is none; the number may then be that of a
+    /// link.
     pub(super) async fn find_member(&self, number: &str) -> Result<Option<(Entry, FolderMember)>> {
         let mut all = self.api.drive().all_members(&self.actor).await?;
         all.retain(|(entry, user)| number.parse() == Ok(number_of(&self.home, *entry, *user)));
@@ -67,7 +69,7 @@ impl Call<'_> {
         self.set_member(&self.api.drive().entry(&self.actor, at).await?, user, is_team, MemberRole::Viewer).await
     }
 
-    /// `role` holds unless the request has permissions.
+    /// Adds a member or changes their role. `role` applies unless the request has permissions.
     async fn set_member(&self, entry: &Entry, user: &str, is_team: bool, role: MemberRole) -> Result<Value> {
         if let Some(name) = MISSING_SETTINGS.iter().chain(&["expireDate", "password"]).find(|name| self.is_set(name)) {
             return Err(not_implemented(&format!("shares with users and groups have no setting `{name}`")));
@@ -85,7 +87,8 @@ impl Call<'_> {
         Ok(self.shown_member(entry, &member))
     }
 
-    /// The desktop client's switch for editing changes only the bit for updates, so that one decides.
+    /// Returns the role for the request's permission bits. The update bit decides, because the desktop client's switch
+    /// for editing changes only that bit.
     fn member_role(&self, entry: &Entry) -> Result<Option<MemberRole>> {
         let Some(bits) = self.field("permissions").filter(|bits| !["", "-1"].contains(bits)) else { return Ok(None) };
         let bits: u32 = bits.parse().map_err(|_| DriveError::invalid("`permissions` must be a number"))?;
@@ -105,7 +108,7 @@ impl Call<'_> {
         };
         for id in entries {
             let entry = match drive.entry(&self.actor, At::Entry(id)).await {
-                // It is in the trash.
+                // The entry is in the trash.
                 Err(Error::Refused(Refusal::NoSuchEntry)) => continue,
                 entry => entry?,
             };
@@ -167,8 +170,8 @@ impl Call<'_> {
         self.with_entry(share, entry)
     }
 
-    /// Clients share only with those whom this names. Without suggestions, it repeats what was typed, as a user, and as a
-    /// group if a team has that name.
+    /// Returns the possible recipients; clients share only with those. If suggestions are off, it returns the typed
+    /// text as a user, and also as a group if a team has that name.
     pub(super) async fn sharees(&self) -> Result<Value> {
         let (typed, shares) = (self.field("search").unwrap_or("").trim(), self.api.shares());
         let (users, teams) = match self.api.suggests_users() {

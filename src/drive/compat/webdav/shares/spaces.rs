@@ -1,4 +1,4 @@
-//! Which drive a call of Nextcloud's API for shares is about: the user's own, or a team space that they manage.
+//! Decides which drive a call of Nextcloud's sharing API is about: the user's own, or a team space that they manage.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::compat::webdav::shares::Call;
 use crate::error::{DriveError, Result};
 
 impl Call<'_> {
-    /// Returns the call in the drive that `path` leads to, and the entry there. `None`: the user may not share it.
+    /// Returns the call in the drive that `path` leads to, and the entry there. Returns `None` if the user may not
+    /// share that entry.
     pub(super) async fn follow_path(&self) -> Result<Option<(Self, Option<At>)>> {
         let Some(At::Path(path)) = self.at()? else { return Ok(Some((self.clone(), None))) };
         let spot = self.mounts().resolve(&path).await?;
