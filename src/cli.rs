@@ -78,7 +78,7 @@ enum ConfigCommand {
 
 /// Subcommand names of other tools, each with the subcommand that it is an alias for wherever the name is not already
 /// taken.
-const HABITS: [(&str, &str); 8] = [
+const ALIASES: [(&str, &str); 8] = [
     ("ls", "list"),
     ("add", "create"),
     ("create", "add"),
@@ -89,14 +89,14 @@ const HABITS: [(&str, &str); 8] = [
     ("info", "status"),
 ];
 
-fn with_habits(command: clap::Command) -> clap::Command {
+fn with_aliases(command: clap::Command) -> clap::Command {
     let taken =
         |sub: &clap::Command| sub.get_all_aliases().chain([sub.get_name()]).map(str::to_owned).collect::<Vec<_>>();
     let taken: Vec<String> = command.get_subcommands().flat_map(taken).collect();
     command.mut_subcommands(|sub| {
         let is_free = |(word, name): &(&str, &str)| *name == sub.get_name() && !taken.iter().any(|taken| taken == word);
-        let words: Vec<&str> = HABITS.into_iter().filter(is_free).map(|(word, _)| word).collect();
-        with_habits(sub).aliases(words)
+        let words: Vec<&str> = ALIASES.into_iter().filter(is_free).map(|(word, _)| word).collect();
+        with_aliases(sub).aliases(words)
     })
 }
 
@@ -118,18 +118,18 @@ impl Cli {
     async fn parse_and_run() -> ExitCode {
         let arguments: Vec<_> = std::env::args_os().collect();
         if korean::is_translated(&arguments) {
-            language::follow_user();
+            language::use_user_language();
         }
         let command = if language::is_korean() { korean::with_help(Self::command()) } else { Self::command() };
-        let parsed = with_habits(command).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
+        let parsed = with_aliases(command).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
         if let Some(start) = onggi_minio::Start::parse(&arguments, parsed.is_ok(), std::env::vars) {
             let served = async { server::run_as_minio(start?).await };
             return served.await.map_or_else(|error| onggi_client::output::fail(&error, false), |()| ExitCode::SUCCESS);
         }
         let cli = match parsed {
             Ok(cli) => cli,
-            Err(error) if language::is_korean() => return korean::misused(&error),
-            Err(error) => return onggi_client::output::misused(&error),
+            Err(error) if language::is_korean() => return korean::report_usage_error(&error),
+            Err(error) => return onggi_client::output::report_usage_error(&error),
         };
         let json = match &cli.command {
             Command::Admin(arguments) => arguments.connection.json,

@@ -31,5 +31,5 @@ pub fn run(options: &CalibrationOptions) -> anyhow::Result<Figures> {
     let mut rows = hash::measure(period);
     rows.extend(disk::measure(&options.folder, options.sequential_mib, period)?);
     rows.push(loopback::measure(period)?);
-    Figures::of(rows)
+    Figures::from_rows(rows)
 }

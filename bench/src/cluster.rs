@@ -79,7 +79,7 @@ pub async fn run(options: &ClusterOptions) -> anyhow::Result<Figures> {
     if on_the_same_nodes.into_iter().any(wants) {
         let settings =
             [format!("cluster.groups={GROUPS}"), format!("cluster.repair_after={}s", REPAIR_AFTER.as_secs())];
-        let mut nodes = Nodes::of(options, &settings).await?;
+        let mut nodes = Nodes::from_options(options, &settings).await?;
         let users = Users::create(&nodes, USERS).await?;
         if wants(Step::Throughput) {
             rows.extend(throughput(&nodes, &users, options).await?);
@@ -109,7 +109,7 @@ pub async fn run(options: &ClusterOptions) -> anyhow::Result<Figures> {
     if wants(Step::Idle) {
         rows.extend(idle(options).await?);
     }
-    Figures::of(rows)
+    Figures::from_rows(rows)
 }
 
 /// Measures PUTs of all users, through all nodes at once.
@@ -120,7 +120,7 @@ async fn throughput(nodes: &Nodes, users: &Users, options: &ClusterOptions) -> a
     for (size, streams) in [(LARGE_BYTES, LARGE_STREAMS), (SMALL_BYTES, SMALL_STREAMS)] {
         let (mut clients, cpu_before) = (JoinSet::new(), nodes.cpu_seconds()?);
         for (bucket, endpoint) in users.spread_over(nodes)? {
-            let load = LoadOptions::of_puts(bucket, size, streams, options.seconds);
+            let load = LoadOptions::for_puts(bucket, size, streams, options.seconds);
             clients.spawn(async move { s3::measure(&endpoint, None, None, &load).await });
         }
         let mut per_second = 0.0;
@@ -253,7 +253,7 @@ async fn repair(nodes: &mut Nodes, users: &Users) -> anyhow::Result<Vec<Figure>>
 }
 
 async fn idle(options: &ClusterOptions) -> anyhow::Result<Vec<Figure>> {
-    let mut nodes = Nodes::of(options, &[format!("cluster.groups={IDLE_GROUPS}")]).await?;
+    let mut nodes = Nodes::from_options(options, &[format!("cluster.groups={IDLE_GROUPS}")]).await?;
     let period = Duration::try_from_secs_f64(4.0 * options.seconds)?;
     let mut rows = Vec::new();
     for state in ["all nodes up", "one node dead"] {

@@ -52,7 +52,7 @@ struct Ratio {
 
 impl Ratio {
     /// `rounds` has A's and B's figure of each round, and must not be empty.
-    fn of(name: &'static str, rounds: &[(f64, f64)]) -> Self {
+    fn from_rounds(name: &'static str, rounds: &[(f64, f64)]) -> Self {
         let sorted = |figure: fn(f64, f64) -> f64| {
             let mut figures: Vec<f64> = rounds.iter().map(|(a, b)| figure(*a, *b)).collect();
             figures.sort_by(f64::total_cmp);
@@ -93,7 +93,7 @@ fn ratios(runs: &[Report]) -> Vec<Ratio> {
             Some(((a1 * a2).sqrt(), (b1 * b2).sqrt()))
         };
         let rounds: Option<Vec<(f64, f64)>> = runs.as_chunks::<4>().0.iter().map(of_round).collect();
-        rounds.map(|rounds| Ratio::of(name, &rounds))
+        rounds.map(|rounds| Ratio::from_rounds(name, &rounds))
     };
     figures.into_iter().filter_map(ratio).collect()
 }
@@ -129,8 +129,8 @@ mod tests {
 
     #[test]
     fn the_ratio_is_the_median_of_those_of_the_rounds() {
-        let odd = Ratio::of("rate", &[(8.0, 1.0), (6.0, 3.0), (12.0, 4.0)]);
+        let odd = Ratio::from_rounds("rate", &[(8.0, 1.0), (6.0, 3.0), (12.0, 4.0)]);
         assert_eq!([odd.a, odd.b, odd.ratio, odd.least, odd.most], [8.0, 3.0, 3.0, 2.0, 8.0]);
-        assert_eq!(Ratio::of("rate", &[(8.0, 1.0), (6.0, 3.0)]).ratio, 5.0);
+        assert_eq!(Ratio::from_rounds("rate", &[(8.0, 1.0), (6.0, 3.0)]).ratio, 5.0);
     }
 }

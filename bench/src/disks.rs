@@ -90,7 +90,7 @@ struct Load {
 impl Load {
     fn puts(&self, seconds: f64, bytes_max: u64) -> LoadOptions {
         let count = Some((bytes_max / self.bytes).max(1));
-        LoadOptions { count, ..LoadOptions::of_puts(BUCKET.into(), self.bytes, self.clients, seconds) }
+        LoadOptions { count, ..LoadOptions::for_puts(BUCKET.into(), self.bytes, self.clients, seconds) }
     }
 }
 

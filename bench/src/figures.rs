@@ -25,7 +25,7 @@ impl Figure {
 }
 
 impl Figures {
-    pub fn of(rows: Vec<Figure>) -> anyhow::Result<Self> {
+    pub fn from_rows(rows: Vec<Figure>) -> anyhow::Result<Self> {
         Ok(Self { cores: std::thread::available_parallelism()?.get(), rows })
     }
 

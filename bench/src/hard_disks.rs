@@ -101,7 +101,7 @@ struct Load {
 impl Load {
     fn puts(&self, time: Duration) -> LoadOptions {
         let count = Some(RUN_BYTES_MAX / self.bytes);
-        LoadOptions { count, ..LoadOptions::of_puts(BUCKET.into(), self.bytes, self.clients, time.as_secs_f64()) }
+        LoadOptions { count, ..LoadOptions::for_puts(BUCKET.into(), self.bytes, self.clients, time.as_secs_f64()) }
     }
 
     fn name(&self, operation: &str) -> String {

@@ -87,7 +87,7 @@ pub struct LoadOptions {
 
 impl LoadOptions {
     /// A closed loop of PUTs. Nothing is cleaned up, because the server's data is deleted afterwards.
-    pub fn of_puts(bucket: String, size: u64, concurrency: usize, duration: f64) -> Self {
+    pub fn for_puts(bucket: String, size: u64, concurrency: usize, duration: f64) -> Self {
         Self {
             operation: Kind::Put,
             size,

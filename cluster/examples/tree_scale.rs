@@ -182,7 +182,7 @@ impl Tree {
     /// How long the commands took, one after the other.
     async fn copy_in_steps(&self, from: &str, to: &str) -> Result<Vec<Duration>> {
         let (space, original) = (self.space(), self.find(from).await?);
-        let mut moment = self.cluster.metadata().hold(Route::Owner(self.owner)).await?;
+        let mut moment = self.cluster.metadata().hold_view(Route::Owner(self.owner)).await?;
         let begin = TreeChange::BeginCopy { from: original, to: path(to), rename: None };
         let Outcome::CopyBegun { copy } = self.commit(begin).await? else { return Err("it is not begun".into()) };
         let (mut steps, mut after) = (Vec::new(), None);

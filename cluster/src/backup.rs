@@ -56,7 +56,7 @@ pub struct ReferencedBlob {
 }
 
 impl ReferencedBlob {
-    pub fn of(row: &StoredRow) -> Result<Option<Self>> {
+    pub fn from_row(row: &StoredRow) -> Result<Option<Self>> {
         Ok(match contents::referenced_by(&row.key, &row.value)? {
             Some((Content::Blob { blob, chunk_bytes }, bytes)) => Some(Self { blob, bytes, chunk_bytes }),
             _ => None,
@@ -88,10 +88,10 @@ impl Packs {
     pub async fn next(&mut self, known: &HashSet<PackName>) -> Result<Option<NextPack>> {
         let (pack, inline) = loop {
             if let Some(user) = self.user {
-                self.backups.data.readers().backup_goes_on(user.owner_key());
+                self.backups.data.readers().renew_backup_lease(user.owner_key());
             }
             let rest = self.rest.clone();
-            let (pack, inline) = self.view.read(move |view| cut(view, &rest)).await?;
+            let (pack, inline) = self.view.read(move |view| read_first_pack(view, &rest)).await?;
             match self.user.zip(self.next_key).filter(|_| pack.rows.is_empty()) {
                 Some((user, first)) => *self = self.backups.packs_from(user, first).await?,
                 None => break (pack, inline),
@@ -111,7 +111,7 @@ impl Packs {
 
 /// Returns the first pack of a range, and the inline payloads that it references. Below the size limit, whether a pack
 /// ends at a record depends only on that record, so a change leaves the other packs as they were.
-fn cut(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
+fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
     let (mut pack, mut inline, mut pack_bytes, mut failure) = (Pack::default(), BTreeSet::new(), 0, None);
     view.scan(range.bounds(), &mut |key, value| {
         match backup::is_backed_up(key) {
@@ -161,7 +161,7 @@ impl Backups {
 
     /// Returns the format level of the cluster. Fails if that level does not support backups.
     pub async fn level(&self) -> Result<Level> {
-        match self.metadata.reaches(LEVEL_MIN).await {
+        match self.metadata.has_reached_level(LEVEL_MIN).await {
             true => Ok(self.metadata.level()),
             false => Err(Error::new(ErrorKind::Unavailable, "not all nodes run a release that has backups yet")),
         }
@@ -186,24 +186,24 @@ impl Backups {
         if let Some(user) = user {
             return self.packs_from(user, user.owner_key()).await;
         }
-        let view = self.metadata.hold(Route::System).await?;
+        let view = self.metadata.hold_view(Route::System).await?;
         Ok(Packs { backups: self.clone(), user, view, rest: SystemSpace.all(), next_key: None })
     }
 
     /// Returns the packs of a user, starting at the owner key `first`.
     async fn packs_from(&self, user: UserId, first: OwnerKey) -> Result<Packs> {
-        self.data.readers().backup_begins(user.owner_key());
-        let view = self.metadata.hold(Route::Owner(first)).await?;
+        self.data.readers().start_backup_lease(user.owner_key());
+        let view = self.metadata.hold_view(Route::Owner(first)).await?;
         // Read the user's keys after taking the view, so that they include every bucket in it.
         let keys = RangeRecord { first, last: self.metadata.keys_of(user).await?.last.max(first) };
         let last = self.metadata.first_part(keys).last;
-        let (rest, next_key) = (OwnerSpace::of_range(first, last), keys.after(last).map(|rest| rest.first));
+        let (rest, next_key) = (OwnerSpace::owners_between(first, last), keys.after(last).map(|rest| rest.first));
         Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key })
     }
 
     /// Reads a range of the stored bytes. Fails with `NotFound` if they were freed since the record was read.
     pub fn read_blob(&self, referenced: ReferencedBlob, range: Range<u64>) -> ContentStream {
-        self.data.readers().backup_goes_on(referenced.blob.owner());
+        self.data.readers().renew_backup_lease(referenced.blob.owner());
         self.data.read_stored(referenced.blob, referenced.bytes, referenced.chunk_bytes, range)
     }
 
@@ -215,15 +215,15 @@ impl Backups {
     }
 
     /// Returns those blobs of a user that were not restored yet.
-    pub async fn missing(&self, user: UserId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let (by_key, mut missing) = (by_key(user, blobs, |blob| Some(blob.owner())), Vec::new());
+    pub async fn missing_blobs(&self, user: UserId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+        let (by_key, mut missing) = (group_by_owner_key(user, blobs, |blob| Some(blob.owner())), Vec::new());
         for (owner, blobs) in by_key {
-            missing.extend(self.missing_under(owner, blobs).await?);
+            missing.extend(self.missing_blobs_for_key(owner, blobs).await?);
         }
         Ok(missing)
     }
 
-    async fn missing_under(&self, owner: OwnerKey, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+    async fn missing_blobs_for_key(&self, owner: OwnerKey, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let look_up = move |view: &dyn MetadataView| {
             let mut missing = Vec::new();
             for blob in &blobs {
@@ -256,18 +256,23 @@ impl Backups {
     /// Restores a pack of a user's records. Call it after all blobs of the user are restored.
     pub async fn put_records(&self, backup_ms: u64, user: UserId, pack: Pack, payloads: PackPayloads) -> Result<()> {
         self.check_owners_may_change(backup_ms).await?;
-        let rows = by_key(user, pack.rows, |row| OwnerSpace::owner_of(&row.key));
-        let mut payloads = by_key(user, payloads.payloads, |inline| Some(inline.blob.owner()));
+        let rows = group_by_owner_key(user, pack.rows, |row| OwnerSpace::owner_of(&row.key));
+        let mut payloads = group_by_owner_key(user, payloads.payloads, |inline| Some(inline.blob.owner()));
         for (owner, rows) in rows {
-            self.put_under(owner, rows, payloads.remove(&owner).unwrap_or_default()).await?;
+            self.put_records_for_key(owner, rows, payloads.remove(&owner).unwrap_or_default()).await?;
         }
         for (owner, payloads) in payloads {
-            self.put_under(owner, Vec::new(), payloads).await?;
+            self.put_records_for_key(owner, Vec::new(), payloads).await?;
         }
         Ok(())
     }
 
-    async fn put_under(&self, owner: OwnerKey, rows: Vec<StoredRow>, payloads: Vec<InlinePayload>) -> Result<()> {
+    async fn put_records_for_key(
+        &self,
+        owner: OwnerKey,
+        rows: Vec<StoredRow>,
+        payloads: Vec<InlinePayload>,
+    ) -> Result<()> {
         let level = self.metadata.level();
         let translate = move |view: &dyn MetadataView| {
             let mut rows = rows.clone();
@@ -292,7 +297,7 @@ impl Backups {
 
     /// Restores the bucket names of a user, which makes the buckets reachable. Call it after the accounts are restored.
     /// Returns the names that another user took while the backup was being made.
-    pub async fn name_buckets(&self, backup_ms: u64, user: UserId) -> Result<Vec<String>> {
+    pub async fn restore_bucket_names(&self, backup_ms: u64, user: UserId) -> Result<Vec<String>> {
         if self.metadata.read(Route::System, move |view| account::query::user(view, user)).await?.is_none() {
             return Err(refused(&Refusal::NoSuchUser));
         }
@@ -300,7 +305,7 @@ impl Backups {
         let level = self.metadata.level();
         let derive = move |view: &dyn MetadataView, owner: OwnerKey| backup::derived_rows(view, user, owner, level);
         let mut rows = self.metadata.read_keys(user, derive).await?.concat();
-        let taken = self.names_of_others(user, &rows).await?;
+        let taken = self.names_taken_by_others(user, &rows).await?;
         let is_of = |row: &StoredRow, name: &String| {
             row.key == SystemSpace.bucket_name(name) || row.key == SystemSpace.user_bucket(user, name)
         };
@@ -338,7 +343,7 @@ impl Backups {
         Ok(())
     }
 
-    async fn names_of_others(&self, user: UserId, rows: &[StoredRow]) -> Result<Vec<String>> {
+    async fn names_taken_by_others(&self, user: UserId, rows: &[StoredRow]) -> Result<Vec<String>> {
         let keys: Vec<Bytes> = rows.iter().map(|row| row.key.clone()).collect();
         let look_up = move |view: &dyn MetadataView| {
             let mut taken = Vec::new();
@@ -384,7 +389,11 @@ fn refused(refusal: &Refusal) -> Error {
 
 /// Groups items by owner key. An item that does not belong to the user is put under the user's own key, where it is
 /// refused.
-fn by_key<T>(user: UserId, items: Vec<T>, key_of: impl Fn(&T) -> Option<OwnerKey>) -> BTreeMap<OwnerKey, Vec<T>> {
+fn group_by_owner_key<T>(
+    user: UserId,
+    items: Vec<T>,
+    key_of: impl Fn(&T) -> Option<OwnerKey>,
+) -> BTreeMap<OwnerKey, Vec<T>> {
     let (window, mut by_key) = (spread::window(user.owner_key()), BTreeMap::<OwnerKey, Vec<T>>::new());
     for item in items {
         let owner = key_of(&item).filter(|owner| window.contains(*owner)).unwrap_or(window.first);
@@ -424,7 +433,7 @@ mod tests {
         let cluster = start(&engine).await;
         initialize(&cluster).await;
         let (metadata, user) = (cluster.metadata(), UserId::ROOT);
-        metadata.hear_of_level(Level(3));
+        metadata.set_level_for_test(Level(3));
         let backups = Backups::new(metadata.clone(), cluster.data());
         backups.begin(1).await.unwrap();
         let [older, newer] = [1, 2].map(BucketId::spread);
@@ -436,7 +445,7 @@ mod tests {
         let keys =
             StoredRow { key: SystemSpace.spread_keys(user).into(), value: SpreadKeysRecord { count: 2 }.to_bytes() };
         backups.put_accounts(1, Pack { rows: vec![keys] }, true).await.unwrap();
-        assert!(backups.name_buckets(1, user).await.unwrap().is_empty());
+        assert!(backups.restore_bucket_names(1, user).await.unwrap().is_empty());
 
         let (_, named) = metadata.find_bucket(user, "twice").await.unwrap().unwrap();
         assert_eq!(named.id, newer);

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use crate::client::bucket_steps::SpreadBuckets;
 use crate::client::proposer::Proposer;
-use crate::client::quota::Readings;
+use crate::client::quota::UsageCache;
 use crate::client::reader::Reader;
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
 use crate::error::{Error, ErrorKind, Result};
@@ -40,7 +40,7 @@ use crate::metadata::notification::EventRequest;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 
-pub(crate) use admission::Admission;
+pub(crate) use admission::ProposalAdmission;
 pub use held_view::HeldView;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;
@@ -71,7 +71,7 @@ struct ClientParts {
     host: ThisHost,
     in_flight: Arc<Semaphore>,
     spread_buckets: SpreadBuckets,
-    readings: Readings,
+    readings: UsageCache,
 }
 
 impl MetadataClient {
@@ -79,14 +79,14 @@ impl MetadataClient {
         routing: Routing,
         random: Arc<dyn Random>,
         clock: ClusterClock,
-        admission: Admission,
+        admission: ProposalAdmission,
         host: ThisHost,
         proposals_in_flight_max: usize,
         spread_buckets: SpreadBuckets,
     ) -> Self {
         let in_flight = Arc::new(Semaphore::new(proposals_in_flight_max));
         let (proposer, reader) = (Proposer::new(routing.clone(), admission), Reader::new(routing));
-        let readings = Readings::default();
+        let readings = UsageCache::default();
         Self {
             inner: Arc::new(ClientParts { proposer, reader, random, clock, host, in_flight, spread_buckets, readings }),
         }
@@ -104,7 +104,7 @@ impl MetadataClient {
         if let Change::Owner { owner, change } = &mut change
             && let Some((bucket, quota_bytes)) = change.quota_mut()
         {
-            let elsewhere = self.bytes_elsewhere(bucket.user_key(*owner), *owner, *quota_bytes).await;
+            let elsewhere = self.bytes_in_other_groups(bucket.user_key(*owner), *owner, *quota_bytes).await;
             *quota_bytes = quota_bytes.saturating_sub(elsewhere);
         }
         for _ in 0..ENTRIES_MAX {
@@ -120,7 +120,7 @@ impl MetadataClient {
     async fn commit_once(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
         let is_far = latest_ms - time_ms > FAR_OFF_MS;
-        if is_far && matches!(change, Change::Owner { .. }) && !self.reaches(Level(3)).await {
+        if is_far && matches!(change, Change::Owner { .. }) && !self.has_reached_level(Level(3)).await {
             let context = "the time is in doubt: set the clocks of the machines, or complete their upgrade";
             return Err(Error::new(ErrorKind::Unavailable, context));
         }
@@ -158,12 +158,12 @@ impl MetadataClient {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> Result<T> + Send + Sync + 'static,
     {
-        reader::unboxed(self.inner.reader.own_copy()?.answer(&self.inner.reader, reader::boxed(query)).await)
+        reader::unboxed(self.inner.reader.own_copy()?.run_query(&self.inner.reader, reader::boxed(query)).await)
     }
 
     /// Returns a view as current as that of `read`, for several queries on the same state, such as the pages of a
     /// listing.
-    pub async fn hold(&self, route: Route) -> Result<HeldView> {
+    pub async fn hold_view(&self, route: Route) -> Result<HeldView> {
         HeldView::open(self.inner.reader.clone(), route).await
     }
 
@@ -197,19 +197,19 @@ impl MetadataClient {
     }
 
     /// Whether the cluster has reached `level`. Waits a moment if this node has just started.
-    pub async fn reaches(&self, level: Level) -> bool {
-        self.inner.proposer.reaches(level).await
+    pub async fn has_reached_level(&self, level: Level) -> bool {
+        self.inner.proposer.has_reached_level(level).await
     }
 
     /// Sets the level, as if the last node had been upgraded.
     #[cfg(test)]
-    pub(crate) fn hear_of_level(&self, level: Level) {
-        self.inner.proposer.hear_of_level(level);
+    pub(crate) fn set_level_for_test(&self, level: Level) {
+        self.inner.proposer.set_level_for_test(level);
     }
 
     /// Waits until this node has applied more of the system group's log than `index`, and returns the new position.
-    pub async fn system_beyond(&self, index: Option<u64>) -> u64 {
-        self.inner.reader.system_beyond(index).await
+    pub async fn wait_for_system_index_after(&self, index: Option<u64>) -> u64 {
+        self.inner.reader.wait_for_system_index_after(index).await
     }
 
     /// Returns the group of the owner, as far as this node knows it.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use onggi_storage_engine::env::Clock;
 use parking_lot::Mutex;
 
-use crate::clock::estimate::{Estimate, Moment};
+use crate::clock::estimate::{ClockSample, Estimate};
 use crate::id::HostId;
 
 pub use estimate::{ClockStatus, FAR_OFF_MS, TimeRange};
@@ -62,13 +62,13 @@ impl ClusterClock {
         self.with(|shared, now| shared.estimate.confirm(now));
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Shared, Moment) -> T) -> T {
+    fn with<T>(&self, work: impl FnOnce(&mut Shared, ClockSample) -> T) -> T {
         let mut shared = self.host.0.lock();
         let (instant, wall_ms) = (self.machine.now(), signed(self.machine.unix_ms()));
         let shared =
             shared.get_or_insert_with(|| Shared { origin: instant, estimate: Estimate::new(wall_ms), asked_at: None });
         let running_ms = millis(instant.saturating_duration_since(shared.origin));
-        work(shared, Moment { running_ms, wall_ms })
+        work(shared, ClockSample { running_ms, wall_ms })
     }
 }
 

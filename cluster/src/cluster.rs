@@ -24,11 +24,11 @@ use crate::id::{GroupId, NodeId};
 use crate::jobs::lifecycle::{LifecycleJob, LifecycleStatus};
 use crate::membership::Membership;
 use crate::metadata::membership::NodeState;
-use crate::peer::{AddressBook, Peers, Trouble};
+use crate::peer::{AddressBook, PeerError, Peers};
 use crate::placement::mover::{GoneNodes, targets};
 use crate::placement::planner::{GroupView, NodeView};
 use crate::placement::{LoadReporter, Progress, Safety, SafetyOptions, Tolerance};
-use crate::raft::work::Work;
+use crate::raft::work::GroupOperations;
 use crate::raft::{Group, GroupSet, GroupStatus};
 
 pub use self::options::ClusterOptions;
@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     /// Returns the groups that have a replica on this node but no quorum.
-    pub fn lacks(&self) -> Vec<GroupWithoutQuorum> {
+    pub fn groups_without_quorum(&self) -> Vec<GroupWithoutQuorum> {
         let groups = self.inner.groups.all();
         let without_majority = groups.iter().filter(|group| !group.majority_is_up());
         let lack = |group: &Arc<Group>| GroupWithoutQuorum {
@@ -137,7 +137,7 @@ impl Cluster {
     }
 
     /// Returns why this node cannot remain a member, if it or another node lost log entries that were acknowledged.
-    pub fn lost(&self) -> Option<String> {
+    pub fn lost_log_reason(&self) -> Option<String> {
         let groups = self.inner.groups.all();
         if let Some((group, entry)) = groups.iter().find_map(|group| Some((group.id(), group.overwritten_entry()?))) {
             return Some(format!(
@@ -169,7 +169,7 @@ impl Cluster {
     }
 
     /// Whether the database has ever been replaced. Nothing else makes a node lose the log of the system group.
-    pub fn was_replaced(&self) -> bool {
+    pub fn was_database_replaced(&self) -> bool {
         self.inner.engine.log_store().state(GroupId::SYSTEM.0).is_ok_and(|state| state.promised.is_some())
     }
 
@@ -188,14 +188,14 @@ impl Cluster {
     }
 
     /// Returns the other nodes and their peer addresses.
-    pub fn others(&self) -> Vec<(NodeId, String)> {
+    pub fn peer_addresses(&self) -> Vec<(NodeId, String)> {
         let nodes = self.inner.addresses.nodes().into_iter().filter(|node| *node != self.inner.node);
         nodes.filter_map(|node| Some((node, self.inner.addresses.get(node)?.address))).collect()
     }
 
     /// Returns why `node` does not answer: the error of the last attempt to call it.
-    pub fn trouble(&self, node: NodeId) -> Option<Trouble> {
-        self.inner.peers.trouble(node)
+    pub fn last_peer_error(&self, node: NodeId) -> Option<PeerError> {
+        self.inner.peers.last_error(node)
     }
 
     /// Returns how far the clock of `node` is ahead of this node's clock, or `None` if `node` has not reported its
@@ -206,7 +206,7 @@ impl Cluster {
 
     /// Returns the nodes, the groups and the partition map, as far as this node knows them.
     pub fn placement(&self) -> Arc<Placement> {
-        self.inner.placement.now()
+        self.inner.placement.current()
     }
 
     pub fn engine(&self) -> &StorageEngine {
@@ -221,7 +221,7 @@ impl Cluster {
     pub fn status(&self) -> ClusterStatus {
         ClusterStatus {
             node: self.inner.node,
-            partition_epoch: self.inner.placement.now().map.epoch(),
+            partition_epoch: self.inner.placement.current().map.epoch(),
             groups: self.inner.groups.status(),
             sweep: self.inner.data.sweep_status(),
             replication: self.inner.data.replication_status(),
@@ -232,7 +232,7 @@ impl Cluster {
     }
 
     /// Returns the operations of the last minute for each group that this node leads.
-    pub fn work(&self) -> Vec<Work> {
+    pub fn group_loads(&self) -> Vec<GroupOperations> {
         self.inner.groups.all().iter().filter_map(|group| group.work()).collect()
     }
 
@@ -242,7 +242,12 @@ impl Cluster {
         let rate = self.inner.groups.repair_rate().expected(self.inner.data.repaired_bytes_per_second());
         let options =
             SafetyOptions { code: self.inner.code, tolerance: self.inner.tolerance, repair_bytes_per_second: rate };
-        Safety::of(&self.placement(), options, |node| self.inner.data.conditions().of(node), |node| spaces.of(node))
+        Safety::compute(
+            &self.placement(),
+            options,
+            |node| self.inner.data.conditions().get(node),
+            |node| spaces.get(node),
+        )
     }
 
     /// Returns whether groups prefer this node's disk.
@@ -282,9 +287,9 @@ impl Cluster {
         let nodes = placement.nodes.values();
         let nodes =
             nodes.map(|record| NodeView::in_placement(&placement, record, !gone.contains(&record.node))).collect();
-        let groups = placement.groups.values().map(GroupView::of).collect();
+        let groups = placement.groups.values().map(GroupView::from_record).collect();
         let planned = targets(nodes, groups, &placement).await?;
-        Ok(Progress::of(&placement, &planned, &reports))
+        Ok(Progress::compute(&placement, &planned, &reports))
     }
 
     /// Returns the nodes that count as lost, so that their data is copied to others. The leader of the system group
@@ -294,13 +299,13 @@ impl Cluster {
             Some(leader) if leader != self.inner.node => {
                 GoneNodes::ask(&self.inner.peers, leader).await.unwrap_or_default()
             }
-            _ => self.inner.gone.now(),
+            _ => self.inner.gone.current(),
         }
     }
 
     /// Whether a node on another host is up, which can serve requests that this node does not.
     pub fn has_other_hosts_up(&self) -> bool {
-        let placement = self.inner.placement.now();
+        let placement = self.inner.placement.current();
         let host = placement.nodes.get(&self.inner.node).map(|record| record.host);
         let others = placement.nodes.values().filter(|record| Some(record.host) != host);
         others.filter(|record| record.state != NodeState::Removed).any(|record| self.inner.peers.is_up(record.node))
@@ -309,7 +314,7 @@ impl Cluster {
     /// Tries to transfer leadership of the groups that this node leads to the voters that are up and have the most of
     /// the log, within `limit`. Call it before stopping a node: a group whose leader disappears has to wait for an
     /// election.
-    pub async fn hand_over(&self, limit: Duration) {
+    pub async fn transfer_leadership(&self, limit: Duration) {
         let led = self.inner.groups.all().into_iter().filter(|group| group.is_leader());
         let handed_over = led.filter_map(|group| {
             let is_able = |voter: &NodeId| *voter != self.inner.node && self.is_up(*voter) && !self.is_slow(*voter);

@@ -25,7 +25,7 @@ pub(crate) mod testing;
 use std::ops::Range;
 use std::sync::Arc;
 
-use encryption::{Encryption, Opener, stored_bytes};
+use encryption::{BodyDecryptor, Encryption, stored_bytes};
 use futures::TryStreamExt;
 use garbage::FreedQueue;
 use onggi_storage_engine::env::Environment;
@@ -59,7 +59,7 @@ pub use repair::RepairOptions;
 pub use repair::RepairRate;
 pub use repair::backfills::Backfills;
 pub use repair::backfills::{FillReport, GroupFill, ask as ask_fill_report};
-pub(crate) use repair::holdings::Held;
+pub(crate) use repair::holdings::BlobAvailability;
 #[cfg(test)]
 pub use repair::passes::Walk;
 pub use repair::recoder::FinishRecoding;
@@ -83,7 +83,7 @@ impl DataOptions {
     /// Returns the options for one more body while `writers` others are being written. A body holds up to three chunks
     /// in memory, so chunks get smaller as the number of bodies grows: 64 bodies hold 144 MiB, not the 768 MiB of 4 MiB
     /// chunks. They stay large enough for `data_shards`.
-    fn beside(&self, writers: usize, data_shards: u8) -> Self {
+    fn for_concurrent_writers(&self, writers: usize, data_shards: u8) -> Self {
         let crowd = (writers / WRITERS_OF_FULL_CHUNKS_MAX + 1).next_power_of_two() as u32;
         let of_shards = u32::try_from(u64::from(data_shards) * self.shard_bytes_min).unwrap_or(u32::MAX);
         let least = CHUNK_BYTES_MIN.max(self.inline_bytes_max + 1).max(of_shards).min(self.chunk_bytes);
@@ -98,7 +98,7 @@ impl DataOptions {
     /// Returns whether a body whose first chunk has this size is so small that seeks dominate the cost of reading it.
     /// Such a body is replicated on hard disks and where there are metadata disks, because each shard on a hard disk is
     /// another seek.
-    fn is_worth_one_seek(&self, chunk_bytes: usize) -> bool {
+    fn is_seek_bound(&self, chunk_bytes: usize) -> bool {
         (chunk_bytes as u64) < (4 * self.shard_bytes_min).min(self.chunk_bytes.into())
     }
 }
@@ -218,16 +218,19 @@ impl DataClient {
         let environment = &self.inner.environment;
         let blob = BlobId::new(owner, environment.clock.unix_ms(), environment.random.next_u64());
         let blob = if key.is_some() { blob.encrypted() } else { blob };
-        let options = self.inner.options.beside(self.inner.open.writers(), self.inner.destination.data_shards_max());
+        let options = self
+            .inner
+            .options
+            .for_concurrent_writers(self.inner.open.writers(), self.inner.destination.data_shards_max());
         BlobWriter::new(self.inner.destination.clone(), self.inner.open.register(blob), options, key)
             .freed_if_dropped(self.inner.freed.clone())
     }
 
     /// Returns a writer for the stored bytes of a blob of a backup, whose plain size is `bytes`. Only its volume changes.
     pub(crate) fn restoring_writer(&self, blob: BlobId, bytes: u64, chunk_bytes: u32) -> Result<BlobWriter> {
-        BlobLayout::of_body(blob, bytes, chunk_bytes).check()?;
+        BlobLayout::for_body(blob, bytes, chunk_bytes).check()?;
         let options = DataOptions { inline_bytes_max: 0, chunk_bytes, ..self.inner.options.clone() };
-        let open = self.inner.open.register(blob.lasting());
+        let open = self.inner.open.register(blob.without_volume());
         Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(bytes))
     }
 
@@ -235,7 +238,7 @@ impl DataClient {
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
         let content = Content::Blob { blob, chunk_bytes };
         let stored = read::read(&self.inner.replicas, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
-        self.pin([&content]).during(Box::pin(stored.map_ok(Piece::into_bytes)))
+        self.pin([&content]).attach_to(Box::pin(stored.map_ok(Piece::into_bytes)))
     }
 
     /// Fails if no disk takes a new body of this owner at the moment.
@@ -256,7 +259,7 @@ impl DataClient {
         if pin.is_late() {
             return read::failed(ErrorKind::NotFound, "the content was deleted".to_owned());
         }
-        pin.during(self.open(key, content, bytes, range))
+        pin.attach_to(self.open(key, content, bytes, range))
     }
 
     fn open(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
@@ -265,12 +268,12 @@ impl DataClient {
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
             return Box::pin(read::read(replicas, budget, content, bytes, range).map_ok(Piece::into_bytes));
         };
-        let of_key = if matches!(content, Content::Blob { .. }) { blob.lasting() } else { blob };
-        let Some(opener) = key.map(|key| Opener::new(key, of_key, bytes, range)) else {
+        let of_key = if matches!(content, Content::Blob { .. }) { blob.without_volume() } else { blob };
+        let Some(opener) = key.map(|key| BodyDecryptor::new(key, of_key, bytes, range)) else {
             return read::failed(ErrorKind::Internal, "this node has no key for encrypted data".to_owned());
         };
         let stored = read::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());
-        opener.open_all(stored)
+        opener.decrypt_stream(stored)
     }
 }
 
@@ -298,25 +301,24 @@ mod tests {
 
     #[test]
     fn chunks_shrink_with_the_number_of_bodies() {
-        let chunk_bytes = |writers| options(32 << 10, 4 << 20).beside(writers, 0).chunk_bytes;
+        let chunk_bytes = |writers| options(32 << 10, 4 << 20).for_concurrent_writers(writers, 0).chunk_bytes;
         let sizes = [0, 3, 4, 7, 8, 15, 16, 31, 32, 63, 64, 10_000].map(|writers| chunk_bytes(writers) >> 10);
         assert_eq!(sizes, [4096, 4096, 2048, 2048, 1024, 1024, 512, 512, 256, 256, 256, 256]);
         let held: u64 = (0..64).map(|writers| 3 * u64::from(chunk_bytes(writers))).sum();
         assert_eq!(held >> 20, 144);
-        assert_eq!(options(300 << 10, 64 << 10).beside(100, 0).chunk_bytes, 64 << 10);
+        assert_eq!(options(300 << 10, 64 << 10).for_concurrent_writers(100, 0).chunk_bytes, 64 << 10);
     }
 
     #[test]
     fn only_a_whole_body_below_256_kib_is_worth_one_seek() {
-        let is_worth =
-            |chunk_kib: u32, first_kib: usize| options(0, chunk_kib << 10).is_worth_one_seek(first_kib << 10);
+        let is_worth = |chunk_kib: u32, first_kib: usize| options(0, chunk_kib << 10).is_seek_bound(first_kib << 10);
         assert_eq!([is_worth(4096, 128), is_worth(4096, 256), is_worth(128, 128)], [true, false, false]);
     }
 
     #[test]
     fn many_uploads_at_once_still_get_shards() {
         for data_shards in Code::DATA_SHARDS {
-            let options = options(32 << 10, 4 << 20).beside(100, data_shards);
+            let options = options(32 << 10, 4 << 20).for_concurrent_writers(100, data_shards);
             assert!(options.data_shards_max(options.chunk_bytes as usize) >= u64::from(data_shards));
         }
     }

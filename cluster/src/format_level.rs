@@ -16,7 +16,7 @@ use crate::metadata::key::SystemSpace;
 use crate::metadata::membership::LevelsRecord;
 
 /// How long a node may take after its start to learn the cluster's level from the system group.
-const HEARD_WITHIN: Duration = Duration::from_secs(5);
+const LEVEL_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The format level as this node knows it. Clones are cheap and share the same state.
 #[derive(Clone, Debug)]
@@ -43,21 +43,21 @@ impl FormatLevel {
     }
 
     /// Returns the newest level that this node can write and every member can read. It never decreases.
-    pub fn now(&self) -> Level {
+    pub fn current(&self) -> Level {
         self.newest.min(*self.cluster.borrow())
     }
 
     /// Whether every member can read `level`. Waits a few seconds, because a node that has just started may not know
     /// the cluster's level yet.
-    pub async fn reaches(&self, level: Level) -> bool {
+    pub async fn has_reached(&self, level: Level) -> bool {
         let mut cluster = self.cluster.subscribe();
         let risen = cluster.wait_for(|cluster| *cluster >= level);
-        level <= self.newest && tokio::time::timeout(HEARD_WITHIN, risen).await.is_ok_and(|risen| risen.is_ok())
+        level <= self.newest && tokio::time::timeout(LEVEL_WAIT_MAX, risen).await.is_ok_and(|risen| risen.is_ok())
     }
 
     /// Records that the cluster is at `level`, according to a record or a proposed command. Fails if this release does
     /// not support it.
-    pub fn heard(&self, level: Level) -> Result<()> {
+    pub fn observe(&self, level: Level) -> Result<()> {
         // This runs for each applied command, but the level changes only during an upgrade.
         if level > *self.cluster.borrow() {
             self.cluster.send_modify(|cluster| *cluster = level.max(*cluster));
@@ -70,11 +70,11 @@ impl FormatLevel {
     pub async fn read(&self, store: &MetadataStore) -> Result<()> {
         let stored = store.get(&SystemSpace.levels()).await?;
         let levels = stored.map(|bytes| LevelsRecord::from_bytes(&bytes)).transpose()?;
-        self.heard(levels.unwrap_or_default().cluster)
+        self.observe(levels.unwrap_or_default().cluster)
     }
 
     /// Waits until the cluster's level is above what this release can write, and returns the error that says so.
-    pub async fn outgrown(&self) -> Error {
+    pub async fn wait_until_unsupported(&self) -> Error {
         let mut cluster = self.cluster.subscribe();
         loop {
             let level = *cluster.borrow_and_update();

@@ -28,12 +28,12 @@ use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 /// A host is idle after this time without client traffic. It is longer than the pauses of a client that sends one
-/// request after the other, and than `ASK_INTERVAL`, so that other hosts miss no request.
+/// request after the other, and than `POLL_INTERVAL`, so that other hosts miss no request.
 const IDLE_AFTER: Duration = Duration::from_millis(500);
-const ASK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CALL_LIMIT: Duration = Duration::from_millis(500);
 /// How long other hosts are polled after their state was last needed. So a cluster without repairs makes no calls.
-const ASK_FOR: Duration = Duration::from_secs(60);
+const POLL_DURATION: Duration = Duration::from_secs(60);
 
 /// The host of this process. Cheap to clone; all its nodes share it.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +48,7 @@ pub struct ThisHost {
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for the state of a host")]
-struct HostQuestion {
+struct HostStateRequest {
     /// The caller has repaired something since its last request.
     has_repaired: bool,
 }
@@ -69,7 +69,7 @@ impl Default for HostState {
 
 impl ThisHost {
     /// Records client traffic: a request or a piece of a body.
-    pub fn note_use(&self) {
+    pub fn note_client_activity(&self) {
         *self.last_use.lock() = Some(Instant::now());
     }
 
@@ -126,7 +126,7 @@ impl ThisHost {
     }
 
     fn answer(&self, request: &Bytes) -> Result<Payload> {
-        if HostQuestion::from_bytes(request)?.has_repaired {
+        if HostStateRequest::from_bytes(request)?.has_repaired {
             self.note_repair();
         }
         let failed = self.failed.lock().iter().copied().collect();
@@ -159,7 +159,7 @@ impl Hosts {
 
     /// Returns whether no host has served a client lately.
     pub fn are_idle(&self) -> bool {
-        self.keep_asking();
+        self.extend_polling();
         self.here.is_idle() && self.others.state.lock().is_idle
     }
 
@@ -167,7 +167,7 @@ impl Hosts {
     pub fn note_repair(&self) {
         self.others.has_repaired.store(true, Ordering::Relaxed);
         self.here.note_repair();
-        self.keep_asking();
+        self.extend_polling();
     }
 
     /// Returns the smallest percentage of the repair rate that any host allows. This does not start polling;
@@ -178,12 +178,12 @@ impl Hosts {
 
     /// Returns whether the node's host has marked its disk failed.
     pub fn has_failed(&self, node: NodeId) -> bool {
-        self.keep_asking();
+        self.extend_polling();
         self.here.failed.lock().contains(&node) || self.others.state.lock().failed.contains(&node)
     }
 
-    fn keep_asking(&self) {
-        *self.others.wanted_until.lock() = Some(Instant::now() + ASK_FOR);
+    fn extend_polling(&self) {
+        *self.others.wanted_until.lock() = Some(Instant::now() + POLL_DURATION);
         self.others.wanted.notify_one();
     }
 
@@ -192,10 +192,11 @@ impl Hosts {
         loop {
             self.others.wanted.notified().await;
             while self.others.wanted_until.lock().is_some_and(|until| Instant::now() < until) {
-                let question = HostQuestion { has_repaired: self.others.has_repaired.swap(false, Ordering::Relaxed) };
-                let state = ask(&peers, other_hosts(&placement.now(), node, &peers), &question).await;
+                let question =
+                    HostStateRequest { has_repaired: self.others.has_repaired.swap(false, Ordering::Relaxed) };
+                let state = poll_hosts(&peers, other_hosts(&placement.current(), node, &peers), &question).await;
                 *self.others.state.lock() = state;
-                sleep(ASK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
             *self.others.state.lock() = HostState::default();
         }
@@ -210,7 +211,7 @@ fn other_hosts(placement: &Placement, node: NodeId, peers: &Peers) -> Vec<NodeId
     by_host.into_values().collect()
 }
 
-async fn ask(peers: &Peers, nodes: Vec<NodeId>, question: &HostQuestion) -> HostState {
+async fn poll_hosts(peers: &Peers, nodes: Vec<NodeId>, question: &HostStateRequest) -> HostState {
     let ask_one = async |node| {
         let answer = peers.call(node, Method::HOST_STATE, vec![question.to_bytes()], CALL_LIMIT).await.ok()?;
         HostState::from_bytes(&answer).ok()

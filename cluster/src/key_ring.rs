@@ -28,7 +28,7 @@ use crate::metadata::system_change::SystemChange;
 
 /// How long an unwrapped version is cached. An external service is asked once in this time, however many objects are
 /// read, and a revocation there takes effect here within it.
-const UNWRAPPED_FOR: Duration = Duration::from_secs(10);
+const UNWRAPPED_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// How many versions a rotation wraps concurrently.
 const WRAPS_AT_ONCE: usize = 8;
@@ -96,7 +96,7 @@ impl KeyChoice {
         Self { name: name.to_owned(), context: String::new() }
     }
 
-    pub fn of(sealed: &SealedKey) -> Self {
+    pub fn from_sealed_key(sealed: &SealedKey) -> Self {
         Self { name: sealed.name.clone(), context: sealed.context.clone() }
     }
 }
@@ -123,11 +123,11 @@ impl KeyRing {
     /// level 2.
     pub async fn generate(&self, owner: UserId, choice: KeyChoice) -> Result<(DataKey, SealedKey), KeyFault> {
         let plain: KeyBytes = rand::random();
-        Ok((DataKey::of_object(&plain), self.seal(owner, choice, &plain).await?))
+        Ok((DataKey::from_object_key(&plain), self.seal(owner, choice, &plain).await?))
     }
 
     pub async fn open(&self, sealed: &SealedKey) -> Result<DataKey, KeyFault> {
-        Ok(DataKey::of_object(&self.unseal(sealed).await?))
+        Ok(DataKey::from_object_key(&self.unseal(sealed).await?))
     }
 
     /// Returns the same key under the latest version of a named key, for a copy that shares the bytes.
@@ -136,7 +136,7 @@ impl KeyRing {
     }
 
     /// Returns the change that creates a key. `outside` names the key of the external service that wraps it.
-    pub async fn creation(
+    pub async fn prepare_creation(
         &self,
         name: &str,
         user: Option<UserId>,
@@ -150,7 +150,7 @@ impl KeyRing {
 
     /// Returns the change that adds a version. The existing versions are wrapped again, so that the external service
     /// can retire the old versions of its own key.
-    pub async fn rotation(&self, key: &NamedKeyRecord) -> Result<KeyChange, KeyFault> {
+    pub async fn prepare_rotation(&self, key: &NamedKeyRecord) -> Result<KeyChange, KeyFault> {
         let (name, outside) = (key.name.as_str(), key.outside.as_deref());
         let again = |wrapped: Bytes| async move {
             let plain = self.unwrap(name, outside, &wrapped).await?;
@@ -163,15 +163,15 @@ impl KeyRing {
     }
 
     /// Returns the named key if new objects in the buckets of `owner` may use it. Creates the default key on first use.
-    pub async fn usable(&self, owner: UserId, name: &str) -> Result<NamedKeyRecord, KeyFault> {
-        let key = match self.enabled(name).await {
+    pub async fn usable_key(&self, owner: UserId, name: &str) -> Result<NamedKeyRecord, KeyFault> {
+        let key = match self.enabled_key(name).await {
             Err(KeyFault::Missing(_)) if name == DEFAULT_KEY => {
-                let change = self.creation(name, None, None).await?;
+                let change = self.prepare_creation(name, None, None).await?;
                 // The creation is refused if another request was faster, which is fine.
                 self.metadata
                     .commit(Change::System(SystemChange::ChangeNamedKey { name: name.into(), change }))
                     .await?;
-                self.enabled(name).await?
+                self.enabled_key(name).await?
             }
             key => key?,
         };
@@ -181,7 +181,7 @@ impl KeyRing {
         }
     }
 
-    async fn enabled(&self, name: &str) -> Result<NamedKeyRecord, KeyFault> {
+    async fn enabled_key(&self, name: &str) -> Result<NamedKeyRecord, KeyFault> {
         let sought = name.to_owned();
         match self.metadata.read(Route::System, move |view| named_key::named_key(view, &sought)).await? {
             Some(key) if key.enabled => Ok(key),
@@ -191,14 +191,14 @@ impl KeyRing {
     }
 
     async fn seal(&self, owner: UserId, choice: KeyChoice, plain: &KeyBytes) -> Result<SealedKey, KeyFault> {
-        let key = self.usable(owner, &choice.name).await?;
+        let key = self.usable_key(owner, &choice.name).await?;
         let version = key.versions.len().saturating_sub(1) as u32;
         let sealed = self.version(&key, version).await?.seal(&choice.context, plain)?;
         Ok(SealedKey { name: choice.name, version, context: choice.context, sealed })
     }
 
     async fn unseal(&self, sealed: &SealedKey) -> Result<KeyBytes, KeyFault> {
-        let key = self.enabled(&sealed.name).await?;
+        let key = self.enabled_key(&sealed.name).await?;
         let opened = self.version(&key, sealed.version).await?.open(&sealed.context, &sealed.sealed);
         // If this fails, the object's key was deleted, and this is a later key of the same name.
         opened.ok().and_then(|plain| plain.try_into().ok()).ok_or(KeyFault::Missing(key.name))
@@ -208,7 +208,7 @@ impl KeyRing {
         let wrapped = key.versions.get(version as usize).ok_or_else(|| KeyFault::Missing(key.name.clone()))?;
         let cell = {
             let (mut unwrapped, now) = (self.unwrapped.lock(), Instant::now());
-            let is_fresh = |(since, _): &Unwrapped| now < *since + UNWRAPPED_FOR;
+            let is_fresh = |(since, _): &Unwrapped| now < *since + UNWRAPPED_CACHE_TTL;
             if !unwrapped.get(wrapped).is_some_and(is_fresh) {
                 unwrapped.retain(|_, known| is_fresh(known));
             }
@@ -223,19 +223,19 @@ impl KeyRing {
         };
         match cell.get_or_init(attempt).await {
             Ok(plain) => Ok(SecretBox::new(plain)),
-            Err(error) => Err(of_service(name, Error::new(error.kind(), error.to_string()))),
+            Err(error) => Err(service_error_to_fault(name, Error::new(error.kind(), error.to_string()))),
         }
     }
 
     async fn wrap(&self, name: &str, outside: Option<&str>, plain: &KeyBytes) -> Result<Bytes, KeyFault> {
         let wrapped = self.service(name, outside)?.wrap(outside.unwrap_or(name), plain).await;
-        wrapped.map_err(|error| of_service(name, error))
+        wrapped.map_err(|error| service_error_to_fault(name, error))
     }
 
     async fn unwrap(&self, name: &str, outside: Option<&str>, wrapped: &[u8]) -> Result<KeyBytes, KeyFault> {
         unwrap(self.service(name, outside)?, outside.unwrap_or(name), wrapped)
             .await
-            .map_err(|error| of_service(name, error))
+            .map_err(|error| service_error_to_fault(name, error))
     }
 
     fn service(&self, name: &str, outside: Option<&str>) -> Result<&dyn KeyService, KeyFault> {
@@ -254,7 +254,7 @@ async fn unwrap(service: &dyn KeyService, name: &str, wrapped: &[u8]) -> Result<
     plain.try_into().map_err(|_| Error::new(ErrorKind::Corrupt, "a key does not have 256 bits"))
 }
 
-fn of_service(name: &str, error: Error) -> KeyFault {
+fn service_error_to_fault(name: &str, error: Error) -> KeyFault {
     match error.kind() {
         ErrorKind::Conflict => KeyFault::Refused { name: name.to_owned(), why: error.to_string() },
         _ => KeyFault::Failed(error),

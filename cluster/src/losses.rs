@@ -13,11 +13,11 @@ use onggi_storage_engine::format::Level;
 
 use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route};
-use crate::data::{BlobLayout, DataClient, Held};
+use crate::data::{BlobAvailability, BlobLayout, DataClient};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, EntryId, NodeId, UserId};
 use crate::metadata::command::Change;
-use crate::metadata::contents::Naming;
+use crate::metadata::contents::ReferencingRecord;
 use crate::metadata::key::{self, BucketKey, Key, OwnerSpace, TreeKey, TreeSpace};
 use crate::metadata::membership::{NodeRecord, NodeState, RangeRecord};
 use crate::metadata::object::Content;
@@ -40,7 +40,7 @@ const ROUNDS_MAX: usize = 64;
 
 /// An object or file that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lost {
+pub struct LostContent {
     pub bucket: String,
     /// The key of an object, or the path of a file.
     pub name: String,
@@ -81,7 +81,7 @@ impl Losses {
     }
 
     /// Returns what cannot be read among the next records of a user, and the key at which the next page begins.
-    pub async fn page(&self, user: UserId, from: Option<Vec<u8>>) -> Result<(Vec<Lost>, Option<Vec<u8>>)> {
+    pub async fn page(&self, user: UserId, from: Option<Vec<u8>>) -> Result<(Vec<LostContent>, Option<Vec<u8>>)> {
         self.check_level().await?;
         let keys = self.metadata.keys_of(user).await?;
         let owner = from.as_deref().and_then(OwnerSpace::owner_of).unwrap_or(keys.first).clamp(keys.first, keys.last);
@@ -110,17 +110,18 @@ impl Losses {
 
     async fn unreadable(&self, blobs: BTreeSet<(BlobId, u64, u32)>) -> Result<BTreeSet<BlobId>> {
         // A restore leaves these IDs for bytes that the backup lacked.
-        let (skipped, stored): (Vec<_>, Vec<_>) = blobs.into_iter().partition(|(blob, ..)| *blob == blob.lasting());
+        let (skipped, stored): (Vec<_>, Vec<_>) =
+            blobs.into_iter().partition(|(blob, ..)| *blob == blob.without_volume());
         let mut unreadable: BTreeSet<BlobId> = skipped.into_iter().map(|(blob, ..)| blob).collect();
         let layout =
-            |&(blob, bytes, chunk_bytes): &(BlobId, u64, u32)| BlobLayout::of_body(blob, bytes, chunk_bytes).check();
+            |&(blob, bytes, chunk_bytes): &(BlobId, u64, u32)| BlobLayout::for_body(blob, bytes, chunk_bytes).check();
         let layouts: Vec<BlobLayout> = stored.iter().map(layout).collect::<Result<_>>()?;
-        let held = self.data.holdings().held(&layouts).await?;
+        let held = self.data.holdings().availability(&layouts).await?;
         for (((blob, bytes, chunk_bytes), layout), held) in stored.into_iter().zip(layouts).zip(held) {
             let is_readable = match held {
-                Held::Whole => true,
-                Held::TooLittle => false,
-                Held::Scattered => {
+                BlobAvailability::Whole => true,
+                BlobAvailability::TooLittle => false,
+                BlobAvailability::Scattered => {
                     let pieces = self.data.read_stored(blob, bytes, chunk_bytes, 0..layout.bytes);
                     pieces.try_for_each(|_| std::future::ready(Ok(()))).await.is_ok()
                 }
@@ -135,8 +136,9 @@ impl Losses {
     pub async fn declare(&self, lost: &[NodeId], at: Option<Position>) -> Result<Option<Position>> {
         self.check_level().await?;
         let placement = self.placement(lost).await?;
-        let is_short =
-            |volume: &&VolumeRecord| volume.data_shards > 0 && left(volume, lost) <= volume.data_shards.into();
+        let is_short = |volume: &&VolumeRecord| {
+            volume.data_shards > 0 && surviving_holders(volume, lost) <= volume.data_shards.into()
+        };
         let survivors = placement.volumes.values().filter(is_short).flat_map(VolumeRecord::nodes);
         let survivors: BTreeSet<NodeId> = survivors.filter(|node| !lost.contains(node)).collect();
         let (first, after) = at.unwrap_or((NodeId(0), None));
@@ -147,7 +149,8 @@ impl Losses {
         for _ in 0..ROUNDS_MAX {
             let placement = self.placement(lost).await?;
             let is_up = |node: NodeId| self.data.holdings().is_up(node);
-            let changes = placement.volumes.values().filter_map(|volume| refill(&placement, volume, lost, is_up));
+            let changes =
+                placement.volumes.values().filter_map(|volume| replace_lost_holder(&placement, volume, lost, is_up));
             let changes: Vec<[SystemChange; 2]> = changes.collect::<Result<_>>()?;
             if changes.is_empty() {
                 return Ok(None);
@@ -184,7 +187,7 @@ impl Losses {
     }
 
     async fn check_level(&self) -> Result<()> {
-        match self.metadata.reaches(LEVEL).await {
+        match self.metadata.has_reached_level(LEVEL).await {
             true => Ok(()),
             false => Err(Error::new(ErrorKind::Conflict, "not all nodes have run a release that can find lost data")),
         }
@@ -192,20 +195,20 @@ impl Losses {
 }
 
 /// Returns how many copies or shards of a volume are not on lost nodes.
-fn left(volume: &VolumeRecord, lost: &[NodeId]) -> usize {
+fn surviving_holders(volume: &VolumeRecord, lost: &[NodeId]) -> usize {
     volume.holders.iter().filter(|node| !lost.contains(node)).count()
 }
 
 /// Returns the commands that put an empty disk in the place of a lost one, if too few are left for the planner to move the
 /// volume. The planner then replaces the others, and spreads the volume over the failure domains.
-fn refill(
+fn replace_lost_holder(
     placement: &Placement,
     volume: &VolumeRecord,
     lost: &[NodeId],
     is_up: impl Fn(NodeId) -> bool,
 ) -> Option<Result<[SystemChange; 2]>> {
     let place = volume.holders.iter().position(|node| lost.contains(node))?;
-    if left(volume, lost) >= usize::from(volume.data_shards.max(1)) {
+    if surviving_holders(volume, lost) >= usize::from(volume.data_shards.max(1)) {
         return None;
     }
     let is_usable = |record: &&NodeRecord| {
@@ -241,7 +244,7 @@ fn refill(
 
 /// Returns the next objects and files that have bytes in chunks, and the key after them.
 fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Result<(Vec<Row>, Option<Vec<u8>>)> {
-    let mut range = OwnerSpace::of_range(keys.first, keys.last);
+    let mut range = OwnerSpace::owners_between(keys.first, keys.last);
     range.from = from.unwrap_or_default().max(range.from);
     let mut records = Vec::new();
     view.scan(range.bounds(), &mut |key, value| {
@@ -254,8 +257,9 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
             return Ok((rows, Some(key)));
         }
         // Parts count with the object that they belong to.
-        let mut naming = Naming::read(&key, &value)?.filter(|naming| !matches!(naming, Naming::Part(_)));
-        let contents = match naming.as_mut().and_then(Naming::content) {
+        let mut naming =
+            ReferencingRecord::read(&key, &value)?.filter(|naming| !matches!(naming, ReferencingRecord::Part(_)));
+        let contents = match naming.as_mut().and_then(ReferencingRecord::content) {
             Some((Content::Parts { bucket, upload }, _)) => {
                 let owner = OwnerSpace::owner_of(&key).unwrap_or(keys.first);
                 let parts = upload::query::parts(view, owner, *bucket, *upload, 0, usize::MAX)?;
@@ -276,8 +280,9 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
 }
 
 /// Returns the bucket, name and kind of a lost record, or `None` if its bucket was dropped.
-fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<Lost>> {
-    let (Key::Bucket(space, key), Some(mut naming)) = (key::parse(&row.key)?, Naming::read(&row.key, &row.value)?)
+fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<LostContent>> {
+    let (Key::Bucket(space, key), Some(mut naming)) =
+        (key::parse(&row.key)?, ReferencingRecord::read(&row.key, &row.value)?)
     else {
         return Ok(None);
     };
@@ -290,8 +295,10 @@ fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<Lost>> {
     };
     let (name, kind) = match (key, naming) {
         (BucketKey::Object { key }, _) => (key, LostKind::Object),
-        (BucketKey::Version { key, .. }, Naming::Version(record)) => (key, LostKind::OlderVersion(record.id_text())),
-        (_, Naming::Trash(item)) => (item.path, LostKind::InTrash),
+        (BucketKey::Version { key, .. }, ReferencingRecord::Version(record)) => {
+            (key, LostKind::OlderVersion(record.id_text()))
+        }
+        (_, ReferencingRecord::Trash(item)) => (item.path, LostKind::InTrash),
         (BucketKey::Tree(TreeKey::Entry { parent, name }), _) => in_folder(parent, name, LostKind::File)?,
         (BucketKey::Tree(TreeKey::Revision { entry, .. }), _) => match tree::wherever(view, TreeSpace(space), entry)? {
             Some((_, PlaceRecord::Live { parent, name })) => in_folder(parent, name.name, LostKind::OlderRevision)?,
@@ -303,5 +310,5 @@ fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<Lost>> {
         },
         _ => return Ok(None),
     };
-    Ok(Some(Lost { bucket: bucket.name, name, kind, bytes }))
+    Ok(Some(LostContent { bucket: bucket.name, name, kind, bytes }))
 }

@@ -33,15 +33,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Number of events that are read together, and acknowledged by one command.
 const PAGE: usize = 256;
 /// Number of events of a page that are sent at the same time. Each is for a different key.
-const TOLD_AT_ONCE: usize = 16;
+const SENDS_PER_PAGE_MAX: usize = 16;
 /// Number of events that this node sends to one target at the same time, for all owners. A target that does not answer
 /// must not use up the connections that others need.
-const TOLD_AT_ONCE_BY_ALL: usize = 64;
+const SENDS_PER_TARGET_MAX: usize = 64;
 /// Pause after a page that was not accepted completely. It doubles while nothing is accepted.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// Maximum pause that a target can ask for. During a longer one, events would be dropped before anybody notices.
-const REST_MAX: Duration = Duration::from_secs(60 * 60);
+const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Delivers events to targets.
 pub trait NotificationLink: Send + Sync + 'static {
@@ -93,10 +93,10 @@ pub struct NotificationSender {
 struct TargetState {
     turns: Semaphore,
     /// The current pause of the target, if any.
-    rest: Mutex<Option<Rest>>,
+    rest: Mutex<Option<TargetPause>>,
 }
 
-struct Rest {
+struct TargetPause {
     why: String,
     /// End of the pause. If `None`, it lasts until the target's record changes.
     end: Option<Instant>,
@@ -104,7 +104,7 @@ struct Rest {
 }
 
 /// Identifies a queue of events: the user, the name of the target, and the owner key under which the events wait.
-type Place = (UserId, String, OwnerKey);
+type EventQueueId = (UserId, String, OwnerKey);
 
 /// Result of sending a page of events.
 struct PageResult {
@@ -126,25 +126,25 @@ impl NotificationSender {
     /// Sends events until `stop`. It can be cancelled at any point: events that were sent but not yet deleted are sent
     /// again.
     pub async fn run(self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.look_after_all()).await;
+        stop.run_until_cancelled(self.dispatch_loop()).await;
     }
 
-    async fn look_after_all(self) {
+    async fn dispatch_loop(self) {
         let (mut users, mut seen) = (Vec::new(), None);
-        let mut works: HashMap<Place, AbortOnDropHandle<()>> = HashMap::new();
+        let mut works: HashMap<EventQueueId, AbortOnDropHandle<()>> = HashMap::new();
         loop {
             if users.is_empty() {
                 // No user has ever had notification rules, so wait until the system group changes.
-                seen = Some(self.metadata.system_beyond(seen).await);
+                seen = Some(self.metadata.wait_for_system_index_after(seen).await);
             }
             match self.metadata.read(Route::System, notified_keys).await {
                 Ok(found) => users = found,
                 Err(error) => tracing::debug!(%error, "could not read which users have notification rules"),
             }
             works.retain(|_, work| !work.is_finished());
-            for place in self.look(&users).await {
+            for place in self.find_waiting_queues(&users).await {
                 let begin = || {
-                    let work = count_panic("notification sender", self.clone().tell_all(place.clone()));
+                    let work = count_panic("notification sender", self.clone().drain_queue(place.clone()));
                     AbortOnDropHandle::new(tokio::spawn(work))
                 };
                 works.entry(place.clone()).or_insert_with(begin);
@@ -154,7 +154,7 @@ impl NotificationSender {
     }
 
     /// Returns the queues that have waiting events, in the groups that this node leads, and updates the status.
-    async fn look(&self, users: &[(UserId, RangeRecord)]) -> Vec<Place> {
+    async fn find_waiting_queues(&self, users: &[(UserId, RangeRecord)]) -> Vec<EventQueueId> {
         let (mut places, mut status, mut led) = (Vec::new(), NotificationStatus::default(), Vec::new());
         for (user, keys) in users {
             let parts = self.metadata.parts(*keys).into_iter();
@@ -178,25 +178,25 @@ impl NotificationSender {
         places
     }
 
-    async fn tell_all(self, place: Place) {
-        if let Err(error) = self.try_to_tell_all(&place).await {
+    async fn drain_queue(self, place: EventQueueId) {
+        if let Err(error) = self.try_drain_queue(&place).await {
             // The next check starts again.
             tracing::warn!(%error, user = place.0.0, target = place.1, "could not send events; they are tried again");
         }
     }
 
     /// Sends the events of one queue until none are waiting, or another node leads the group.
-    async fn try_to_tell_all(&self, place: &Place) -> Result<()> {
+    async fn try_drain_queue(&self, place: &EventQueueId) -> Result<()> {
         let (mut pause, mut known_problem) = (PAUSE_MIN, String::new());
         while self.metadata.leads(place.2) {
-            let Some(told) = self.tell_page(place).await? else { break };
+            let Some(told) = self.send_page(place).await? else { break };
             let (is_stuck, problem) = (told.clocks.is_empty(), told.problem.clone());
             if !is_stuck || problem != known_problem {
-                self.settle(place, told).await?;
+                self.commit_page_result(place, told).await?;
             }
             if !problem.is_empty() {
                 // Do not wait for the whole of a long pause, because an operator may set the target again.
-                let rest = self.conduct_of(&place.1).rest_left().min(PAUSE_MAX);
+                let rest = self.target_state(&place.1).pause_remaining().min(PAUSE_MAX);
                 tokio::time::sleep(pause.max(rest)).await;
             }
             pause = if is_stuck { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
@@ -206,7 +206,7 @@ impl NotificationSender {
     }
 
     /// Sends the next page of a queue. Returns `None` if no events are waiting.
-    async fn tell_page(&self, (user, target, owner): &Place) -> Result<Option<PageResult>> {
+    async fn send_page(&self, (user, target, owner): &EventQueueId) -> Result<Option<PageResult>> {
         let (user, owner, name) = (*user, *owner, target.clone());
         let read = move |view: &dyn MetadataView| notification::query::events(view, owner, &name, PAGE);
         let events = self.metadata.read(Route::Owner(owner), read).await?;
@@ -231,12 +231,12 @@ impl NotificationSender {
             keys.entry((event.record.bucket.clone(), event.record.key.clone())).or_default().push(event);
         }
         let is_silent = AtomicBool::new(false);
-        let conduct = self.conduct_of(&target.name);
+        let conduct = self.target_state(&target.name);
         let in_order = keys.into_values().map(async |events| {
             let mut clocks = Vec::new();
             for event in events {
                 let _turn = conduct.turns.acquire().await;
-                if let Some(problem) = conduct.why_at_rest(&target) {
+                if let Some(problem) = conduct.pause_reason(&target) {
                     return PageResult { clocks, problem };
                 }
                 if is_silent.load(Ordering::Relaxed) {
@@ -252,19 +252,19 @@ impl NotificationSender {
                     Err(DeliveryError::Unavailable { why, rest }) => {
                         is_silent.store(true, Ordering::Relaxed);
                         if let Some(rest) = rest {
-                            conduct.leave_alone(&target, &why, Some(rest.min(REST_MAX)));
+                            conduct.pause(&target, &why, Some(rest.min(REQUESTED_PAUSE_MAX)));
                         }
                         why
                     }
                     Err(DeliveryError::Gone(why)) => {
-                        if conduct.why_at_rest(&target).is_none() {
+                        if conduct.pause_reason(&target).is_none() {
                             tracing::warn!(
                                 name = target.name,
                                 why,
                                 "a notification target refuses all events; set it again to resume"
                             );
                         }
-                        conduct.leave_alone(&target, &why, None);
+                        conduct.pause(&target, &why, None);
                         why
                     }
                 };
@@ -272,7 +272,7 @@ impl NotificationSender {
             }
             PageResult { clocks, problem: String::new() }
         });
-        let all = stream::iter(in_order).buffer_unordered(TOLD_AT_ONCE);
+        let all = stream::iter(in_order).buffer_unordered(SENDS_PER_PAGE_MAX);
         all.fold(PageResult { clocks: Vec::new(), problem: String::new() }, async |mut all, one| {
             all.clocks.extend(one.clocks);
             if all.problem.is_empty() {
@@ -283,12 +283,16 @@ impl NotificationSender {
         .await
     }
 
-    fn conduct_of(&self, target: &str) -> Arc<TargetState> {
-        let new = || Arc::new(TargetState { turns: Semaphore::new(TOLD_AT_ONCE_BY_ALL), rest: Mutex::default() });
+    fn target_state(&self, target: &str) -> Arc<TargetState> {
+        let new = || Arc::new(TargetState { turns: Semaphore::new(SENDS_PER_TARGET_MAX), rest: Mutex::default() });
         self.conducts.lock().entry(target.to_owned()).or_insert_with(new).clone()
     }
 
-    async fn settle(&self, (_, target, owner): &Place, PageResult { clocks, problem }: PageResult) -> Result<()> {
+    async fn commit_page_result(
+        &self,
+        (_, target, owner): &EventQueueId,
+        PageResult { clocks, problem }: PageResult,
+    ) -> Result<()> {
         let change = OwnerChange::SettleEvents(SettleEvents { target: target.clone(), clocks, problem });
         self.metadata.commit(Change::Owner { owner: *owner, change }).await.map(drop)
     }
@@ -312,19 +316,20 @@ fn counts_in(view: &dyn MetadataView, keys: RangeRecord) -> Result<Vec<(OwnerKey
 
 impl TargetState {
     /// Returns why the target is paused, or `None` if it is not.
-    fn why_at_rest(&self, target: &Arc<NotificationTargetRecord>) -> Option<String> {
+    fn pause_reason(&self, target: &Arc<NotificationTargetRecord>) -> Option<String> {
         let mut rest = self.rest.lock();
-        let is_over = |rest: &mut Rest| rest.target != *target || rest.end.is_some_and(|end| Instant::now() >= end);
+        let is_over =
+            |rest: &mut TargetPause| rest.target != *target || rest.end.is_some_and(|end| Instant::now() >= end);
         drop(rest.take_if(is_over));
         rest.as_ref().map(|rest| rest.why.clone())
     }
 
-    fn leave_alone(&self, target: &Arc<NotificationTargetRecord>, why: &str, time: Option<Duration>) {
+    fn pause(&self, target: &Arc<NotificationTargetRecord>, why: &str, time: Option<Duration>) {
         let end = time.map(|time| Instant::now() + time);
-        *self.rest.lock() = Some(Rest { why: why.to_owned(), end, target: target.clone() });
+        *self.rest.lock() = Some(TargetPause { why: why.to_owned(), end, target: target.clone() });
     }
 
-    fn rest_left(&self) -> Duration {
+    fn pause_remaining(&self) -> Duration {
         let end = self.rest.lock().as_ref().and_then(|rest| rest.end);
         end.map(|end| end.saturating_duration_since(Instant::now())).unwrap_or_default()
     }

@@ -33,13 +33,13 @@ use crate::id::{NodeId, TokenId};
 pub use address_book::{AddressBook, PeerEntry};
 pub use dial::InvitedCall;
 pub use frame::{error_kind, error_number};
+pub use handler::{CallPath, Handler, Handlers, InPieces};
 pub use handler::{Class, Method};
-pub use handler::{Handler, Handlers, InPieces, Way};
-pub use health::Trouble;
+pub use health::PeerError;
 pub use limits::{LogThrottle, PeerLimits};
 pub use mesh::{Mesh, MeshOptions};
-pub use neighbours::Alone;
 pub use neighbours::Neighbours;
+pub use neighbours::NoPeers;
 pub use server::LocalNodes;
 pub use slow_disks::SlowDisks;
 pub use tls::explain;
@@ -80,8 +80,8 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Returns whether a call to `node` goes over the network or stays in this process.
-    fn way_to(&self, _node: NodeId) -> Way {
-        Way::Network
+    fn call_path_to(&self, _node: NodeId) -> CallPath {
+        CallPath::Network
     }
 
     /// Returns what `node`, which may be this node, shares through its handlers. `None` unless it is a node of this
@@ -100,7 +100,7 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Returns why a node that is not up does not answer.
-    fn trouble(&self, _node: NodeId) -> Option<Trouble> {
+    fn last_error(&self, _node: NodeId) -> Option<PeerError> {
         None
     }
 

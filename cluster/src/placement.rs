@@ -39,7 +39,7 @@ pub use volumes::takes_new_blobs;
 
 /// The components of a node that the placement jobs share. Cheap to clone.
 #[derive(Clone)]
-pub struct Parts {
+pub struct NodeComponents {
     pub node: NodeId,
     pub groups: Arc<GroupSet>,
     pub placement: PlacementView,

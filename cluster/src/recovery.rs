@@ -9,8 +9,8 @@ mod report;
 
 pub use divergence::have_diverged;
 pub(crate) use lost_logs::positions_handler;
-pub use lost_logs::{Obstacle, lost_logs};
-pub use plan::{Plan, PlanRefusal, Takeover, outdated, plan, plan_without_loss};
+pub use lost_logs::{ReplacementBlocker, lost_logs};
+pub use plan::{Plan, PlanRefusal, Takeover, outdated_voters, plan, plan_without_loss};
 pub use report::{DiskReport, PlacedGroup, ReplicaReport};
 
 use onggi_storage_engine::StorageEngine;

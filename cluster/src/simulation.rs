@@ -45,7 +45,7 @@ use tokio_util::sync::CancellationToken;
 use self::client::{Client, Records};
 use self::failing_disks::DiskFaults;
 use self::node::Up;
-use self::trouble::{Allowed, make_trouble, shrink};
+use self::trouble::{AllowedFaults, inject_faults, shrink};
 use self::world::World;
 use self::wrong_clocks::LockedVersions;
 use crate::data::Code;
@@ -87,7 +87,7 @@ struct Scenario {
     disk_faults: Option<DiskFaults>,
     accident: Option<Accident>,
     code: Code,
-    allowed: Allowed,
+    allowed: AllowedFaults,
     trouble: Duration,
 }
 
@@ -100,13 +100,13 @@ enum Accident {
 }
 
 impl Scenario {
-    fn of_seed(seed: u64) -> Self {
+    fn from_seed(seed: u64) -> Self {
         let trouble = if BRIEF_SEEDS.contains(&seed) { BRIEF_TROUBLE } else { TROUBLE };
         // Runs that shrink the cluster take six times as long as other runs, so they are rare.
         let shrinks = seed % 23 == 7;
         let nodes = if shrinks { [8, 6][(seed / 23 % 2) as usize] } else { [3, 3, 4, 6][(seed % 4) as usize] };
         let groups = 1 + (seed / 4 % 3) as u32;
-        let (is_one_host, allowed) = (seed.is_multiple_of(5), Allowed::ALL);
+        let (is_one_host, allowed) = (seed.is_multiple_of(5), AllowedFaults::ALL);
         let plain = Self {
             nodes,
             groups,
@@ -125,13 +125,13 @@ impl Scenario {
             let spreads = plain.spreads && accident != Accident::FullDisks;
             Self { nodes, is_one_host, spreads, accident: Some(accident), allowed, ..plain }
         };
-        let splits = Allowed { groups: true, ..Allowed::NOTHING };
+        let splits = AllowedFaults { groups: true, ..AllowedFaults::NOTHING };
         match seed % 40 {
             _ if shrinks => {}
             10 => return with(Accident::Losses, splits, [(1, true), (3, false), (4, true), (6, false), (6, true)]),
             20 => return with(Accident::FullDisks, splits, [(2, true), (3, false), (4, true), (3, true), (6, true)]),
             14 | 34 => {
-                let allowed = Allowed { members: false, disks: false, clocks: false, ..allowed };
+                let allowed = AllowedFaults { members: false, disks: false, clocks: false, ..allowed };
                 return with(
                     Accident::DamagedDatabases,
                     allowed,
@@ -155,7 +155,7 @@ impl Scenario {
         ][(seed / 14 % 7) as usize];
         // An operator who drains a disk while another one dies may lose data, and so does a second death among other faults.
         let allowed = match disk_faults {
-            DiskFaults::One => Allowed { members: false, ..allowed },
+            DiskFaults::One => AllowedFaults { members: false, ..allowed },
             DiskFaults::Two => splits,
         };
         Self { nodes, is_one_host, code, disk_faults: Some(disk_faults), allowed, trouble: TROUBLE, ..plain }
@@ -177,10 +177,10 @@ fn run(seed: u64, scenario: Scenario) -> Ending {
 
 async fn simulate(seed: u64, scenario: Scenario, shown: &Mutex<Option<World>>) -> Ending {
     let _journal = journal::begin();
-    let world = World::found(seed, scenario).await;
+    let world = World::bootstrap(seed, scenario).await;
     *shown.lock() = Some(world.clone());
     let records = Records::new();
-    let life = live(seed, scenario, &world, &records);
+    let life = run_scenario(seed, scenario, &world, &records);
     tokio::select! {
         biased;
         () = invariants::watch(world.clone()) => {}
@@ -199,7 +199,7 @@ async fn simulate(seed: u64, scenario: Scenario, shown: &Mutex<Option<World>>) -
 }
 
 /// Injects faults, repairs them, and waits until the cluster has converged.
-async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Records>) {
+async fn run_scenario(seed: u64, scenario: Scenario, world: &World, records: &Arc<Records>) {
     let client = |number| Client::new(seed, number, world.clone(), records.clone());
     let stop = CancellationToken::new();
     // A disk that flips bits may lose its last known time, which the other disks of a real host would have.
@@ -214,7 +214,7 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
     }
     let shrinking = scenario.shrinks.then(|| tokio::spawn(shrink(world.clone())));
     let trouble = async {
-        let faults = make_trouble(world.clone(), scenario.allowed, scenario.trouble);
+        let faults = inject_faults(world.clone(), scenario.allowed, scenario.trouble);
         match scenario.accident {
             Some(Accident::Losses) => {
                 futures::join!(losses::grow_and_lose(world, scenario, client(CLIENTS + 1)), faults);
@@ -237,11 +237,11 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
         None => trouble.await,
     }
     if let Some(shrinking) = shrinking {
-        passed_on(shrinking.await);
+        resume_if_panicked(shrinking.await);
     }
     stop.cancel();
     for client in clients {
-        passed_on(client.await);
+        resume_if_panicked(client.await);
     }
     invariants::converge(world).await;
     if let Some(locked) = locked {
@@ -272,7 +272,7 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
 }
 
 /// Resumes the panic of a task, so that a failed check in the task fails the simulation.
-fn passed_on(ended: std::result::Result<(), JoinError>) {
+fn resume_if_panicked(ended: std::result::Result<(), JoinError>) {
     match ended {
         Err(ended) if ended.is_panic() => resume_unwind(ended.into_panic()),
         _ => {}
@@ -281,7 +281,7 @@ fn passed_on(ended: std::result::Result<(), JoinError>) {
 
 /// Returns the result of a run in a separate process, because tokio's random numbers differ between the runtimes of one
 /// process.
-fn run_apart(seed: u64) -> String {
+fn run_in_subprocess(seed: u64) -> String {
     let mut command = Command::new(std::env::current_exe().expect("this is a test binary"));
     command
         .args(["--exact", "simulation::one_run", "--nocapture", "--test-threads=1"])
@@ -292,26 +292,28 @@ fn run_apart(seed: u64) -> String {
     said.lines().find(|line| line.starts_with("Ending")).expect("an ending").to_owned()
 }
 
-/// The entry point of the subprocess that `run_apart` starts. It does nothing in an ordinary test run.
+/// The entry point of the subprocess that `run_in_subprocess` starts. It does nothing in an ordinary test run.
 #[test]
 fn one_run() {
     if let Some(seed) = number(SEED_OF_ONE_RUN) {
-        println!("\n{:?}", run(seed, Scenario::of_seed(seed)));
+        println!("\n{:?}", run(seed, Scenario::from_seed(seed)));
     }
 }
 
 #[test]
 fn the_same_seed_ends_in_the_same_way() {
     for seed in [1, 2, 3] {
-        let ends = [(); 2].map(|()| run_apart(seed));
+        let ends = [(); 2].map(|()| run_in_subprocess(seed));
         assert_eq!(ends[0], ends[1], "seed {seed}");
     }
 }
 
 #[test]
 fn without_trouble_everything_is_answered() {
-    let ending =
-        run(1, Scenario { nodes: 3, groups: 2, allowed: Allowed::NOTHING, trouble: TROUBLE, ..Scenario::of_seed(1) });
+    let ending = run(
+        1,
+        Scenario { nodes: 3, groups: 2, allowed: AllowedFaults::NOTHING, trouble: TROUBLE, ..Scenario::from_seed(1) },
+    );
     assert!(ending.operations > 100, "{}", ending.operations);
     assert!(!ending.events.iter().any(|event| event.contains("Unknown")), "{:#?}", ending.events);
 }
@@ -320,7 +322,7 @@ fn without_trouble_everything_is_answered() {
 fn a_disk_that_is_marked_failed_is_rebuilt_at_once_and_a_silent_one_later() {
     for is_marked_failed in [true, false] {
         testing::simulate(3, async || {
-            failing_disks::check_begin_of_rebuild(Scenario::of_seed(3), is_marked_failed).await
+            failing_disks::check_begin_of_rebuild(Scenario::from_seed(3), is_marked_failed).await
         });
     }
 }
@@ -336,7 +338,7 @@ fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
         for _ in 0..processors {
             scope.spawn(|| {
                 while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seeds.contains(seed)) {
-                    run_apart(seed);
+                    run_in_subprocess(seed);
                 }
             });
         }

@@ -29,7 +29,7 @@ impl StoreView {
 
     /// Creates a view for a group that is responsible for `owners`. The same disk may have outdated records of other
     /// owners, so reading their records is an error.
-    pub fn of_owners(snapshot: MetadataSnapshot, owners: Option<RangeRecord>) -> Self {
+    pub fn for_owners(snapshot: MetadataSnapshot, owners: Option<RangeRecord>) -> Self {
         Self { snapshot, owners }
     }
 
@@ -39,15 +39,15 @@ impl StoreView {
 
     fn check_key(&self, key: &[u8]) -> Result<()> {
         let owner = OwnerSpace::owner_of(key);
-        if owner.is_none_or(|owner| self.covers(owner)) { Ok(()) } else { Err(elsewhere()) }
+        if owner.is_none_or(|owner| self.covers(owner)) { Ok(()) } else { Err(owner_elsewhere_error()) }
     }
 
     fn check_range(&self, range: &Range<&[u8]>) -> Result<()> {
         let Some(owners) = self.owners else { return Ok(()) };
-        let (all, own) = (OwnerSpace::everyone(), OwnerSpace::of_range(owners.first, owners.last));
+        let (all, own) = (OwnerSpace::everyone(), OwnerSpace::owners_between(owners.first, owners.last));
         let is_of_owners = range.start < all.bounds().end && range.end > all.bounds().start;
         let is_inside = own.bounds().start <= range.start && range.end <= own.bounds().end;
-        if is_of_owners && !is_inside { Err(elsewhere()) } else { Ok(()) }
+        if is_of_owners && !is_inside { Err(owner_elsewhere_error()) } else { Ok(()) }
     }
 
     fn only_in_memory(&mut self, only: bool) {
@@ -71,7 +71,7 @@ impl MetadataView for StoreView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         match key::payload_of(key) {
             Some(blob) if self.covers(blob.owner()) => Ok(self.snapshot.inline_payload(blob)?),
-            Some(_) => Err(elsewhere()),
+            Some(_) => Err(owner_elsewhere_error()),
             None => {
                 self.check_key(key)?;
                 Ok(self.snapshot.get(key)?)
@@ -88,7 +88,7 @@ impl MetadataView for StoreView {
     }
 }
 
-fn elsewhere() -> Error {
+fn owner_elsewhere_error() -> Error {
     Error::new(ErrorKind::Unavailable, "another group decides for this owner")
 }
 
@@ -110,7 +110,7 @@ mod tests {
         (0..10).for_each(|owner| batch.put(&OwnerSpace(OwnerKey(owner)).owner(), b"x"));
         store.apply(batch).unwrap();
         let (first, last) = (OwnerKey(3), OwnerKey(6));
-        let view = StoreView::of_owners(store.snapshot(), Some(RangeRecord { first, last }));
+        let view = StoreView::for_owners(store.snapshot(), Some(RangeRecord { first, last }));
         let scan = |range: crate::metadata::view::KeyRange| {
             let mut keys = 0;
             let mut count = |_: &[u8], _: &[u8]| {
@@ -126,8 +126,8 @@ mod tests {
             assert_eq!(view.get(&OwnerSpace(owner).owner()).is_ok(), is_here, "{owner:?}");
             assert_eq!(scan(OwnerSpace(owner).all()).is_ok(), is_here, "{owner:?}");
         }
-        assert_eq!(scan(OwnerSpace::of_range(first, last)).unwrap(), 4);
-        assert!(scan(OwnerSpace::of_range(OwnerKey(2), last)).is_err() && scan(OwnerSpace::everyone()).is_err());
+        assert_eq!(scan(OwnerSpace::owners_between(first, last)).unwrap(), 4);
+        assert!(scan(OwnerSpace::owners_between(OwnerKey(2), last)).is_err() && scan(OwnerSpace::everyone()).is_err());
         // Keys that belong to no owner are not restricted.
         assert!(view.get(&SystemSpace.cluster()).is_ok() && scan(GroupSpace(GroupId(3)).all()).is_ok());
         assert_eq!(StoreView::new(store.snapshot()).get(&OwnerSpace(OwnerKey(9)).owner()).unwrap(), Some("x".into()));

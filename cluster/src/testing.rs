@@ -23,7 +23,7 @@ pub use crate::metadata::testing::{initialization, new_node, put_object};
 pub fn node_record(node: NodeId) -> NodeRecord {
     NodeRecord {
         node,
-        host: HostId::begun_by(node),
+        host: HostId::from_first_node(node),
         disk: [node.0 as u8; 16],
         peer_address: String::new(),
         web_address: String::new(),

@@ -4,7 +4,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use onggi_base::http::timestamp::{iso_8601, parse_iso_8601};
 use onggi_cluster::metadata::account::iam::KeyRights;
-use onggi_services::access::key_limits::Reach;
+use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::identity::{KeyEntry, KeyTerms};
 use onggi_web::auth::Result;
@@ -122,7 +122,7 @@ pub async fn create(
         None => None,
         Some(expires) => Some(expires.ok_or(invalid)?.saturating_mul(1000)),
     };
-    let reach = Reach::new(&buckets, prefix, read_only).map_err(AccountError::Service)?;
+    let reach = AccessKeyScope::new(&buckets, prefix, read_only).map_err(AccountError::Service)?;
     let terms = KeyTerms::choose(&reach, None, expires_ms).map_err(AccountError::Invalid)?;
     let made = accounts.identity.create_own_access_key(&caller, &name, terms).await?;
     Ok(crate::json(&Created { access_key: &made.access_key, secret_key: made.secret.expose() }))
@@ -140,5 +140,5 @@ pub async fn delete(
     Path(access_key): Path<String>,
 ) -> Result<Response> {
     accounts.identity.delete_own_access_key(&caller, &access_key).await?;
-    Ok(crate::done())
+    Ok(crate::no_content())
 }

@@ -94,5 +94,5 @@ pub async fn revoke(
     Path(id): Path<String>,
 ) -> Result<Response> {
     accounts.service.revoke_app_password(&caller, crate::parse_id(&id)?).await?;
-    Ok(crate::done())
+    Ok(crate::no_content())
 }

@@ -27,7 +27,7 @@ const STATE_BYTES_MAX: usize = 2000;
 
 /// The client's request, validated as far as the redirect depends on it.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct AuthorizeRequest {
     client: String,
     redirect: Option<RedirectUri>,
     state: Option<String>,
@@ -88,10 +88,10 @@ struct SubmitForm {
 pub async fn show(State(accounts): State<Accounts>, request: Request) -> Response {
     let form = Form::parse(request.uri().query().unwrap_or("").as_bytes());
     let language = page::language_of(request.headers());
-    match Ask::parse(&form, &accounts.redirect_uris, language) {
+    match AuthorizeRequest::parse(&form, &accounts.redirect_uris, language) {
         Ok(ask) => match ask.code_request(&form) {
             Ok(_) => page::sign_in(&ask, accounts.single_sign_on.name(), None),
-            Err(problem) => ask.refused("invalid_request", problem),
+            Err(problem) => ask.error_response("invalid_request", problem),
         },
         Err(problem) => page::problem(language, problem),
     }
@@ -117,13 +117,13 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
         Err(error) => return error.into_response(),
     };
     let language = page::language_of(&head.headers);
-    let ask = match Ask::parse(&form, &accounts.redirect_uris, language) {
+    let ask = match AuthorizeRequest::parse(&form, &accounts.redirect_uris, language) {
         Ok(ask) => ask,
         Err(problem) => return page::problem(language, problem),
     };
     let code_request = match ask.code_request(&form) {
         Ok(code_request) => code_request,
-        Err(problem) => return ask.refused("invalid_request", problem),
+        Err(problem) => return ask.error_response("invalid_request", problem),
     };
     if form.get("provider").is_ok_and(|chosen| chosen.is_some()) {
         let asked = form_urlencoded::Serializer::new(String::new()).extend_pairs(ask.parameters()).finish();
@@ -144,13 +144,14 @@ pub async fn grant_vouched(
     address: PeerAddress,
     language: Language,
 ) -> Response {
-    let asked = Ask::parse(form, &accounts.redirect_uris, language).and_then(|ask| Ok((ask.code_request(form)?, ask)));
+    let asked = AuthorizeRequest::parse(form, &accounts.redirect_uris, language)
+        .and_then(|ask| Ok((ask.code_request(form)?, ask)));
     let (code_request, ask) = match asked {
         Ok(asked) => asked,
         Err(problem) => return page::problem(language, problem),
     };
     match accounts.service.authorize_vouched(user, &ask.client, address.ip(), code_request).await {
-        Ok(code) => ask.granted(&code),
+        Ok(code) => ask.grant_response(&code),
         Err(error) => page::failure(language, &AuthError(error)),
     }
 }
@@ -158,7 +159,7 @@ pub async fn grant_vouched(
 /// Grants the request, or asks for the second factor.
 async fn sign_in(
     accounts: &Accounts,
-    ask: &Ask,
+    ask: &AuthorizeRequest,
     form: &Form,
     code_request: CodeRequest,
     address: PeerAddress,
@@ -179,7 +180,7 @@ async fn sign_in(
         address: address.ip(),
     };
     match accounts.service.authorize_client(sign_in, code_request).await {
-        Ok(code) => Ok(ask.granted(&code)),
+        Ok(code) => Ok(ask.grant_response(&code)),
         Err(error) if error.offer().is_some() => {
             // Reuse the sealed password, because sealing it again would extend its lifetime.
             let sealed = match sealed {
@@ -192,7 +193,7 @@ async fn sign_in(
     }
 }
 
-impl Ask {
+impl AuthorizeRequest {
     fn parse(form: &Form, registered: &[String], language: Language) -> Result<Self, &'static str> {
         let get = |name| form.get(name).map_err(|_| "A parameter occurs twice.");
         let client = get("client_id")?.ok_or("The application did not send its name (client_id).")?;
@@ -257,24 +258,24 @@ impl Ask {
         Ok(CodeRequest { challenge, redirect_uri, offline, rotates })
     }
 
-    fn granted(&self, code: &Secret) -> Response {
+    fn grant_response(&self, code: &Secret) -> Response {
         match &self.redirect {
-            Some(uri) => self.redirected(uri, &[("code", code.expose())]),
+            Some(uri) => self.redirect_response(uri, &[("code", code.expose())]),
             None => page::code(self, code),
         }
     }
 
-    fn refused(&self, error: &'static str, problem: &'static str) -> Response {
+    fn error_response(&self, error: &'static str, problem: &'static str) -> Response {
         match &self.redirect {
-            Some(uri) => self.redirected(uri, &[("error", error), ("error_description", problem)]),
+            Some(uri) => self.redirect_response(uri, &[("error", error), ("error_description", problem)]),
             None => page::problem(self.language, problem),
         }
     }
 
-    fn redirected(&self, uri: &RedirectUri, parameters: &[(&str, &str)]) -> Response {
+    fn redirect_response(&self, uri: &RedirectUri, parameters: &[(&str, &str)]) -> Response {
         let mut parameters = parameters.to_vec();
         parameters.extend(self.state.as_deref().map(|state| ("state", state)));
-        let Ok(location) = HeaderValue::try_from(uri.with(&parameters)) else {
+        let Ok(location) = HeaderValue::try_from(uri.with_query(&parameters)) else {
             return AuthError(AccountError::Invalid("the redirect URI is not valid")).into_response();
         };
         let mut response = (StatusCode::SEE_OTHER, [(LOCATION, location)]).into_response();
@@ -283,10 +284,10 @@ impl Ask {
     }
 
     /// Returns the target of the "Cancel" link.
-    fn cancel(&self) -> Option<String> {
+    fn cancel_url(&self) -> Option<String> {
         let uri = self.redirect.as_ref()?;
         let mut parameters = vec![("error", "access_denied")];
         parameters.extend(self.state.as_deref().map(|state| ("state", state)));
-        Some(uri.with(&parameters))
+        Some(uri.with_query(&parameters))
     }
 }

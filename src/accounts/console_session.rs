@@ -56,13 +56,13 @@ pub async fn open(
     request: Request,
 ) -> Result<Response> {
     request_body::refuse_other_sites(request.headers())?;
-    let device = name(request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok()));
+    let device = browser_name(request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok()));
     let language = mail::language_of_page(request.headers());
     let Open { user, password, otp, passkey } = request_body::json(request).await?;
-    let (password, second) = (Secret::new(password), second_factor::step(origin, otp, passkey));
+    let (password, second) = (Secret::new(password), second_factor::second_step(origin, otp, passkey));
     let sign_in = SignIn { user, password, second, device, client: String::new(), address: address.ip() };
     let session = accounts.service.open_console(sign_in).await?;
-    mail::follow_page(&accounts, session.user.id, language).await;
+    mail::sync_mail_language(&accounts, session.user.id, language).await;
     let body = crate::json(&Session { user: &session.user.name, admin: session.user.admin, csrf: &session.csrf });
     Ok(crate::with_cookie(body, &session.cookie))
 }
@@ -81,9 +81,9 @@ pub async fn show(
 ) -> Result<Response> {
     let cookie = session_cookie(&headers)?
         .ok_or(AccountError::Invalid("this request requires the session cookie of the web page"))?;
-    let csrf = accounts.service.csrf_of(&cookie)?;
+    let csrf = accounts.service.csrf_token(&cookie)?;
     let principal = &caller.principal;
-    mail::follow_page(&accounts, principal.user, mail::language_of_page(&headers)).await;
+    mail::sync_mail_language(&accounts, principal.user, mail::language_of_page(&headers)).await;
     let body = crate::json(&Session { user: &principal.name, admin: principal.admin, csrf: &csrf });
     Ok(crate::with_cookie(body, &Secret::new(cookie)))
 }
@@ -99,7 +99,7 @@ pub async fn close(
     AuthenticatedCaller(caller): AuthenticatedCaller,
 ) -> Result<Response> {
     accounts.service.sign_out(&caller).await?;
-    Ok(crate::without_cookie(crate::done()))
+    Ok(crate::without_cookie(crate::no_content()))
 }
 
 // Browser: the name of a browser in the list of sign-ins, from its `User-Agent`. For display only.
@@ -117,7 +117,7 @@ const SYSTEMS: [(&str, &str); 6] = [
     ("Linux", "Linux"),
 ];
 
-pub fn name(user_agent: Option<&str>) -> String {
+pub fn browser_name(user_agent: Option<&str>) -> String {
     let agent = user_agent.unwrap_or("");
     let find =
         |known: &[(&str, &'static str)]| known.iter().find(|(mark, _)| agent.contains(mark)).map(|(_, name)| *name);
@@ -130,11 +130,11 @@ pub fn name(user_agent: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::console_session::name;
+    use crate::console_session::browser_name;
 
     #[test]
     fn names() {
-        let of = |agent| name(Some(agent));
+        let of = |agent| browser_name(Some(agent));
         assert_eq!(of("Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"), "Firefox on Linux");
         let edge =
             "Mozilla/5.0 (Windows NT 10.0) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0 Safari/537.36 Edg/126.0";
@@ -144,6 +144,6 @@ mod tests {
             "Chrome on Android"
         );
         assert_eq!(of("curl/8.0"), "web");
-        assert_eq!(name(None), "web");
+        assert_eq!(browser_name(None), "web");
     }
 }

@@ -32,7 +32,7 @@ use onggi_services::{Secret, Services};
 use onggi_web::auth::{AuthError, COOKIE_NAME, Result, authenticate};
 use onggi_web::headers::private;
 use onggi_web::routes;
-use onggi_web::routes::routed;
+use onggi_web::routes::router_from_operations;
 use serde::Serialize;
 use utoipa_axum::router::UtoipaMethodRouter;
 
@@ -61,7 +61,7 @@ impl Accounts {
     }
 
     pub fn router(self) -> Router {
-        Router::from(routed(operations())).merge(login_flow::router()).with_state(self)
+        Router::from(router_from_operations(operations())).merge(login_flow::router()).with_state(self)
     }
 }
 
@@ -111,7 +111,7 @@ pub fn json(body: &impl Serialize) -> Response {
     private(Json(body).into_response())
 }
 
-pub fn done() -> Response {
+pub fn no_content() -> Response {
     private(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -147,7 +147,7 @@ mod tests {
     use http::header::{CACHE_CONTROL, SET_COOKIE};
     use onggi_cluster::id::GrantId;
 
-    use crate::{done, id_text, parse_id, with_cookie};
+    use crate::{id_text, no_content, parse_id, with_cookie};
     use onggi_services::Secret;
 
     #[test]
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_cookie_is_for_this_host_over_https_and_for_no_script() {
-        let response = with_cookie(done(), &Secret::new("ons_x"));
+        let response = with_cookie(no_content(), &Secret::new("ons_x"));
         let cookie = response.headers()[SET_COOKIE].to_str().unwrap();
         assert_eq!(cookie, "__Host-onggi=ons_x; Path=/; Secure; HttpOnly; SameSite=Strict; Max-Age=1209600");
         assert_eq!(response.headers()[CACHE_CONTROL], "no-store");

@@ -148,9 +148,9 @@ pub fn language_of_page(headers: &HeaderMap) -> Option<MailLanguage> {
 
 /// Sets the user's mail language to that of the web page. A failure must not keep the user from the page, whose next
 /// load tries again.
-pub async fn follow_page(accounts: &Accounts, user: UserId, language: Option<MailLanguage>) {
+pub async fn sync_mail_language(accounts: &Accounts, user: UserId, language: Option<MailLanguage>) {
     let Some(language) = language else { return };
-    if let Err(error) = accounts.mail.follow_language(user, language).await {
+    if let Err(error) = accounts.mail.sync_language(user, language).await {
         tracing::debug!(%error, "cannot store the language of a user's mail");
     }
 }
@@ -195,7 +195,7 @@ pub async fn choose(
         LanguageOfMail::Ko => MailLanguage::Korean,
     });
     let muted: Option<Vec<MailKind>> = muted.map(|kinds| kinds.into_iter().map(KindOfMail::stored).collect());
-    accounts.mail.choose(&caller, language, muted).await?;
+    accounts.mail.set_preferences(&caller, language, muted).await?;
     settings(&accounts, &caller).await
 }
 
@@ -217,7 +217,7 @@ pub async fn change_address(
     let ChangeMailAddress { address, password, otp, passkey } = request_body::json(request).await?;
     let address = if address.is_empty() { None } else { Some(address.as_str()) };
     let password = Secret::new(password.unwrap_or_default());
-    let second = second_factor::step(origin, otp, passkey);
+    let second = second_factor::second_step(origin, otp, passkey);
     accounts.mail.change_own_address(&caller, address, password, second, from.ip()).await?;
     settings(&accounts, &caller).await
 }
@@ -231,7 +231,7 @@ pub async fn change_address(
 pub async fn forgotten(State(accounts): State<Accounts>, from: PeerAddress, request: Request) -> Result<Response> {
     let ForgottenPassword { user } = request_body::json(request).await?;
     accounts.mail.forgot_password(user, from.ip())?;
-    Ok(crate::done())
+    Ok(crate::no_content())
 }
 
 /// Find out what a mailed link is for
@@ -260,5 +260,5 @@ pub async fn open_link(State(accounts): State<Accounts>, from: PeerAddress, requ
 pub async fn use_link(State(accounts): State<Accounts>, from: PeerAddress, request: Request) -> Result<Response> {
     let UseMailLink { token, password } = request_body::json(request).await?;
     accounts.mail.use_link(&Secret::new(token), Secret::new(password.unwrap_or_default()), from.ip()).await?;
-    Ok(crate::done())
+    Ok(crate::no_content())
 }

@@ -23,7 +23,7 @@ impl RedirectUri {
         &self.0
     }
 
-    pub fn with(&self, parameters: &[(&str, &str)]) -> String {
+    pub fn with_query(&self, parameters: &[(&str, &str)]) -> String {
         let separator = if self.0.contains('?') { '&' } else { '?' };
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
         format!("{}{separator}{query}", self.0)
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn parameters_are_added() {
-        let with = |uri: &str| parse(uri).unwrap().with(&[("code", "onc_x"), ("state", "a&b=c d")]);
+        let with = |uri: &str| parse(uri).unwrap().with_query(&[("code", "onc_x"), ("state", "a&b=c d")]);
         assert_eq!(with("http://localhost:1/"), "http://localhost:1/?code=onc_x&state=a%26b%3Dc+d");
         assert_eq!(with("https://localhost:8443/a?b=c"), "https://localhost:8443/a?b=c&code=onc_x&state=a%26b%3Dc+d");
     }

@@ -115,9 +115,9 @@ pub async fn change(
     request: Request,
 ) -> Result<Response> {
     let Change { old, new, otp, passkey } = json(request).await?;
-    let second = second_factor::step(origin, otp, passkey);
+    let second = second_factor::second_step(origin, otp, passkey);
     accounts.service.change_password(&caller, Secret::new(old), second, Secret::new(new), address.ip()).await?;
-    Ok(crate::done())
+    Ok(crate::no_content())
 }
 
 #[cfg(test)]

@@ -103,7 +103,7 @@ struct ChangedFactors {
     recovery_codes: Vec<String>,
 }
 
-pub fn step(origin: String, otp: Option<String>, passkey: Option<String>) -> SecondStep {
+pub fn second_step(origin: String, otp: Option<String>, passkey: Option<String>) -> SecondStep {
     SecondStep { origin, otp: otp.map(Secret::new), passkey }
 }
 
@@ -154,7 +154,7 @@ pub async fn begin(
 ) -> Result<Response> {
     request_body::refuse_other_sites(request.headers())?;
     let BeginFactorChange { user, password, otp, passkey } = request_body::json(request).await?;
-    let (password, second) = (Secret::new(password), step(origin, otp, passkey));
+    let (password, second) = (Secret::new(password), second_step(origin, otp, passkey));
     let sign_in =
         SignIn { user, password, second, device: String::new(), client: String::new(), address: address.ip() };
     let begun = accounts.service.begin_factor_change(sign_in).await?;
@@ -182,7 +182,7 @@ pub async fn change(State(accounts): State<Accounts>, address: PeerAddress, requ
     request_body::refuse_other_sites(request.headers())?;
     // Browsers send `Origin` with every POST.
     let is_browser = request.headers().contains_key(ORIGIN);
-    let browser = is_browser.then(|| console_session::name(text(request.headers(), USER_AGENT.as_str())));
+    let browser = is_browser.then(|| console_session::browser_name(text(request.headers(), USER_AGENT.as_str())));
     let ChangeFactors { ticket, action, otp, passkey, name, id, new_password } = request_body::json(request).await?;
     let action = match action {
         Action::AddAuthenticator => {

@@ -69,5 +69,5 @@ pub async fn end(
     Path(id): Path<String>,
 ) -> Result<Response> {
     accounts.service.end_sign_in(&caller, crate::parse_id(&id)?).await?;
-    Ok(crate::done())
+    Ok(crate::no_content())
 }

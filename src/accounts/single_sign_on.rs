@@ -11,7 +11,7 @@ use onggi_base::http::host_of;
 use onggi_base::language::Language;
 use onggi_base::outside::quoted;
 use onggi_services::accounts::AccountError;
-use onggi_services::accounts::single_sign_on::{Refused, SIGN_IN_TIME_MAX};
+use onggi_services::accounts::single_sign_on::{SIGN_IN_TIME_MAX, SignOnError};
 use onggi_web::auth::{self, AuthError, PeerAddress};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -53,7 +53,7 @@ pub async fn begin(State(accounts): State<Accounts>, request: Request) -> Respon
     let (head, _) = request.into_parts();
     let form = Form::parse(head.uri.query().unwrap_or("").as_bytes());
     let next = form.get("next").ok().flatten().filter(|next| is_own_page(next)).unwrap_or("/");
-    leave(&accounts, &head, next.to_owned(), redirect).await
+    send_to_provider(&accounts, &head, next.to_owned(), redirect).await
 }
 
 /// Like `begin`, for a person who has consented to the request of an OAuth client. `asked` has that request's
@@ -66,17 +66,22 @@ pub async fn begin_for_client(accounts: &Accounts, head: &Parts, asked: &str) ->
     // Use a refresh, because a redirect would be refused by our form's content security policy, which cannot name every
     // host of the provider.
     let moved_on = |url: &str| {
-        let mut response = page::going_on(language, url);
+        let mut response = page::continue_link(language, url);
         response.headers_mut().extend(HeaderValue::try_from(format!("0; url={url}")).map(|to| (REFRESH, to)));
         response
     };
-    leave(accounts, head, format!("?{asked}"), moved_on).await
+    send_to_provider(accounts, head, format!("?{asked}"), moved_on).await
 }
 
-async fn leave(accounts: &Accounts, head: &Parts, next: String, to: impl FnOnce(&str) -> Response) -> Response {
+async fn send_to_provider(
+    accounts: &Accounts,
+    head: &Parts,
+    next: String,
+    to: impl FnOnce(&str) -> Response,
+) -> Response {
     match accounts.single_sign_on.begin(host_of(&head.uri, &head.headers), CALLBACK, next).await {
         Ok((url, cookie)) => with_cookie(to(&url), &cookie, SIGN_IN_TIME_MAX.as_secs()),
-        Err(refused) => refusal(page::language_of(&head.headers), refused),
+        Err(refused) => error_page(page::language_of(&head.headers), refused),
     }
 }
 
@@ -91,26 +96,26 @@ async fn leave(accounts: &Accounts, head: &Parts, next: String, to: impl FnOnce(
 )]
 pub async fn finish(State(accounts): State<Accounts>, address: PeerAddress, request: Request) -> Response {
     let (head, _) = request.into_parts();
-    let response = finished(&accounts, &head, address).await.unwrap_or_else(|refused| {
+    let response = complete_sign_in(&accounts, &head, address).await.unwrap_or_else(|refused| {
         tracing::warn!(target: "onggi::audit", address = %address.ip(), error = %refused, "single sign-on refused");
-        refusal(page::language_of(&head.headers), refused)
+        error_page(page::language_of(&head.headers), refused)
     });
     with_cookie(response, "", 0)
 }
 
-async fn finished(accounts: &Accounts, head: &Parts, address: PeerAddress) -> Result<Response, Refused> {
+async fn complete_sign_in(accounts: &Accounts, head: &Parts, address: PeerAddress) -> Result<Response, SignOnError> {
     let form = Form::parse(head.uri.query().unwrap_or("").as_bytes());
     let get = |name| form.get(name).ok().flatten().unwrap_or("");
-    let cookie = auth::cookie(&head.headers, COOKIE_NAME).ok().flatten().ok_or(Refused::Ended)?;
+    let cookie = auth::cookie(&head.headers, COOKIE_NAME).ok().flatten().ok_or(SignOnError::Ended)?;
     if !get("error").is_empty() {
-        return Err(Refused::NotAdmitted(format!("the identity provider answered `{}`", quoted(get("error")))));
+        return Err(SignOnError::NotAdmitted(format!("the identity provider answered `{}`", quoted(get("error")))));
     }
     let (user, next) = accounts.single_sign_on.finish(&cookie, get("state"), get("code")).await?;
     let language = page::language_of(&head.headers);
     if let Some(asked) = next.strip_prefix('?') {
         return Ok(authorize::grant_vouched(accounts, &Form::parse(asked.as_bytes()), user, address, language).await);
     }
-    let device = console_session::name(head.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()));
+    let device = console_session::browser_name(head.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()));
     Ok(match accounts.service.open_vouched_console(user, device, address.ip()).await {
         Ok(session) => crate::with_cookie(redirect(&next), &session.cookie),
         Err(error) => page::failure(language, &AuthError(error)),
@@ -138,12 +143,12 @@ fn with_cookie(mut response: Response, value: &str, seconds: u64) -> Response {
     response
 }
 
-fn refusal(language: Language, refused: Refused) -> Response {
+fn error_page(language: Language, refused: SignOnError) -> Response {
     let (status, code) = match refused {
-        Refused::Service(error) => return page::failure(language, &AuthError(AccountError::Service(error))),
-        Refused::Unreachable(_) => (StatusCode::BAD_GATEWAY, "unavailable"),
-        Refused::NotAdmitted(_) => (StatusCode::FORBIDDEN, "denied"),
-        Refused::Invalid(_) | Refused::Expired | Refused::Ended => (StatusCode::BAD_REQUEST, "invalid"),
+        SignOnError::Service(error) => return page::failure(language, &AuthError(AccountError::Service(error))),
+        SignOnError::Unreachable(_) => (StatusCode::BAD_GATEWAY, "unavailable"),
+        SignOnError::NotAdmitted(_) => (StatusCode::FORBIDDEN, "denied"),
+        SignOnError::Invalid(_) | SignOnError::Expired | SignOnError::Ended => (StatusCode::BAD_REQUEST, "invalid"),
     };
     page::cannot_sign_in(language, status, code, &refused.to_string())
 }

@@ -69,7 +69,7 @@ struct TokenAnswer<'a> {
 )]
 pub async fn token(State(accounts): State<Accounts>, request: Request) -> Result<Response, OauthError> {
     let (head, body) = request.into_parts();
-    let address = PeerAddress::of(&head)?.ip();
+    let address = PeerAddress::from_parts(&head)?.ip();
     let form = Form::read(body).await?;
     let service = &accounts.service;
     let tokens = match form.require("grant_type", "grant_type is missing")? {
@@ -100,10 +100,10 @@ pub async fn token(State(accounts): State<Accounts>, request: Request) -> Result
         }
         _ => return Err(OauthError::UnsupportedGrantType),
     };
-    Ok(shown(&tokens))
+    Ok(token_response(&tokens))
 }
 
-fn shown(tokens: &Tokens) -> Response {
+fn token_response(tokens: &Tokens) -> Response {
     let body = TokenAnswer {
         access_token: tokens.access.expose(),
         token_type: "bearer",
@@ -139,9 +139,9 @@ impl<E: Into<AuthError>> From<E> for OauthError {
 impl OauthError {
     /// Returns the status and the OAuth error code: 400 if the request is wrong, and 429 or 5xx if that could not be
     /// determined.
-    fn answer(&self) -> (StatusCode, &'static str) {
+    fn status_and_code(&self) -> (StatusCode, &'static str) {
         let Self::Account(error) = self else { return (StatusCode::BAD_REQUEST, "unsupported_grant_type") };
-        match (&error.0, error.answer().0) {
+        match (&error.0, error.status_and_code().0) {
             (AccountError::Invalid(_), _) => (StatusCode::BAD_REQUEST, "invalid_request"),
             (AccountError::FactorNeeded(_), _) => (StatusCode::BAD_REQUEST, "second_factor_required"),
             (_, status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE)) => {
@@ -162,13 +162,13 @@ impl OauthError {
 
 impl IntoResponse for OauthError {
     fn into_response(self) -> Response {
-        let (status, code) = self.answer();
-        access::fails_with(code);
+        let (status, code) = self.status_and_code();
+        access::note_error_code(code);
         let body = OauthErrorJson { error: code, error_description: self.description() };
         let mut response = crate::private((status, Json(body)).into_response());
         if let Self::Account(error) = &self {
             error.log();
-            error.stamp(&mut response);
+            error.add_common_headers(&mut response);
         }
         response
     }
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn codes() {
-        let answer = |error: AccountError| OauthError::from(error).answer();
+        let answer = |error: AccountError| OauthError::from(error).status_and_code();
         assert_eq!(answer(AccountError::WrongPassword), (StatusCode::BAD_REQUEST, "invalid_grant"));
         assert_eq!(answer(AccountError::Disabled), (StatusCode::BAD_REQUEST, "invalid_grant"));
         assert_eq!(answer(AccountError::Invalid("x")), (StatusCode::BAD_REQUEST, "invalid_request"));

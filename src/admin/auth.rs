@@ -20,7 +20,7 @@ use http::{HeaderValue, Method, StatusCode};
 use onggi_base::admission::ticket;
 use onggi_base::observability::access;
 use onggi_s3::auth::body::{BodyDecoder, BodyIntegrity};
-use onggi_s3::auth::{SignedRequest, secret_in};
+use onggi_s3::auth::{SignedRequest, extract_secret};
 use onggi_s3::router::{Query, Target};
 use onggi_services::accounts::identity::Credentials;
 use onggi_services::{Error, ErrorKind, Principal};
@@ -44,9 +44,9 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(20);
 /// Middleware: authenticates the admin, adds the principal to the request, and writes the audit log.
 pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
-    let action = Action::of(&head);
+    let action = Action::from_request(&head);
     let admitted = async {
-        if is_of_backup(path_of(&head)) {
+        if is_backup_path(path_of(&head)) {
             return Ok((admit(&api, &head, None).await?, body));
         }
         let body = read(body).await?;
@@ -73,7 +73,7 @@ pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: 
     response
 }
 
-fn is_of_backup(path: &str) -> bool {
+fn is_backup_path(path: &str) -> bool {
     ["/backup/", "/restores/"].iter().any(|prefix| path.starts_with(prefix))
 }
 
@@ -92,9 +92,9 @@ async fn read(body: Body) -> Result<Bytes, AdminError> {
 /// read here.
 async fn admit(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
     let principal = match head.headers.contains_key(AUTHORIZATION) {
-        true => signer(api, head, body).await?,
+        true => authenticate_signature(api, head, body).await?,
         false if body.is_none() => return Err(AdminError::unauthenticated("requests of backups must be signed")),
-        false => visitor(api, head).await?,
+        false => authenticate_session(api, head).await?,
     };
     if principal.limits.is_some() {
         return Err(AdminError::denied("a limited access key cannot use the admin API".to_owned()));
@@ -107,12 +107,12 @@ async fn admit(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Pri
 
 /// Authenticates the session of the web console, whose cookie is the only proof of identity without an `Authorization`
 /// header.
-async fn visitor(api: &AdminApi, head: &Parts) -> Result<Principal, AdminError> {
+async fn authenticate_session(api: &AdminApi, head: &Parts) -> Result<Principal, AdminError> {
     let caller = authenticate(&api.services.accounts, head).await.map_err(|error| AdminError::from_auth(&error))?;
     Ok(caller.principal)
 }
 
-async fn signer(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
+async fn authenticate_signature(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
     let query = Query::parse(head.uri.query().unwrap_or("")).map_err(AdminError::from_s3)?;
     let signed = SignedRequest {
         method: &head.method,
@@ -128,8 +128,8 @@ async fn signer(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Pr
     let proven = api
         .authenticator
         .authenticate(signed, async |access_key| {
-            access::is_asked_with(&access_key);
-            secret_in(credentials(api, head, &access_key).await, found)
+            access::note_access_key(&access_key);
+            extract_secret(credentials(api, head, &access_key).await, found)
         })
         .await
         .map_err(AdminError::from_s3)?;
@@ -139,7 +139,7 @@ async fn signer(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Pr
         (None, _) => return Err(AdminError::invalid("x-amz-content-sha256 must be UNSIGNED-PAYLOAD here".into())),
     }
     let principal = principal.ok_or_else(|| AdminError::unauthenticated("the request is not signed"))?;
-    access::is_asked_by(&principal.name);
+    access::note_user(&principal.name);
     Ok(principal)
 }
 
@@ -153,7 +153,7 @@ async fn credentials(api: &AdminApi, head: &Parts, access_key: &str) -> Result<C
             known => return known,
         }
     }
-    api.services.identity.credentials_as_known_here(access_key).await
+    api.services.identity.credentials_from_local_copy(access_key).await
 }
 
 fn check_body(head: &Parts, body: &Bytes, integrity: BodyIntegrity) -> Result<(), AdminError> {
@@ -181,7 +181,7 @@ pub struct Action {
 }
 
 impl Action {
-    pub fn of(head: &Parts) -> Self {
+    pub fn from_request(head: &Parts) -> Self {
         Self { method: head.method.clone(), path: path_of(head).to_string() }
     }
 
@@ -190,7 +190,7 @@ impl Action {
         // Watchers poll every second, and a backup makes a request for each large object. These requests appear only in
         // the access log.
         if status.is_success()
-            && (matches!(path, "/hosts" | "/requests" | "/traffic") || is_of_backup(path) && path.contains("/blobs/"))
+            && (matches!(path, "/hosts" | "/requests" | "/traffic") || is_backup_path(path) && path.contains("/blobs/"))
         {
             return;
         }

@@ -68,7 +68,7 @@ impl AdminError {
             );
         }
         error.log();
-        let (status, _) = error.answer();
+        let (status, _) = error.status_and_code();
         let code = match status {
             StatusCode::UNAUTHORIZED => "Unauthenticated",
             StatusCode::FORBIDDEN => "Denied",
@@ -136,7 +136,7 @@ impl From<AccountError> for AdminError {
 
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
-        access::fails_with(self.code.clone());
+        access::note_error_code(self.code.clone());
         let detail = FailureDetail { code: self.code, message: self.message };
         (self.status, Json(Failure { error: detail })).into_response()
     }

@@ -23,8 +23,8 @@ pub use cluster::{
 pub use cluster::{GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
 pub use rate_limit::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
 pub use region::{
-    AccountProblems, Accounts, AccountsWay, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
-    UpdateRegion,
+    AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,
+    Regions, UpdateRegion,
 };
 pub use region::{AddNotificationTarget, NotificationTarget, NotificationTargets};
 pub use region::{

@@ -62,13 +62,13 @@ pub fn recover(data_dir: &Path, credentials: &KeyPair) -> Result<PathBuf> {
 }
 
 /// Returns the credentials that `recover` stored.
-pub fn to_recover(data_dir: &Path) -> Result<Option<KeyPair>> {
+pub fn pending_recovery(data_dir: &Path) -> Result<Option<KeyPair>> {
     read(&recovery_path(data_dir))
 }
 
 /// Completes a recovery once the credentials belong to root: writes them to each disk in place of the old ones, and
 /// removes the file that `recover` stored in `left_in`.
-pub fn recovered(data_dirs: &[PathBuf], left_in: &Path, credentials: &KeyPair) -> Result<()> {
+pub fn finish_recovery(data_dirs: &[PathBuf], left_in: &Path, credentials: &KeyPair) -> Result<()> {
     data_dirs.iter().try_for_each(|data_dir| replace(data_dir, credentials))?;
     let recovery = recovery_path(left_in);
     std::fs::remove_file(&recovery).with_context(|| format!("cannot remove {}", recovery.display()))
@@ -104,7 +104,7 @@ fn parse(access_key: Option<String>, secret_key: Option<String>) -> Result<Optio
         (Some(access_key), Some(secret_key)) => (access_key, secret_key),
         _ => bail!("{ACCESS_KEY_VARIABLE} and {SECRET_KEY_VARIABLE} belong together: set both or none"),
     };
-    let pair = KeyPair::chosen(access_key, secret_key);
+    let pair = KeyPair::validated(access_key, secret_key);
     pair.map(Some).map_err(|part| anyhow!(part.problem(ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE)))
 }
 
@@ -125,16 +125,16 @@ mod tests {
     fn what_is_recovered_takes_the_place_of_what_was_lost() {
         let directory = tempfile::tempdir().unwrap();
         let (lost, new) = (create(directory.path()).unwrap(), KeyPair::generate());
-        assert!(to_recover(directory.path()).unwrap().is_none());
+        assert!(pending_recovery(directory.path()).unwrap().is_none());
         recover(directory.path(), &new).unwrap();
         assert_eq!(read(&path(directory.path())).unwrap().unwrap().access_key, lost.access_key);
-        let left = to_recover(directory.path()).unwrap().unwrap();
+        let left = pending_recovery(directory.path()).unwrap().unwrap();
         let other = tempfile::tempdir().unwrap();
         let disks = [other.path().to_owned(), directory.path().to_owned()];
         copy_if_missing(&disks, other.path()).unwrap();
         assert_eq!(read(&path(other.path())).unwrap().unwrap().secret, lost.secret);
-        recovered(&disks, directory.path(), &left).unwrap();
-        assert!(to_recover(directory.path()).unwrap().is_none());
+        finish_recovery(&disks, directory.path(), &left).unwrap();
+        assert!(pending_recovery(directory.path()).unwrap().is_none());
         assert!(disks.iter().all(|disk| read(&path(disk)).unwrap().unwrap().secret == new.secret));
     }
 

@@ -37,7 +37,7 @@ pub const VARIABLE: &str = "ONGGI_SETUP";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Returns the document to apply at startup, if there is one. `file` is the setting `setup_file`.
-pub fn of_start(file: Option<&Path>) -> Result<Option<Document>> {
+pub fn load_for_startup(file: Option<&Path>) -> Result<Option<Document>> {
     let is_in_variable = std::env::var_os(VARIABLE).is_some_and(|text| !text.is_empty());
     ensure!(file.is_none() || !is_in_variable, "`setup_file` and {VARIABLE} exclude each other: set one");
     match file {
@@ -52,7 +52,7 @@ pub fn of_start(file: Option<&Path>) -> Result<Option<Document>> {
 
 /// Checks a document, and returns it with the request that applies it.
 pub fn read_file(file: &Path) -> Result<(Document, ApplySetup)> {
-    let text = saved(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = read_text_file(file).with_context(|| format!("cannot read {}", file.display()))?;
     let mut values = BTreeMap::new();
     let document = Document::parse(&text, &mut |source| {
         let value = look_up(source, file.parent().unwrap_or(Path::new("")))?;
@@ -66,12 +66,12 @@ pub fn read_file(file: &Path) -> Result<(Document, ApplySetup)> {
 /// written there by mistake.
 fn look_up(source: &str, folder: &Path) -> Result<String> {
     match source.strip_prefix("file:") {
-        Some(path) => saved(&folder.join(path)).context("cannot read the file"),
+        Some(path) => read_text_file(&folder.join(path)).context("cannot read the file"),
         None => variable(source.strip_prefix("env:").unwrap_or(source)),
     }
 }
 
-fn saved(file: &Path) -> Result<String> {
+fn read_text_file(file: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it has more than {FILE_BYTES_MAX} bytes");
@@ -83,7 +83,7 @@ fn variable(name: &str) -> Result<String> {
     Ok(text::read(value.as_encoded_bytes())?)
 }
 
-fn kind_of(error: &anyhow::Error) -> Option<ErrorKind> {
+fn service_error_kind(error: &anyhow::Error) -> Option<ErrorKind> {
     error.chain().find_map(|cause| match cause.downcast_ref::<AccountError>() {
         Some(AccountError::Service(error)) => Some(error.kind()),
         Some(AccountError::Busy) => Some(ErrorKind::Overloaded),
@@ -93,7 +93,10 @@ fn kind_of(error: &anyhow::Error) -> Option<ErrorKind> {
 
 /// Returns whether the cluster did not answer, so that the same document may succeed later.
 pub fn is_transient(error: &anyhow::Error) -> bool {
-    matches!(kind_of(error), Some(ErrorKind::Unavailable | ErrorKind::Overloaded | ErrorKind::OutcomeUnknown))
+    matches!(
+        service_error_kind(error),
+        Some(ErrorKind::Unavailable | ErrorKind::Overloaded | ErrorKind::OutcomeUnknown)
+    )
 }
 
 pub(crate) async fn apply_setup(

@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use onggi_admin::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
 use onggi_base::observability::recent::unix_ms;
 use onggi_client::https::{Broken, Refused, whole};
-use onggi_client::store::{PAUSES_S, is_passing};
+use onggi_client::store::{PAUSES_S, is_retryable};
 use onggi_cluster::backup::{LEVEL, ReferencedBlob};
 use onggi_cluster::metadata::contents;
 use onggi_cluster::metadata::key::{self, BucketKey, Key};
@@ -75,13 +75,13 @@ impl Job<'_> {
             self.repository.put_snapshot(&snapshot).await?;
             // No backups are deleted if data is lost, because an older backup may be the only one that has it.
             if let Some(keep) = options.keep.filter(|_| snapshot.users.iter().all(|user| user.lost.is_empty())) {
-                let deleted = self.repository.keep(keep as usize).await;
+                let deleted = self.repository.prune(keep as usize).await;
                 self.report.counts.lock().deleted_backups =
                     deleted.context("the backup is made, but older ones stay")?;
             }
             Ok(snapshot.name())
         };
-        self.repository.locked(work).await
+        self.repository.with_lock(work).await
     }
 
     async fn snapshot(&self, source: BackupSource, options: Options) -> Result<Snapshot> {
@@ -173,7 +173,7 @@ impl Job<'_> {
             let failed = self.copy_blobs(&blobs, is_full).await?;
             // A blob that is still referenced after it could not be read was not freed, so it is lost.
             if failed.is_subset(&unreadable) {
-                self.tell_lost(&owner.name, &packs, &failed).await?;
+                self.report_lost(&owner.name, &packs, &failed).await?;
                 let lost = failed.into_iter().collect();
                 return Ok(UserPacks { id, name: owner.name.clone(), is_space: owner.is_space, packs, lost });
             }
@@ -190,7 +190,9 @@ impl Job<'_> {
         let mut pauses = PAUSES_S.into_iter();
         loop {
             match (self.packs_once(query, stored).await, pauses.next()) {
-                (Err(error), Some(pause)) if is_passing(&error) => tokio::time::sleep(Duration::from_secs(pause)).await,
+                (Err(error), Some(pause)) if is_retryable(&error) => {
+                    tokio::time::sleep(Duration::from_secs(pause)).await
+                }
                 (outcome, _) => return outcome,
             }
         }
@@ -198,13 +200,14 @@ impl Job<'_> {
 
     async fn packs_once(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
         let known: Vec<u8> = stored.lock().packs.iter().flat_map(hex::decode).flatten().collect();
-        let body = in_time(self.admin.stream(Method::POST, &format!("/backup/packs{query}"), whole(known))).await??;
+        let body =
+            with_timeout(self.admin.stream(Method::POST, &format!("/backup/packs{query}"), whole(known))).await??;
         let frames = stream::try_unfold((body, BytesMut::new()), async |(mut body, mut buffer)| {
-            let mut head = self.take(&mut body, &mut buffer, PACK_HEAD_BYTES).await?;
+            let mut head = self.read_exact(&mut body, &mut buffer, PACK_HEAD_BYTES).await?;
             let name = head.split_to(32);
             let sizes = [head.get_u32(), head.get_u32()];
-            let records = self.take(&mut body, &mut buffer, sizes[0] as usize).await?;
-            let payloads = self.take(&mut body, &mut buffer, sizes[1] as usize).await?;
+            let records = self.read_exact(&mut body, &mut buffer, sizes[0] as usize).await?;
+            let payloads = self.read_exact(&mut body, &mut buffer, sizes[1] as usize).await?;
             Ok(name.iter().any(|byte| *byte != 0).then(|| ((hex::encode(name), records, payloads), (body, buffer))))
         });
         let store = async |(name, records, payloads): (String, Bytes, Bytes)| {
@@ -223,9 +226,9 @@ impl Job<'_> {
         frames.map_ok(&store).try_buffered(JOBS).try_collect().await
     }
 
-    async fn take(&self, body: &mut Incoming, buffer: &mut BytesMut, bytes: usize) -> Result<Bytes> {
+    async fn read_exact(&self, body: &mut Incoming, buffer: &mut BytesMut, bytes: usize) -> Result<Bytes> {
         while buffer.len() < bytes {
-            let frame = in_time(body.frame()).await?.ok_or_else(|| Broken("the records broke off".into()))?;
+            let frame = with_timeout(body.frame()).await?.ok_or_else(|| Broken("the records broke off".into()))?;
             buffer
                 .extend_from_slice(&frame.map_err(|error| self.admin.broken(&error))?.into_data().unwrap_or_default());
         }
@@ -274,7 +277,7 @@ impl Job<'_> {
         if self.report.has_waited_for_disks.load(Ordering::Relaxed) {
             let once =
                 async { self.admin.collect(self.admin.stream(Method::GET, path, whole(Bytes::new())).await?).await };
-            let read = in_time(once).await.and_then(|read| read);
+            let read = with_timeout(once).await.and_then(|read| read);
             if read.is_ok() || is_unavailable(&read) {
                 return read;
             }
@@ -284,12 +287,12 @@ impl Job<'_> {
         read
     }
 
-    async fn tell_lost(&self, user: &str, packs: &[String], lost: &HashSet<String>) -> Result<()> {
+    async fn report_lost(&self, user: &str, packs: &[String], lost: &HashSet<String>) -> Result<()> {
         let (mut uploads, packs) = (BTreeMap::new(), if lost.is_empty() { &[][..] } else { packs });
         let tell =
             |key: &[u8]| self.report.problem(format!("{user}: the cluster has lost the bytes of {}", describe(key)));
         for pack in packs {
-            let blobs = self.repository.blobs_of(pack).await?;
+            let blobs = self.repository.pack_blobs(pack).await?;
             for (_, key) in blobs.into_iter().filter(|(layout, _)| lost.contains(&blob_name(layout))) {
                 match key::parse(&key)? {
                     Key::Bucket(_, BucketKey::Part { upload, .. }) => drop(uploads.insert(upload, Some(key))),
@@ -299,7 +302,7 @@ impl Job<'_> {
         }
         // A lost part is reported as the object that it belongs to, unless its upload is unfinished.
         for pack in if uploads.is_empty() { &[] } else { packs } {
-            for row in self.repository.rows_of(pack).await? {
+            for row in self.repository.pack_rows(pack).await? {
                 if let Some((Content::Parts { upload, .. }, _)) = contents::referenced_by(&row.key, &row.value)?
                     && let Some(part) = uploads.get_mut(&upload)
                 {
@@ -313,7 +316,7 @@ impl Job<'_> {
     }
 }
 
-async fn in_time<T>(answer: impl Future<Output = T>) -> Result<T> {
+async fn with_timeout<T>(answer: impl Future<Output = T>) -> Result<T> {
     let silent = |_| Broken(format!("the node sent nothing for {} s", SILENCE_MAX.as_secs())).into();
     tokio::time::timeout(SILENCE_MAX, answer).await.map_err(silent)
 }

@@ -24,12 +24,12 @@ use onggi_client::connection::ConnectionArguments;
 use onggi_client::https::{AdminClient, whole};
 use onggi_client::output;
 use onggi_client::progress::Line;
-use onggi_client::store::repeated;
+use onggi_client::store::with_retries;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::place::Place;
+use crate::place::BackupLocation;
 use crate::repository::{Damaged, Repository, Snapshot, describe, pieces};
 
 /// The number of concurrent requests. Each holds a piece of 8 MiB in memory.
@@ -86,7 +86,7 @@ pub struct Which {
 
 impl PlaceArguments {
     fn open(&self) -> Result<Repository> {
-        Place::new(&self.place, &self.place_region, self.place_ca.as_deref()).map(Repository::new)
+        BackupLocation::new(&self.place, &self.place_region, self.place_ca.as_deref()).map(Repository::new)
     }
 }
 
@@ -164,7 +164,7 @@ async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) ->
             let files = repository.pack_files(pack).await;
             let is_whole = files.is_ok();
             noted(user, files.map(|(records, payloads)| records.len() + payloads.len()))?;
-            let mut blobs = if is_whole { repository.blobs_of(pack).await? } else { Vec::new() };
+            let mut blobs = if is_whole { repository.pack_blobs(pack).await? } else { Vec::new() };
             blobs.retain(|(layout, _)| seen.insert(layout.blob));
             let of_blobs = blobs.iter().flat_map(|(layout, key)| pieces(layout).map(move |piece| (layout, key, piece)));
             let verify =
@@ -205,7 +205,7 @@ impl Job<'_> {
     async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
         let once =
             async || self.admin.collect(self.admin.stream(method.clone(), path, whole(body.clone())).await?).await;
-        repeated(body.len() as u64, once).await
+        with_retries(body.len() as u64, once).await
     }
 }
 

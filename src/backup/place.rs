@@ -17,12 +17,12 @@ use onggi_storage_engine::env::spawn_blocking;
 /// The suffix of a file that is being written.
 pub const PART: &str = ".part";
 
-pub enum Place {
+pub enum BackupLocation {
     Folder(PathBuf),
     Bucket { store: Box<Store>, bucket: String, prefix: String },
 }
 
-impl Place {
+impl BackupLocation {
     pub fn new(text: &str, region: &str, authority: Option<&Path>) -> Result<Self> {
         let Some((scheme, rest)) = text.split_once("://") else { return Ok(Self::Folder(text.into())) };
         let mut parts = rest.trim_end_matches('/').splitn(3, '/');

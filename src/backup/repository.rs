@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::JOBS;
-use crate::place::{PART, Place};
+use crate::place::{BackupLocation, PART};
 
 pub const FORMAT: u32 = 1;
 const RECORDS: &str = "records";
@@ -72,12 +72,12 @@ pub struct Owner {
 
 impl Snapshot {
     pub fn name(&self) -> String {
-        name_of(self.time_ms)
+        backup_name(self.time_ms)
     }
 }
 
 /// Returns the name of a backup, like `2026-12-24T03-00-00.123Z`. Names sort in the order of time.
-pub fn name_of(time_ms: u64) -> String {
+pub fn backup_name(time_ms: u64) -> String {
     let time = output::time(time_ms).replace(' ', "T").replace(':', "-");
     format!("{}.{:03}Z", time.trim_end_matches('Z'), time_ms % 1000)
 }
@@ -94,13 +94,13 @@ struct Lock {
 }
 
 pub struct Repository {
-    place: Place,
+    place: BackupLocation,
 }
 
 /// Returns the name of a blob in a backup. It stays the same after a restore, so the new cluster can reuse the same
 /// files.
 pub fn blob_name(layout: &ReferencedBlob) -> String {
-    blob_text(layout.blob.lasting())
+    blob_text(layout.blob.without_volume())
 }
 
 pub fn pieces(layout: &ReferencedBlob) -> std::ops::Range<u64> {
@@ -133,7 +133,7 @@ fn checksum(path: &str, bytes: &[u8]) -> [u8; 32] {
 }
 
 impl Repository {
-    pub fn new(place: Place) -> Self {
+    pub fn new(place: BackupLocation) -> Self {
         Self { place }
     }
 
@@ -168,11 +168,11 @@ impl Repository {
     }
 
     /// Returns the blobs that a pack references, each with the key of its record.
-    pub async fn blobs_of(&self, pack: &str) -> Result<Vec<(ReferencedBlob, Bytes)>> {
+    pub async fn pack_blobs(&self, pack: &str) -> Result<Vec<(ReferencedBlob, Bytes)>> {
         blobs_in(&self.get(path(RECORDS, pack)).await?)
     }
 
-    pub async fn rows_of(&self, pack: &str) -> Result<Vec<StoredRow>> {
+    pub async fn pack_rows(&self, pack: &str) -> Result<Vec<StoredRow>> {
         Ok(Pack::from_bytes(&self.get(path(RECORDS, pack)).await?)?.rows)
     }
 
@@ -180,7 +180,7 @@ impl Repository {
     pub async fn owners(&self, accounts: &[String]) -> Result<BTreeMap<u64, Owner>> {
         let mut owners: BTreeMap<u64, Owner> = BTreeMap::new();
         for pack in accounts {
-            for row in self.rows_of(pack).await? {
+            for row in self.pack_rows(pack).await? {
                 match key::parse(&row.key)? {
                     Key::System(SystemKey::User(user)) => {
                         owners.entry(user.0).or_default().name = UserRecord::from_bytes(&row.value)?.name;
@@ -246,7 +246,7 @@ impl Repository {
 
     /// Deletes all but the `latest` backups, and then the files that the remaining backups do not need. Returns the
     /// number of deleted backups.
-    pub async fn keep(&self, latest: usize) -> Result<usize> {
+    pub async fn prune(&self, latest: usize) -> Result<usize> {
         let names = self.names().await?;
         let (old, kept) = names.split_at(names.len().saturating_sub(latest));
         if old.is_empty() {
@@ -257,7 +257,7 @@ impl Repository {
             let Snapshot { accounts, users, .. } = self.snapshot(name).await?;
             packs.extend(users.into_iter().flat_map(|user| user.packs).chain(accounts));
         }
-        let mut of_packs = stream::iter(&packs).map(|pack| self.blobs_of(pack)).buffer_unordered(JOBS);
+        let mut of_packs = stream::iter(&packs).map(|pack| self.pack_blobs(pack)).buffer_unordered(JOBS);
         while let Some(of_pack) = of_packs.try_next().await? {
             blobs.extend(of_pack.iter().map(|(layout, _)| blob_name(layout)));
         }
@@ -287,7 +287,7 @@ impl Repository {
 
     /// Runs `work` while no other process writes to this location. Each process writes its own lock first and then
     /// looks for other locks, so two processes that start together may both give up, but never both continue.
-    pub async fn locked<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub async fn with_lock<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         self.place.prepare()?;
         let own = format!("{:016x}.json", rand::random::<u64>());
         let path = format!("{LOCKS}/{own}");
@@ -346,7 +346,7 @@ impl Lock {
 pub fn blobs_in(records: &[u8]) -> Result<Vec<(ReferencedBlob, Bytes)>> {
     let mut blobs = Vec::new();
     for row in Pack::from_bytes(records)?.rows {
-        blobs.extend(ReferencedBlob::of(&row)?.map(|layout| (layout, row.key)));
+        blobs.extend(ReferencedBlob::from_row(&row)?.map(|layout| (layout, row.key)));
     }
     Ok(blobs)
 }

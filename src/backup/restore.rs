@@ -15,11 +15,11 @@ use http::Method;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use onggi_admin::message::backup::{BackupSource, RestoreBegun, blob_text};
-use onggi_client::store::repeated;
+use onggi_client::store::with_retries;
 use onggi_cluster::backup::ReferencedBlob;
 use onggi_services::BoxError;
 
-use crate::repository::{Damaged, Snapshot, UserPacks, blob_name, describe, name_of, pieces};
+use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
 use crate::{JOBS, Job, report_missing_spaces};
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -51,7 +51,7 @@ impl Job<'_> {
                 stream::iter(packs).map(Ok).try_for_each_concurrent(JOBS, &verify).await?;
             }
             Some(begun) => {
-                let name = name_of(begun);
+                let name = backup_name(begun);
                 ensure!(
                     begun == snapshot.time_ms,
                     "another backup is half restored: go on with --at {name}, or found a new cluster"
@@ -107,7 +107,7 @@ impl Job<'_> {
                 return Ok(());
             }
             let counted = AtomicUsize::new(0);
-            match repeated(layout.bytes, async || self.put_blob(base, &layout, &counted).await).await {
+            match with_retries(layout.bytes, async || self.put_blob(base, &layout, &counted).await).await {
                 Err(error) if error.is::<Damaged>() && options.skip_damaged => {
                     self.report.problem(format!("{}: {what}: {error}", user.name));
                     Ok(())
@@ -124,7 +124,7 @@ impl Job<'_> {
     }
 
     async fn missing(&self, base: &str, user: &UserPacks, pack: &str) -> Result<Vec<(ReferencedBlob, Bytes)>> {
-        let mut blobs = self.repository.blobs_of(pack).await?;
+        let mut blobs = self.repository.pack_blobs(pack).await?;
         if !blobs.is_empty() {
             let asked =
                 serde_json::to_vec(&blobs.iter().map(|(layout, _)| blob_text(layout.blob)).collect::<Vec<_>>())?;

@@ -116,7 +116,7 @@ impl Shares {
     fn take_one(&self, ledger: &Arc<Ledger>) -> Option<Charge> {
         loop {
             let charge = ledger.take_one(Party::Unknown);
-            if charge.is_some() || !self.stalls.take_back(ledger, Party::Unknown, 1) {
+            if charge.is_some() || !self.stalls.reclaim(ledger, Party::Unknown, 1) {
                 return charge;
             }
         }
@@ -161,8 +161,8 @@ impl Admission {
     }
 
     /// Closes an idle or stalled connection of the heaviest party, if there is one. Call it while the listener is full.
-    pub fn take_back_connection(&self) {
-        self.shares.stalls.take_back(&self.connections, Party::Unknown, 1);
+    pub fn reclaim_connection(&self) {
+        self.shares.stalls.reclaim(&self.connections, Party::Unknown, 1);
     }
 }
 

@@ -90,7 +90,7 @@ impl Config {
             problems.push(problem);
             Vec::new()
         });
-        let (from_environment, unknown) = source::of_environment(&Self::keys(), &inputs.environment);
+        let (from_environment, unknown) = source::from_variables(&Self::keys(), &inputs.environment);
         assignments.extend(from_environment);
         problems.extend(unknown);
         assignments.extend(inputs.flags.iter().map(|(flag, path, text)| Assignment {
@@ -232,7 +232,7 @@ fn read_file(inputs: &Inputs) -> Result<Vec<Assignment>, String> {
         None => return Ok(Vec::new()),
     };
     let bytes = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    source::of_saved_file(path, &bytes)
+    source::from_file_bytes(path, &bytes)
 }
 
 /// Suggests the known key that is most similar to an unknown one.

@@ -57,7 +57,7 @@ impl Language {
         if self == Self::English {
             return message.to_owned();
         }
-        let by_code = || KOREAN.by_code.get(code).map(|korean| filled(korean, &[], message));
+        let by_code = || KOREAN.by_code.get(code).map(|korean| fill_placeholders(korean, &[], message));
         translated(&[&KOREAN.by_message], message).or_else(by_code).unwrap_or_else(|| {
             format!("{} ({message})", KOREAN.general.get(code).map_or("요청에 실패했습니다.", String::as_str))
         })
@@ -88,13 +88,13 @@ fn one_diagnosis(text: &str) -> String {
 
 fn translated(tables: &[&Texts], text: &str) -> Option<String> {
     let entries = tables.iter().flat_map(|table| table.iter());
-    let fitting = entries.filter_map(|(key, korean)| Some((key.len(), korean, fitted(key, text)?)));
+    let fitting = entries.filter_map(|(key, korean)| Some((key.len(), korean, match_key(key, text)?)));
     let (_, korean, (values, rest)) = fitting.max_by_key(|found| found.0)?;
-    Some(filled(korean, &values, rest))
+    Some(fill_placeholders(korean, &values, rest))
 }
 
 /// Returns the values for each `{}` of the key, and the rest of the text.
-fn fitted<'t>(key: &str, text: &'t str) -> Option<(Vec<&'t str>, &'t str)> {
+fn match_key<'t>(key: &str, text: &'t str) -> Option<(Vec<&'t str>, &'t str)> {
     let mut pieces = key.split("{}");
     let mut rest = text.strip_prefix(pieces.next()?)?;
     let mut values = Vec::new();
@@ -107,7 +107,7 @@ fn fitted<'t>(key: &str, text: &'t str) -> Option<(Vec<&'t str>, &'t str)> {
     Some((values, rest))
 }
 
-fn filled(mut korean: &str, values: &[&str], rest: &str) -> String {
+fn fill_placeholders(mut korean: &str, values: &[&str], rest: &str) -> String {
     let mut text = String::new();
     while let Some((before, placeholder)) = korean.split_once('{')
         && let Some((name, after)) = placeholder.split_once('}')

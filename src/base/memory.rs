@@ -58,7 +58,7 @@ pub struct MemoryPlan {
 
 impl MemoryPlan {
     /// Divides the memory limit, which comes from the setting, or else from the cgroup, or else from the machine.
-    pub fn of_process(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         if let Some(ByteSize(stated)) = config.node.memory_bytes {
             return Self::divide(config, stated, u64::MAX);
         }

@@ -17,7 +17,7 @@ const FORWARDED: &str = "forwarded";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
 /// Headers that proxies add, including proxies that are not in the configuration.
-const SIGNS: [&str; 4] = [FORWARDED, "via", FORWARDED_FOR, "x-real-ip"];
+const PROXY_HEADERS: [&str; 4] = [FORWARDED, "via", FORWARDED_FOR, "x-real-ip"];
 
 /// The shortest PROXY header: `PROXY UNKNOWN` and its line end. The shortest of version 2 is one byte longer.
 const SHORTEST_BYTES: usize = 15;
@@ -64,15 +64,15 @@ impl Proxies {
         let is = |address: IpAddr, is_known| Client { address: address.to_canonical(), is_known, over_tls: false };
         if !self.is_trusted(peer) {
             // No proxies are configured: a peer that sends a proxy's headers may be one, and so not the client.
-            let may_be_proxy = self.trusted.is_empty() && SIGNS.iter().any(|name| headers.contains_key(*name));
+            let may_be_proxy = self.trusted.is_empty() && PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
             return is(peer, !may_be_proxy);
         }
         if let Some(told) = told.filter(|told| !self.is_trusted(*told)) {
             return is(told, true);
         }
         let (hops, over_tls) = match self.header {
-            ForwardedHeader::XForwardedFor => of_x_forwarded_for(headers),
-            ForwardedHeader::Forwarded => of_forwarded(headers),
+            ForwardedHeader::XForwardedFor => parse_x_forwarded_for(headers),
+            ForwardedHeader::Forwarded => parse_forwarded(headers),
         };
         // Start at the nearest hop: entries further left come from outside and may be forged.
         let mut last = is(told.unwrap_or(peer), told.is_some());
@@ -92,7 +92,7 @@ impl Proxies {
 /// The addresses that the hops reported (`None`: not an address), and whether the last hop was reached over TLS.
 type Hops = (Vec<Option<IpAddr>>, bool);
 
-fn of_x_forwarded_for(headers: &HeaderMap) -> Hops {
+fn parse_x_forwarded_for(headers: &HeaderMap) -> Hops {
     let address = |text: &str| {
         // Some proxies add the port.
         let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
@@ -102,7 +102,7 @@ fn of_x_forwarded_for(headers: &HeaderMap) -> Hops {
     (hops, items(headers, FORWARDED_PROTO).last().is_some_and(|scheme| scheme.eq_ignore_ascii_case("https")))
 }
 
-fn of_forwarded(headers: &HeaderMap) -> Hops {
+fn parse_forwarded(headers: &HeaderMap) -> Hops {
     let elements: Vec<_> = items(headers, FORWARDED).map(|item| rfc7239::parse(item).next()?.ok()).collect();
     let scheme = elements.last().and_then(|element| element.as_ref()?.protocol).map(|scheme| scheme.trim_matches('"'));
     let over_tls = scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));

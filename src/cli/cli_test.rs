@@ -2,12 +2,12 @@
 
 use clap::CommandFactory;
 
-use super::{Cli, with_habits};
+use super::{Cli, with_aliases};
 use onggi_base::config::Config;
 
 #[test]
 fn the_definition_is_sound() {
-    with_habits(Cli::command()).debug_assert();
+    with_aliases(Cli::command()).debug_assert();
 }
 
 #[test]
@@ -18,7 +18,7 @@ fn words_of_other_tools_are_understood() {
         ("admin bucket rm jars", "admin bucket delete"),
         ("admin info", "admin status"),
     ] {
-        let matches = with_habits(Cli::command()).get_matches_from(format!("onggi {typed}").split(' '));
+        let matches = with_aliases(Cli::command()).get_matches_from(format!("onggi {typed}").split(' '));
         let names = std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
         assert_eq!(names.map(|(name, _)| name).collect::<Vec<_>>().join(" "), meant);
     }

@@ -8,12 +8,12 @@ use clap::Subcommand;
 use onggi_admin::message::ClusterStatus;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
-use onggi_client::progress::{self, Line, Track};
+use onggi_client::progress::{self, Line, ProgressTracker};
 
 use crate::cli::node;
 
 /// Polling interval of `--watch` and `--wait`.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Larger clock differences are reported. Clocks that are synchronized by NTP differ by milliseconds.
 const CLOCK_AHEAD_MS_MAX: u64 = 10_000;
 /// Number of copies in progress that are listed one by one.
@@ -53,18 +53,18 @@ pub async fn run(client: &AdminClient, command: ClusterCommand, json: bool) -> R
             if !watch {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         },
         ClusterCommand::Rebalance { wait } => {
             let mut moves = status(client).await?.moves;
-            let (mut track, mut line) = (Track::default(), Line::default());
+            let (mut track, mut line) = (ProgressTracker::default(), Line::default());
             while wait && moves.groups_left + moves.volumes_left > 0 {
                 line.show(format!(
                     "{}  {} left",
                     track.bar(moves.groups_left, moves.bytes_left),
                     progress::left(&moves)
                 ));
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 moves = status(client).await?.moves;
             }
             line.end();

@@ -9,8 +9,8 @@ use onggi_client::https::AdminClient;
 use onggi_client::output;
 
 /// Polling interval and number of polls while a group is split. A split takes at most a second if all nodes are up.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-const LOOKS_MAX: usize = 150;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLLS_MAX: usize = 150;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -48,12 +48,12 @@ pub async fn run(client: &AdminClient, command: GroupCommand, json: bool) -> Res
 
 /// Waits until the nodes know the new group.
 async fn wait(client: &AdminClient, split: &GroupSplit) -> Result<()> {
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..POLLS_MAX {
         let OwnersGroups { groups } = client.get("/groups").await?;
         if groups.iter().any(|group| group.id == split.new_group) {
             return Ok(());
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     bail!(
         "the split of group {} has started but is not complete; it continues automatically when a majority of the group's nodes is up",

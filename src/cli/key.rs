@@ -38,7 +38,7 @@ pub enum KeyCommand {
         #[arg(long, value_name = "FILE", conflicts_with_all = ["buckets", "prefix", "read_only"])]
         policy: Option<PathBuf>,
         /// When the key expires: a time from now (`12h`, `90d`) or a date (`2030-01-31`: the end of that day in UTC)
-        #[arg(long, value_name = "WHEN", value_parser = parse_end)]
+        #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
         expires: Option<u64>,
         /// Import a key that programs already use; its secret key is read from standard input
         #[arg(long, value_name = "ACCESS_KEY")]
@@ -130,7 +130,7 @@ fn read_policy(file: &Path) -> Result<String> {
 }
 
 /// Parses a time from now or a date, and returns it in milliseconds since 1970.
-fn parse_end(text: &str) -> Result<u64, String> {
+fn parse_expiry(text: &str) -> Result<u64, String> {
     let problem = || "expected a time from now like 12h or 90d, or a date like 2030-01-31".to_owned();
     let text = text.trim();
     let end = match text.strip_suffix(['h', 'd']) {
@@ -158,17 +158,17 @@ async fn set_enabled(client: &AdminClient, access_key: &str, enabled: bool, json
 mod tests {
     use time::OffsetDateTime;
 
-    use super::parse_end;
+    use super::parse_expiry;
 
     #[test]
     fn ends_of_keys() {
-        assert_eq!(parse_end("2030-01-31"), Ok(1_896_134_400_000));
+        assert_eq!(parse_expiry("2030-01-31"), Ok(1_896_134_400_000));
         let now = OffsetDateTime::now_utc().unix_timestamp() as u64 * 1000;
-        let in_a_day = parse_end(" 24h ").unwrap();
+        let in_a_day = parse_expiry(" 24h ").unwrap();
         assert!((now + 86_400_000..now + 86_460_000).contains(&in_a_day), "{in_a_day}");
-        assert!(parse_end("1d").unwrap() >= in_a_day);
+        assert!(parse_expiry("1d").unwrap() >= in_a_day);
         for bad in ["", "d", "90", "90w", "31.01.2030", "2030-02-30", "-1d", "99999999999d"] {
-            assert!(parse_end(bad).is_err(), "{bad}");
+            assert!(parse_expiry(bad).is_err(), "{bad}");
         }
     }
 }

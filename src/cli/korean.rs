@@ -98,8 +98,8 @@ pub fn with_help(command: Command) -> Command {
     command.mut_args(translated).mut_subcommands(with_help)
 }
 
-/// Like `output::misused`, in Korean.
-pub fn misused(error: &clap::Error) -> ExitCode {
+/// Like `output::report_usage_error`, in Korean.
+pub fn report_usage_error(error: &clap::Error) -> ExitCode {
     let text = rendered(error);
     match error.use_stderr() {
         true => eprint!("{text}"),

@@ -44,7 +44,7 @@ pub async fn set(client: &AdminClient, kind: RateLimitKind, mut name: String, ra
         // A rate that is not given is kept. The list has it under the user's exact name, so that name is looked up
         // first.
         let all: Users = client.get("/users").await?;
-        name = user_name::choose(all.users, &name, |user| user.name.as_str()).map_or(name, |user| user.name);
+        name = user_name::find_by_name(all.users, &name, |user| user.name.as_str()).map_or(name, |user| user.name);
     }
     let RateLimits { limits } = client.get(PATH).await?;
     let before = limits.iter().find(|limit| limit.kind == kind && limit.name == name);

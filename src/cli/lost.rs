@@ -8,7 +8,7 @@ use onggi_admin::message::lost::{DeclareLost, LostItem, LostPage};
 use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
-use onggi_client::store::repeated;
+use onggi_client::store::with_retries;
 
 #[derive(Debug, Subcommand)]
 pub enum LostCommand {
@@ -32,7 +32,7 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
             ensure!(accept_loss, "this cannot be undone: look at `onggi admin lost list`, then add --accept-loss");
             let mut next = Some(DeclareLost { nodes, at_node: 0, after_blob: None });
             while let Some(step) = next {
-                next = repeated(0, async || client.post("/lost/declare", &step).await).await?;
+                next = with_retries(0, async || client.post("/lost/declare", &step).await).await?;
             }
             let done = "Done. Drain and remove these nodes. What `onggi admin lost list` shows stays unreadable until it \
                         is uploaded again or deleted.";
@@ -45,7 +45,9 @@ async fn list(client: &AdminClient, json: bool) -> Result<()> {
     let (mut lost, mut unchecked) = (Vec::new(), Vec::new());
     for user in client.get::<Users>("/lost/owners").await?.users {
         // One user's group may lack a majority, so the other users are checked anyway.
-        if let Err(error) = of_user(client, user.id, &mut lost).await.with_context(|| format!("user {}", user.name)) {
+        if let Err(error) =
+            collect_for_user(client, user.id, &mut lost).await.with_context(|| format!("user {}", user.name))
+        {
             eprintln!("{error:#}");
             unchecked.push(user.name);
         }
@@ -67,10 +69,11 @@ async fn list(client: &AdminClient, json: bool) -> Result<()> {
     Ok(())
 }
 
-async fn of_user(client: &AdminClient, user: u64, lost: &mut Vec<LostItem>) -> Result<()> {
+async fn collect_for_user(client: &AdminClient, user: u64, lost: &mut Vec<LostItem>) -> Result<()> {
     let mut from = Some(String::new());
     while let Some(key) = from {
-        let page: LostPage = repeated(0, async || client.get(&format!("/lost?user={user}&from={key}")).await).await?;
+        let page: LostPage =
+            with_retries(0, async || client.get(&format!("/lost?user={user}&from={key}")).await).await?;
         lost.extend(page.lost);
         from = page.next;
     }

@@ -12,7 +12,7 @@ use onggi_client::output;
 use onggi_cluster::metadata::secret_box::MASTER_KEY_BYTES;
 
 /// How long `finish` waits, so that every node that is up has seen the new key and stored it.
-const LEARNING: Duration = Duration::from_secs(3);
+const KEY_PROPAGATION_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub enum MasterKeyCommand {
@@ -35,11 +35,11 @@ pub enum MasterKeyCommand {
 pub async fn run(client: &AdminClient, command: MasterKeyCommand, json: bool) -> Result<()> {
     let state: MasterKeyState = match command {
         MasterKeyCommand::Change { file } => {
-            client.post("/master-key", &ChangeMasterKey { key: key_in(&file)? }).await?
+            client.post("/master-key", &ChangeMasterKey { key: read_or_create_key(&file)? }).await?
         }
         MasterKeyCommand::Finish { force } => {
             check_all_up(client, force).await?;
-            tokio::time::sleep(LEARNING).await;
+            tokio::time::sleep(KEY_PROPAGATION_WAIT).await;
             check_all_up(client, force).await?;
             client.post("/master-key/finish", &serde_json::json!({})).await?
         }
@@ -66,7 +66,7 @@ pub async fn run(client: &AdminClient, command: MasterKeyCommand, json: bool) ->
 
 /// Reads the new key from a file, which is created if it does not exist. So the key is on the operator's disk before
 /// any node has it.
-fn key_in(file: &Path) -> Result<String> {
+fn read_or_create_key(file: &Path) -> Result<String> {
     if !file.exists() {
         let key: [u8; MASTER_KEY_BYTES] = rand::random();
         private_file::create(file, &format!("{}\n", hex::encode(key)))

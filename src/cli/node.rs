@@ -7,10 +7,10 @@ use clap::Subcommand;
 use onggi_admin::message::{ClusterStatus, Moves, Node, Nodes, UpdateNode};
 use onggi_client::https::AdminClient;
 use onggi_client::output;
-use onggi_client::progress::{self, Line, Track};
+use onggi_client::progress::{self, Line, ProgressTracker};
 
 /// Polling interval of `--wait`.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
@@ -51,17 +51,17 @@ pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Resu
         NodeCommand::Drain { id, host, wait, cancel } => {
             let state = if cancel { "active" } else { "draining" };
             let first = set_state(client, id, state, host).await?;
-            let (mut track, mut line) = (Track::default(), Line::default());
+            let (mut track, mut line) = (ProgressTracker::default(), Line::default());
             loop {
                 let ClusterStatus { mut nodes, moves, .. } = client.get("/cluster").await?;
                 nodes.retain(|node| node.id == id || (host && node.host == first.host && node.state != "removed"));
-                let left = RemainingData::of(&nodes, &moves);
+                let left = RemainingData::new(&nodes, &moves);
                 if !wait || left.groups + left.moves.volumes_left == 0 {
                     line.end();
                     return print_nodes(nodes, json);
                 }
                 line.show(format!("node {id}  {}", left.text(&mut track)));
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         NodeCommand::Remove { id, host } => {
@@ -88,14 +88,14 @@ struct RemainingData {
 }
 
 impl RemainingData {
-    fn of(nodes: &[Node], moves: &Moves) -> Self {
+    fn new(nodes: &[Node], moves: &Moves) -> Self {
         let groups = nodes.iter().map(|node| node.groups + node.groups_to_come).sum();
         let bytes_left = nodes.iter().map(|node| node.bytes_to_go).sum();
         let volumes_left = nodes.iter().map(|node| node.volumes).sum();
         Self { groups, moves: Moves { groups_left: groups, volumes_left, bytes_left, ..moves.clone() } }
     }
 
-    fn text(&self, track: &mut Track) -> String {
+    fn text(&self, track: &mut ProgressTracker) -> String {
         format!("{}  {} left", track.bar(self.groups, self.moves.bytes_left), progress::left(&self.moves))
     }
 }

@@ -27,7 +27,7 @@ pub async fn print_status(client: &AdminClient, json: bool) -> Result<()> {
         println!(
             "\n{} → {}: could not be replicated (run `onggi admin region replay {0}` to retry)",
             outbox.bucket,
-            place(outbox)
+            destination_label(outbox)
         );
         let letters = outbox.letters.iter();
         let letters = letters.map(|letter| vec![letter.key.clone(), letter.version_id.clone(), letter.reason.clone()]);
@@ -43,13 +43,13 @@ pub async fn print_status(client: &AdminClient, json: bool) -> Result<()> {
 
 fn print_advice(outbox: &Outbox) {
     if !outbox.policy_problem.is_empty() {
-        println!("\n{} → {}: {}", outbox.bucket, place(outbox), outbox.policy_problem);
+        println!("\n{} → {}: {}", outbox.bucket, destination_label(outbox), outbox.policy_problem);
     }
     if outbox.resync.as_ref().is_some_and(|resync| resync.is_repair) {
         println!(
             "\n{} → {}: the destination was deleted or rolled back, and is filled again. To give it up, delete the rule first",
             outbox.bucket,
-            place(outbox)
+            destination_label(outbox)
         );
     }
 }
@@ -94,7 +94,7 @@ fn row(outbox: &Outbox) -> Vec<String> {
         outbox.owner.clone(),
         outbox.bucket.clone(),
         outbox.rule.clone(),
-        place(outbox),
+        destination_label(outbox),
         outbox.versions_behind.to_string(),
         output::bytes(outbox.bytes_behind),
         progress::duration(outbox.lag_seconds),
@@ -103,7 +103,7 @@ fn row(outbox: &Outbox) -> Vec<String> {
     ]
 }
 
-fn place(outbox: &Outbox) -> String {
+fn destination_label(outbox: &Outbox) -> String {
     match outbox.region.as_str() {
         "" => outbox.destination.clone(),
         region => format!("{region}/{}", outbox.destination),
@@ -134,13 +134,13 @@ pub async fn verify(client: &AdminClient, bucket: &str, region: Option<String>, 
         |outbox: &&Outbox| outbox.bucket == bucket && region.as_ref().is_none_or(|region| *region == outbox.region);
     let mut asked: Vec<_> = outboxes.iter().filter(is_asked).collect();
     // The server lists rules with the same destination next to each other.
-    asked.dedup_by_key(|outbox| place(outbox));
+    asked.dedup_by_key(|outbox| destination_label(outbox));
     if asked.is_empty() {
         bail!("no replication rule of {bucket} matches; run `onggi admin region status` to see all rules");
     }
     let (mut line, mut verified) = (Line::default(), Vec::new());
     for outbox in asked {
-        verified.push((place(outbox), compare(client, outbox, &mut line).await?));
+        verified.push((destination_label(outbox), compare(client, outbox, &mut line).await?));
     }
     line.end();
     if json {
@@ -178,7 +178,7 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
         let count = differences(&all).count();
         line.show(format!(
             "{}: {} compared, {count} different",
-            place(outbox),
+            destination_label(outbox),
             counted(all.versions_seen, "version", "versions")
         ));
         if all.next.is_none() {

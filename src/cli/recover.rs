@@ -15,7 +15,7 @@ use onggi_base::text::counted;
 use onggi_client::output;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::recovery::{self, DiskReport, Plan};
-use onggi_node::identity_of;
+use onggi_node::load_identity;
 use onggi_services::KeyPair;
 use onggi_storage_engine::env::{Environment, ProcessLock};
 use onggi_storage_engine::{EngineOptions, StorageEngine};
@@ -119,7 +119,7 @@ pub async fn run(command: RecoverCommand) -> Result<()> {
 /// Writes new root credentials, which the node proposes to the cluster when it starts. This gives nobody new rights,
 /// because whoever can write to the data directory already has the node's identity and the master key.
 fn recover_root(data_dir: &Path) -> Result<()> {
-    identity_of(data_dir)?;
+    load_identity(data_dir)?;
     let _stopped =
         ProcessLock::take(&data_dir.join("LOCK")).with_context(|| format!("cannot lock {}", data_dir.display()))?;
     let credentials = KeyPair::generate();
@@ -151,7 +151,7 @@ struct StoppedDisk {
 impl StoppedDisk {
     async fn open(data_dir: &Path) -> Result<Self> {
         // Checked first, because opening the storage engine would initialize an empty directory.
-        let identity = identity_of(data_dir)?;
+        let identity = load_identity(data_dir)?;
         let engine = StorageEngine::open(EngineOptions::new(data_dir.to_path_buf()), Environment::real()).await;
         let engine = engine.with_context(|| format!("cannot open the data directory {}", data_dir.display()))?;
         Ok(Self { node: identity.node, cluster: hex::encode(identity.cluster), engine })

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use onggi_admin::message::{
-    Accounts, AccountsWay, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions, UpdateRegion,
+    Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
+    UpdateRegion,
 };
 use onggi_base::config::setting::Setting;
 use onggi_base::percent::segment;
@@ -146,10 +147,10 @@ pub async fn run(client: &AdminClient, command: RegionCommand, json: bool) -> Re
         }
         RegionCommand::Accounts { name, way } => {
             let way = match way {
-                AccountsChoice::None => AccountsWay::None,
-                AccountsChoice::Send => AccountsWay::Send,
-                AccountsChoice::Take => AccountsWay::Take,
-                AccountsChoice::Both => AccountsWay::Both,
+                AccountsChoice::None => AccountsDirection::None,
+                AccountsChoice::Send => AccountsDirection::Send,
+                AccountsChoice::Take => AccountsDirection::Take,
+                AccountsChoice::Both => AccountsDirection::Both,
             };
             update(client, &name, UpdateRegion { accounts: Some(way), ..UpdateRegion::default() }, json).await
         }
@@ -202,12 +203,12 @@ fn print_regions(regions: Vec<Region>, json: bool) -> Result<()> {
 /// Formats the direction in which users are replicated. A star means that some users have not been replicated yet.
 fn accounts(region: &Region) -> &'static str {
     match (region.accounts.way, region.accounts.in_step) {
-        (AccountsWay::None, _) => "none",
-        (AccountsWay::Take, _) => "take",
-        (AccountsWay::Send, true) => "send",
-        (AccountsWay::Send, false) => "send*",
-        (AccountsWay::Both, true) => "both",
-        (AccountsWay::Both, false) => "both*",
+        (AccountsDirection::None, _) => "none",
+        (AccountsDirection::Take, _) => "take",
+        (AccountsDirection::Send, true) => "send",
+        (AccountsDirection::Send, false) => "send*",
+        (AccountsDirection::Both, true) => "both",
+        (AccountsDirection::Both, false) => "both*",
     }
 }
 

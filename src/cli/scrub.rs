@@ -28,11 +28,11 @@ pub async fn run(client: &AdminClient, command: ScrubCommand, json: bool) -> Res
         println!("The scrub has started. Run `onggi admin scrub status` to see its progress.");
         return Ok(());
     }
-    println!("{}", sentence(&scrub));
+    println!("{}", describe(&scrub));
     Ok(())
 }
 
-pub fn sentence(scrub: &Scrub) -> String {
+pub fn describe(scrub: &Scrub) -> String {
     let found = format!(
         "{} verified, {} found",
         output::bytes(scrub.bytes),

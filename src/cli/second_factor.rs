@@ -36,7 +36,7 @@ pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Re
         FactorCommand::Require(whom) => require(client, whom, true, json).await,
         FactorCommand::Waive(whom) => require(client, whom, false, json).await,
         FactorCommand::Reset { name } => {
-            client.delete(&path_of(&name)).await?;
+            client.delete(&factor_path(&name)).await?;
             output::done(
                 json,
                 &say!("user {name} has no second factor now", "{name} 사용자의 2단계 인증 수단을 모두 제거했습니다"),
@@ -47,7 +47,7 @@ pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Re
 
 async fn require(client: &AdminClient, whom: Whom, required: bool, json: bool) -> Result<()> {
     let (path, who) = match whom {
-        Whom { name: Some(name), all: false } => (path_of(&name), say!("user {name}", "{name} 사용자")),
+        Whom { name: Some(name), all: false } => (factor_path(&name), say!("user {name}", "{name} 사용자")),
         _ => ("/second-factor".to_owned(), pick("everybody", "모든 사용자").to_owned()),
     };
     let _: RequireFactor = client.patch(&path, &RequireFactor { required }).await?;
@@ -61,7 +61,7 @@ async fn require(client: &AdminClient, whom: Whom, required: bool, json: bool) -
     output::done(json, &sentence)
 }
 
-fn path_of(name: &str) -> String {
+fn factor_path(name: &str) -> String {
     format!("/users/{}/second-factor", segment(name))
 }
 

@@ -136,7 +136,7 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
             _ = interrupt.recv() => break Ok("SIGINT"),
             () = restart.cancelled() => {
                 export::flush().await;
-                return Err(start_again(&node));
+                return Err(restart_process(&node));
             }
             failed = node.failed() => break Err(failed),
         }
@@ -176,7 +176,7 @@ pub fn check(arguments: ServerArguments) -> anyhow::Result<()> {
 
 /// Replaces the process by a new one with the same arguments. As after a kill, nothing that was acknowledged is lost.
 /// Returns only if the replacement fails, and the supervisor then has to start the process.
-fn start_again(node: &Node) -> anyhow::Error {
+fn restart_process(node: &Node) -> anyhow::Error {
     let replace = || Ok(same_command()?.stdin(node.s3_socket()?).exec());
     let (Ok(error) | Err(error)): std::io::Result<_> = replace();
     anyhow::Error::new(error).context("the process has to be started again, and cannot do it by itself")

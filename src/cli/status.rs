@@ -39,7 +39,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         ),
         ("damaged", counted(status.chunks.damaged_chunks, "chunk", "chunks")),
         ("repair", repair(&status)),
-        ("scrub", scrub::sentence(&status.scrub)),
+        ("scrub", scrub::describe(&status.scrub)),
         (
             "sweep",
             format!(

@@ -93,13 +93,14 @@ pub fn parse_quota(text: &str) -> Result<Quota, String> {
 pub async fn run(client: &AdminClient, command: UserCommand, json: bool) -> Result<()> {
     match command {
         UserCommand::Create { name, admin, quota, password, password_stdin } => {
-            let password = (password || password_stdin).then(|| password::new(password_stdin, &name)).transpose()?;
+            let password =
+                (password || password_stdin).then(|| password::read_new(password_stdin, &name)).transpose()?;
             let request = CreateUser { name, admin, quota_bytes: quota.map(|quota| quota.0), password };
             let user: User = client.post("/users", &request).await?;
             print_users(vec![user], json)
         }
         UserCommand::SetPassword { name, password_stdin } => {
-            let password = Some(password::new(password_stdin, &name)?);
+            let password = Some(password::read_new(password_stdin, &name)?);
             update(client, &name, &UpdateUser { password, ..UpdateUser::default() }, json).await
         }
         UserCommand::SecondFactor { command } => second_factor::run(client, command, json).await,

@@ -50,7 +50,7 @@ pub struct Refused {
 
 impl Refused {
     /// Parses an error response. The body is `{"error": {"code", "message", …}}`, unless the response is from a proxy.
-    pub fn of(status: StatusCode, body: &[u8]) -> Self {
+    pub fn from_response(status: StatusCode, body: &[u8]) -> Self {
         let mut answer: Value = serde_json::from_slice(body).unwrap_or_default();
         let fields = answer.get_mut("error").map(Value::take).unwrap_or_default();
         let text = |name: &str| fields[name].as_str().map(str::to_owned);
@@ -88,7 +88,7 @@ pub fn client<B: Body<Data: Send> + Send>(
 /// authority and the root credentials. The other disks are only known if the server's settings are available, from the
 /// environment or its configuration file.
 pub fn working_data_dir(given: PathBuf) -> PathBuf {
-    if works(&given) {
+    if is_usable(&given) {
         return given;
     }
     let texts = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
@@ -97,12 +97,12 @@ pub fn working_data_dir(given: PathBuf) -> PathBuf {
     let disks = config.data_dirs();
     let is_given = |disk: &PathBuf| std::path::absolute(disk).ok() == std::path::absolute(&given).ok();
     let is_of_this_machine = disks.iter().any(is_given);
-    disks.into_iter().find(|disk| is_of_this_machine && !is_given(disk) && works(disk)).unwrap_or(given)
+    disks.into_iter().find(|disk| is_of_this_machine && !is_given(disk) && is_usable(disk)).unwrap_or(given)
 }
 
 /// Returns whether a data directory is usable. The check runs on another thread, because a disk that hangs would block
 /// this thread.
-fn works(data_dir: &Path) -> bool {
+fn is_usable(data_dir: &Path) -> bool {
     const WAIT_MAX: Duration = Duration::from_secs(2);
     let (data_dir, (tell, told)) = (data_dir.to_owned(), std::sync::mpsc::channel());
     let look = move || tell.send(data_dir.join("drive.json").exists() && !has_failed(&data_dir));
@@ -122,7 +122,7 @@ pub fn authority(named: Option<PathBuf>, data_dir: &Path) -> Option<PathBuf> {
 
 /// Formats an error with all of its causes, because the outermost one says little more than "connect". Adds what to do
 /// about certificate errors.
-pub fn causes(error: &(dyn std::error::Error + 'static)) -> String {
+pub fn error_chain_text(error: &(dyn std::error::Error + 'static)) -> String {
     let chain: Vec<_> = std::iter::successors(Some(error), |error| error.source()).collect();
     let text = chain.iter().map(ToString::to_string).collect::<Vec<_>>().join(": ");
     match chain.into_iter().find_map(refused_certificate).and_then(advice) {
@@ -235,7 +235,7 @@ impl AdminClient {
     async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes> {
         let request = self.signed(method, &format!("{}{PATH_PREFIX}{path}", self.endpoint), body)?;
         let exchange = async {
-            let response = self.http.request(request).await.map_err(|error| anyhow!(causes(&error)))?;
+            let response = self.http.request(request).await.map_err(|error| anyhow!(error_chain_text(&error)))?;
             let (head, body) = response.into_parts();
             let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
             Ok::<_, anyhow::Error>((head.status, body.to_bytes()))
@@ -251,7 +251,7 @@ impl AdminClient {
                     self.endpoint
                 )
             })?;
-        if status.is_success() { Ok(body) } else { Err(Refused::of(status, &body).into()) }
+        if status.is_success() { Ok(body) } else { Err(Refused::from_response(status, &body).into()) }
     }
 
     /// Sends a backup request once, without a time limit, and returns the body of a successful response.
@@ -262,7 +262,7 @@ impl AdminClient {
         let (head, body) = self.http.request(request).await.map_err(|error| self.broken(&error))?.into_parts();
         match head.status.is_success() {
             true => Ok(body),
-            false => Err(Refused::of(head.status, &self.collect(body).await?).into()),
+            false => Err(Refused::from_response(head.status, &self.collect(body).await?).into()),
         }
     }
 
@@ -271,7 +271,7 @@ impl AdminClient {
     }
 
     pub fn broken(&self, error: &(dyn std::error::Error + 'static)) -> anyhow::Error {
-        Broken(format!("{}: {}", self.endpoint, causes(error))).into()
+        Broken(format!("{}: {}", self.endpoint, error_chain_text(error))).into()
     }
 
     fn signed(&self, method: Method, url: &str, body: Vec<u8>) -> Result<Request<AnyBody>> {

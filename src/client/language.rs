@@ -49,7 +49,7 @@ pub fn is_korean() -> bool {
 }
 
 /// Selects the user's language for the command's output. Commands that are not translated do not call this.
-pub fn follow_user() {
+pub fn use_user_language() {
     let variable = |name: &str| std::env::var(name).ok();
     CHOSEN.get_or_init(|| choose(variable, std::io::stdout().is_terminal(), output::is_json_asked()));
 }

@@ -134,7 +134,7 @@ pub fn is_json_asked() -> bool {
 }
 
 /// Reports a command line that cannot be parsed, or prints the help that it asks for.
-pub fn misused(error: &clap::Error) -> ExitCode {
+pub fn report_usage_error(error: &clap::Error) -> ExitCode {
     if error.use_stderr() && is_json_asked() {
         let text = error.render().to_string();
         eprintln!(

@@ -16,10 +16,10 @@ const BYTES_MAX: usize = 4096;
 const INTERRUPT: u8 = 3;
 
 /// Reads the current password of a user.
-pub fn known(from_stdin: bool, user: &str) -> Result<String> {
-    match piped(from_stdin)? {
+pub fn read_current(from_stdin: bool, user: &str) -> Result<String> {
+    match read_from_stdin(from_stdin)? {
         Some(password) => Ok(password),
-        None => typed(&say!("Password for {user}: ", "{user} 비밀번호: ")),
+        None => prompt_hidden(&say!("Password for {user}: ", "{user} 비밀번호: ")),
     }
 }
 
@@ -60,7 +60,7 @@ pub fn link(from_stdin: bool) -> Result<String> {
 fn next_code(from_stdin: bool, question: &str, missing: &str) -> Result<String> {
     let stdin = std::io::stdin();
     if !from_stdin || stdin.is_terminal() {
-        return typed(question);
+        return prompt_hidden(question);
     }
     let code = first_line(stdin.lock(), BYTES_MAX as u64)
         .context(pick("cannot read the code from standard input", "표준 입력에서 코드를 읽을 수 없습니다"))?;
@@ -69,20 +69,20 @@ fn next_code(from_stdin: bool, question: &str, missing: &str) -> Result<String> 
 }
 
 /// Reads a new password. At a terminal it must be typed twice, because the input is hidden.
-pub fn new(from_stdin: bool, of: &str) -> Result<String> {
-    if let Some(password) = piped(from_stdin)? {
+pub fn read_new(from_stdin: bool, of: &str) -> Result<String> {
+    if let Some(password) = read_from_stdin(from_stdin)? {
         return Ok(password);
     }
-    let password = typed(&say!("New password for {of}: ", "{of} 새 비밀번호: "))?;
+    let password = prompt_hidden(&say!("New password for {of}: ", "{of} 새 비밀번호: "))?;
     ensure!(
-        typed(pick("Repeat the password: ", "비밀번호 확인: "))? == password,
+        prompt_hidden(pick("Repeat the password: ", "비밀번호 확인: "))? == password,
         pick("the passwords do not match; nothing was changed", "비밀번호가 일치하지 않아 아무것도 바꾸지 않았습니다")
     );
     Ok(password)
 }
 
 /// Reads the first line of standard input, without its line break. Returns `None` if the password must be asked for.
-fn piped(from_stdin: bool) -> Result<Option<String>> {
+fn read_from_stdin(from_stdin: bool) -> Result<Option<String>> {
     let stdin = std::io::stdin();
     if !from_stdin || stdin.is_terminal() {
         return Ok(None);
@@ -100,7 +100,7 @@ fn piped(from_stdin: bool) -> Result<Option<String>> {
 }
 
 /// Asks at the terminal, even if standard input is redirected.
-fn typed(question: &str) -> Result<String> {
+fn prompt_hidden(question: &str) -> Result<String> {
     let terminal = File::options().read(true).write(true).open("/dev/tty");
     let terminal = &terminal.context(pick(
         "there is no terminal to ask for the password; use --password-stdin instead",

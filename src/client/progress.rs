@@ -77,12 +77,12 @@ pub fn copy(group: u32, copy: &Copy) -> String {
 /// Measures progress against the largest amount of remaining work seen so far, so that a bar does not move back when
 /// more work is found.
 #[derive(Default)]
-pub struct Track {
+pub struct ProgressTracker {
     groups: u64,
     bytes: u64,
 }
 
-impl Track {
+impl ProgressTracker {
     pub fn bar(&mut self, groups_left: u64, bytes_left: Option<u64>) -> String {
         self.groups = self.groups.max(groups_left);
         self.bytes = self.bytes.max(bytes_left.unwrap_or(0));
@@ -145,7 +145,7 @@ pub struct Transfers {
 
 impl Transfers {
     /// Creates the status line. `all` is the total size of the files in bytes.
-    pub fn of(all: u64) -> Self {
+    pub fn new(all: u64) -> Self {
         Self { line: Mutex::default(), done: AtomicU64::new(0), all }
     }
 
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_bar_does_not_go_back() {
-        let mut track = Track::default();
+        let mut track = ProgressTracker::default();
         assert!(track.bar(4, None).ends_with("  0 %"));
         assert!(track.bar(2, None).ends_with(" 50 %"));
         assert!(track.bar(2, Some(100)).ends_with("  0 %"));

@@ -22,7 +22,7 @@ use onggi_base::percent::segment;
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::KeyPair;
 
-use crate::https::{AnyBody, Broken, Refused, causes, sign_request};
+use crate::https::{AnyBody, Broken, Refused, error_chain_text, sign_request};
 
 /// The base time limit of a request. A transfer gets additional time, enough for the rate `BYTES_PER_SECOND_MIN`.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
@@ -51,7 +51,7 @@ pub fn has_code(error: &anyhow::Error, sought: &str) -> bool {
 }
 
 /// Returns whether the same request, to a store or the admin API, may succeed later.
-pub fn is_passing(error: &anyhow::Error) -> bool {
+pub fn is_retryable(error: &anyhow::Error) -> bool {
     let is_busy = |refused: &Refused| matches!(refused.status.as_u16(), 502..=504) || refused.code == "OutcomeUnknown";
     error.is::<Broken>()
         || matches!(status_of(error), Some(408 | 429 | 500 | 502..=504))
@@ -68,13 +68,13 @@ pub fn unless_missing<T>(answer: Result<T>) -> Result<Option<T>> {
 }
 
 /// Runs a step with a time limit that allows for transferring about `bytes`, and retries it after transient errors.
-pub async fn repeated<T>(bytes: u64, step: impl AsyncFn() -> Result<T>) -> Result<T> {
+pub async fn with_retries<T>(bytes: u64, step: impl AsyncFn() -> Result<T>) -> Result<T> {
     let (limit, mut pauses) =
         (ANSWER_TIME_MAX + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN), PAUSES_S.into_iter());
     loop {
         let late = |_| Err(Broken(format!("not done within {} s", limit.as_secs())).into());
         match (tokio::time::timeout(limit, step()).await.unwrap_or_else(late), pauses.next()) {
-            (Err(error), Some(pause)) if is_passing(&error) => tokio::time::sleep(Duration::from_secs(pause)).await,
+            (Err(error), Some(pause)) if is_retryable(&error) => tokio::time::sleep(Duration::from_secs(pause)).await,
             (outcome, _) => return outcome,
         }
     }
@@ -167,7 +167,7 @@ impl Store {
         }
         sign_request(&mut request, &self.keys, (call.service, &self.region), signed)?;
         let (is_long, response) = (matches!(request.body(), Either::Right(_)), self.http.request(request));
-        let response = if is_long { response.await } else { self.in_time(response).await? };
+        let response = if is_long { response.await } else { self.with_timeout(response).await? };
         let response = response.map_err(|error| self.broken(&error))?;
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -176,11 +176,11 @@ impl Store {
     }
 
     pub async fn headers(&self, call: Call) -> Result<HeaderMap> {
-        repeated(0, async || Ok(self.send(call.clone(), None).await?.into_parts().0.headers)).await
+        with_retries(0, async || Ok(self.send(call.clone(), None).await?.into_parts().0.headers)).await
     }
 
     pub async fn bytes(&self, call: Call) -> Result<Bytes> {
-        repeated(0, async || self.collect(self.send(call.clone(), None).await?).await).await
+        with_retries(0, async || self.collect(self.send(call.clone(), None).await?).await).await
     }
 
     pub async fn document(&self, call: Call) -> Result<Element> {
@@ -205,12 +205,12 @@ impl Store {
     }
 
     /// Waits for the beginning of a response, or for its next piece.
-    pub async fn in_time<T>(&self, answer: impl Future<Output = T>) -> Result<T> {
+    pub async fn with_timeout<T>(&self, answer: impl Future<Output = T>) -> Result<T> {
         tokio::time::timeout(ANSWER_TIME_MAX, answer).await.map_err(|late| self.broken(&late))
     }
 
     pub fn broken(&self, error: &(dyn std::error::Error + 'static)) -> anyhow::Error {
-        Broken(format!("{}: {}", self.endpoint, causes(error))).into()
+        Broken(format!("{}: {}", self.endpoint, error_chain_text(error))).into()
     }
 
     fn refused(&self, status: StatusCode, body: &[u8]) -> anyhow::Error {

@@ -25,22 +25,22 @@ pub(super) enum Caching {
     Checked,
 }
 
-pub(super) struct Requested<'a> {
+pub(super) struct AssetRequest<'a> {
     pub(super) file: &'a str,
     pub(super) caching: Caching,
 }
 
-impl Requested<'_> {
+impl AssetRequest<'_> {
     pub(super) fn response(&self, headers: &HeaderMap) -> Response {
-        let mut response = match (media_type(self.file), self.found(headers)) {
+        let mut response = match (media_type(self.file), self.find_file(headers)) {
             (Some(media_type), Some((file, encoding))) => self.answer(file, encoding, media_type, headers),
             _ => StatusCode::NOT_FOUND.into_response(),
         };
-        restrict(&mut response);
+        add_security_headers(&mut response);
         response
     }
 
-    fn found(&self, headers: &HeaderMap) -> Option<(EmbeddedFile, Option<&'static str>)> {
+    fn find_file(&self, headers: &HeaderMap) -> Option<(EmbeddedFile, Option<&'static str>)> {
         let taken = ENCODINGS.into_iter().filter(|(name, _)| accepts(headers, name));
         let encoded = taken
             .into_iter()
@@ -61,7 +61,7 @@ impl Requested<'_> {
             Caching::Checked => "no-cache",
         };
         let validators = [(ETAG, etag.as_str()), (CACHE_CONTROL, caching), (VARY, ACCEPT_ENCODING.as_str())];
-        if names(headers, &IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("W/") == etag) {
+        if header_items(headers, &IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("W/") == etag) {
             return (StatusCode::NOT_MODIFIED, validators).into_response();
         }
         let mut response = (validators, [(CONTENT_TYPE, media_type)], file.data).into_response();
@@ -86,14 +86,14 @@ fn media_type(file: &str) -> Option<&'static str> {
 
 /// Returns whether the client accepts an encoding. `q=0` refuses it.
 fn accepts(headers: &HeaderMap, encoding: &str) -> bool {
-    names(headers, &ACCEPT_ENCODING).any(|item| {
+    header_items(headers, &ACCEPT_ENCODING).any(|item| {
         let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
         let refused = parameters.trim().strip_prefix("q=").is_some_and(|q| q.parse() == Ok(0.0));
         name.trim().eq_ignore_ascii_case(encoding) && !refused
     })
 }
 
-fn names<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
+fn header_items<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
     headers
         .get_all(name)
         .into_iter()
@@ -116,7 +116,7 @@ const CONTENT_SECURITY: HeaderValue = HeaderValue::from_static(
      require-trusted-types-for 'script'; trusted-types svelte-trusted-html onggi-worker",
 );
 
-fn restrict(response: &mut Response) {
+fn add_security_headers(response: &mut Response) {
     let headers = response.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, CONTENT_SECURITY);
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -147,7 +147,7 @@ mod tests {
             .iter()
             .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_str(value).expect("a header")))
             .collect();
-        Requested { file, caching: Caching::Checked }.response(&headers)
+        AssetRequest { file, caching: Caching::Checked }.response(&headers)
     }
 
     #[test]

@@ -46,7 +46,7 @@ use onggi_services::{BucketName, Error, ObjectTarget, Principal};
 use onggi_web::auth::{self, AuthError};
 use onggi_web::error_json::ErrorJson;
 use onggi_web::routes;
-use onggi_web::routes::routed;
+use onggi_web::routes::router_from_operations;
 use onggi_web::usage_json::UsageJson;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -64,7 +64,7 @@ pub struct BucketApi {
 
 impl BucketApi {
     pub fn router(self) -> Router {
-        Router::from(routed(operations())).with_state(self)
+        Router::from(router_from_operations(operations())).with_state(self)
     }
 
     fn services(&self) -> &Services {
@@ -174,7 +174,7 @@ impl PageUser {
     async fn may(&self, api: &BucketApi, operation: Operation, target: Target, query: &[(&str, &str)]) -> Result<bool> {
         match logging::unlogged(self.admit(api, operation, target, query)).await {
             Ok(Admission { restricted: Some(restricted), .. }) => {
-                Ok(authorize::may(Some(&restricted), &authorize::resolved(&restricted, &NO_FACTS)?))
+                Ok(authorize::may(Some(&restricted), &authorize::resolved_access(&restricted, &NO_FACTS)?))
             }
             Err(error) if error.0.status == StatusCode::FORBIDDEN => Ok(false),
             admitted => admitted.map(|_| true),
@@ -182,12 +182,19 @@ impl PageUser {
     }
 
     /// Runs an S3 operation on an existing bucket of the user. `path` follows the name of the bucket.
-    async fn run(&self, api: &BucketApi, method: Method, bucket: &str, path: &str, sent: Sent) -> Result<Reply> {
+    async fn run(
+        &self,
+        api: &BucketApi,
+        method: Method,
+        bucket: &str,
+        path: &str,
+        sent: S3RequestParts,
+    ) -> Result<Reply> {
         self.require_own(api, &BucketName::parse(bucket)?).await?;
         self.run_anywhere(api, method, &format!("/{}{path}", segment(bucket)), sent).await
     }
 
-    async fn run_anywhere(&self, api: &BucketApi, method: Method, path: &str, sent: Sent) -> Result<Reply> {
+    async fn run_anywhere(&self, api: &BucketApi, method: Method, path: &str, sent: S3RequestParts) -> Result<Reply> {
         let mut request = http::Request::builder()
             .method(method)
             .uri(path)
@@ -205,12 +212,12 @@ impl PageUser {
 
 /// The headers and the body of an S3 request.
 #[derive(Default)]
-struct Sent {
+struct S3RequestParts {
     headers: HeaderMap,
     document: Bytes,
 }
 
-impl Sent {
+impl S3RequestParts {
     /// Builds a request with a document and its Content-MD5, because S3 requires a checksum for some documents.
     fn document(document: Bytes) -> Self {
         let digest = HeaderValue::try_from(STANDARD.encode(Md5::digest(&document)));
@@ -335,14 +342,14 @@ pub async fn create(
     if api.services().buckets.get(&user.principal, &name).await.is_ok() {
         return Err(DriveError::conflict("exists", "you already have a bucket of this name").into());
     }
-    let mut sent = Sent::default();
+    let mut sent = S3RequestParts::default();
     if asked.object_lock {
         let name = HeaderName::from_static("x-amz-bucket-object-lock-enabled");
         sent.headers.insert(name, HeaderValue::from_static("true"));
     }
     user.run_anywhere(&api, Method::PUT, &format!("/{name}"), sent).await?;
     if asked.versioning && !asked.object_lock {
-        let document = Sent::document(bucket::versioning(Versioning::Enabled).into());
+        let document = S3RequestParts::document(bucket::versioning(Versioning::Enabled).into());
         user.run(&api, Method::PUT, name.as_str(), "?versioning", document).await?;
     }
     Ok(Json(Done {}))
@@ -376,7 +383,7 @@ pub async fn delete(
     user.require_own(&api, &name).await?;
     let target = Target::Bucket { bucket: name.clone() };
     let Admission { principal, restricted, .. } = user.admit(&api, Operation::DeleteBucket, target, &[]).await?;
-    if name.is_of_drive() {
+    if name.is_drive() {
         return Err(
             DriveError::conflict("conflict", "this bucket is your drive: delete its files on the page Files").into()
         );
@@ -384,7 +391,7 @@ pub async fn delete(
     match with_objects {
         true => {
             authorize::require_unlimited(restricted.as_ref())?;
-            api.services().buckets.drop_own(&principal, &name).await?;
+            api.services().buckets.force_delete_own(&principal, &name).await?;
         }
         false => api.services().buckets.delete(&principal, &name).await?,
     }
@@ -430,7 +437,7 @@ pub async fn setting(
     user: PageUser,
     Path((name, setting)): Path<(String, String)>,
 ) -> Result<Response> {
-    let reply = user.run(&api, Method::GET, &name, &setting_query(&setting)?, Sent::default()).await?;
+    let reply = user.run(&api, Method::GET, &name, &setting_query(&setting)?, S3RequestParts::default()).await?;
     let (head, body) = reply.into_parts();
     let media_type = head.headers.get(CONTENT_TYPE).cloned().unwrap_or(HeaderValue::from_static("application/xml"));
     Ok(([(CONTENT_TYPE, media_type)], Body::new(body)).into_response())
@@ -449,7 +456,7 @@ pub async fn set(
     Path((name, setting)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode> {
-    let document = Sent::document(request::document(body).await?);
+    let document = S3RequestParts::document(request::document(body).await?);
     user.run(&api, Method::PUT, &name, &setting_query(&setting)?, document).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -466,6 +473,6 @@ pub async fn unset(
     user: PageUser,
     Path((name, setting)): Path<(String, String)>,
 ) -> Result<StatusCode> {
-    user.run(&api, Method::DELETE, &name, &setting_query(&setting)?, Sent::default()).await?;
+    user.run(&api, Method::DELETE, &name, &setting_query(&setting)?, S3RequestParts::default()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

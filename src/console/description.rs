@@ -17,7 +17,7 @@ use onggi_web::auth::{COOKIE_NAME, CSRF_HEADER};
 use onggi_web::error_json::ErrorJson;
 use onggi_web::html::Page;
 use onggi_web::routes::get;
-use onggi_web::routes::routed;
+use onggi_web::routes::router_from_operations;
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, OpenApi, PathItem, Ref, ResponseBuilder};
 
@@ -54,9 +54,9 @@ struct Onggi;
 
 pub fn document() -> OpenApi {
     let mut document = <Onggi as utoipa::OpenApi>::openapi();
-    document.merge(routed(onggi_drive::router::operations()).into_openapi());
-    document.merge(routed(buckets::operations()).into_openapi());
-    document.merge(routed(onggi_accounts::operations()).into_openapi());
+    document.merge(router_from_operations(onggi_drive::router::operations()).into_openapi());
+    document.merge(router_from_operations(buckets::operations()).into_openapi());
+    document.merge(router_from_operations(onggi_accounts::operations()).into_openapi());
     let components = document.components.get_or_insert_default();
     components.security_schemes.extend(security_schemes().map(|(name, scheme)| (name.to_owned(), scheme.into())));
     let error = ContentBuilder::new().schema(Some(Ref::from_schema_name("ErrorJson"))).build();
@@ -95,28 +95,31 @@ pub fn router() -> Router {
 }
 
 async fn docs() -> Response {
-    let page = |described: &Described| {
+    let page = |described: &RenderedDescription| {
         Page { title: "Onggi drive API", style: STYLE, form_action: "'none'", body: &described.body }
             .response(StatusCode::OK)
     };
-    served(page)
+    with_description(page)
 }
 
 async fn openapi_json() -> Response {
     let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-cache")];
-    served(|described| (headers, described.json.as_str()).into_response())
+    with_description(|described| (headers, described.json.as_str()).into_response())
 }
 
 /// The document as JSON and as HTML, generated once.
-struct Described {
+struct RenderedDescription {
     json: String,
     body: String,
 }
 
-fn served(answer: impl FnOnce(&'static Described) -> Response) -> Response {
-    static DESCRIBED: LazyLock<serde_json::Result<Described>> = LazyLock::new(|| {
+fn with_description(answer: impl FnOnce(&'static RenderedDescription) -> Response) -> Response {
+    static DESCRIBED: LazyLock<serde_json::Result<RenderedDescription>> = LazyLock::new(|| {
         let document = document();
-        Ok(Described { json: document.to_pretty_json()?, body: page::body(&serde_json::to_value(&document)?) })
+        Ok(RenderedDescription {
+            json: document.to_pretty_json()?,
+            body: page::body(&serde_json::to_value(&document)?),
+        })
     });
     match &*DESCRIBED {
         Ok(described) => answer(described),

@@ -16,7 +16,7 @@ use axum::response::Response;
 use http::{HeaderMap, Uri};
 use onggi_web::routes::get;
 
-use crate::assets::{Caching, Requested};
+use crate::assets::{AssetRequest, Caching};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
 const PAGES: [&str; 23] = [
@@ -69,14 +69,14 @@ pub fn owns(path: &str) -> bool {
 }
 
 async fn page(headers: HeaderMap) -> Response {
-    Requested { file: "index.html", caching: Caching::Checked }.response(&headers)
+    AssetRequest { file: "index.html", caching: Caching::Checked }.response(&headers)
 }
 
 async fn file(uri: Uri, headers: HeaderMap) -> Response {
-    Requested { file: uri.path().trim_start_matches('/'), caching: Caching::Checked }.response(&headers)
+    AssetRequest { file: uri.path().trim_start_matches('/'), caching: Caching::Checked }.response(&headers)
 }
 
 /// Serves a file whose name contains a hash of its content.
 async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Response {
-    Requested { file: &format!("assets/{file}"), caching: Caching::Immutable }.response(&headers)
+    AssetRequest { file: &format!("assets/{file}"), caching: Caching::Immutable }.response(&headers)
 }

@@ -11,7 +11,7 @@ use onggi_client::language::{self, pick};
 use onggi_client::{output, password};
 use serde_json::Value;
 
-use super::client::{DriveClient, SignIn, Tokens, whole};
+use super::client::{DriveClient, SignIn, Tokens, read_whole_body};
 
 // A user and their server, for commands that need no sign-in.
 #[derive(Debug, Args)]
@@ -84,16 +84,16 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
     let LoginArguments { who, password_stdin, device } = arguments;
     let client = client_without_tokens(home, who)?;
     let user = client.user().to_owned();
-    let password = password::known(password_stdin, &user)?;
+    let password = password::read_current(password_stdin, &user)?;
     let device = device.or_else(machine_name).unwrap_or_else(|| "onggi drive".to_owned());
     let fields = [("grant_type", "password"), ("username", &user), ("password", &password), ("device", &device)];
-    let (mut is_in, mut body) = ask_for_tokens(&client, &fields).await?;
+    let (mut is_in, mut body) = request_tokens(&client, &fields).await?;
     if !is_in && serde_json::from_slice::<Value>(&body).is_ok_and(|answer| answer["error"] == "second_factor_required")
     {
         let code = password::code(password_stdin)?;
         let mut fields = fields.to_vec();
         fields.push(("otp", code.as_str()));
-        (is_in, body) = ask_for_tokens(&client, &fields).await?;
+        (is_in, body) = request_tokens(&client, &fields).await?;
     }
     if !is_in {
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -106,21 +106,21 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
         serde_json::from_slice::<Tokens>(&body)
             .context(pick("the server's response contains no token", "서버의 응답에 토큰이 없습니다"))
     };
-    client.keep(tokens()?)?;
+    client.store_tokens(tokens()?)?;
     // Synced folders remember their user, so the name is kept as the server spells it.
     let account: Value = client.json(Method::GET, "/account", HeaderMap::new(), Bytes::new()).await?;
     let user = account["user"].as_str().unwrap_or(&user);
     if user != client.user() {
-        DriveClient::new(home, SignIn { user: user.to_owned(), ..client.sign_in() })?.keep(tokens()?)?;
+        DriveClient::new(home, SignIn { user: user.to_owned(), ..client.sign_in() })?.store_tokens(tokens()?)?;
     }
     output::done(json, &say!("signed in as {user}", "{user} 계정으로 로그인했습니다"))
 }
 
 /// Returns whether the server accepted the sign-in, and the body of its response.
-async fn ask_for_tokens(client: &DriveClient, fields: &[(&str, &str)]) -> Result<(bool, Bytes)> {
-    let response = client.token("/oauth2/token", fields).await?;
+async fn request_tokens(client: &DriveClient, fields: &[(&str, &str)]) -> Result<(bool, Bytes)> {
+    let response = client.post_oauth_form("/oauth2/token", fields).await?;
     let is_in = response.status().is_success();
-    Ok((is_in, whole(response).await?))
+    Ok((is_in, read_whole_body(response).await?))
 }
 
 pub fn machine_name() -> Option<String> {
@@ -130,8 +130,8 @@ pub fn machine_name() -> Option<String> {
 
 pub async fn logout(client: &DriveClient, json: bool) -> Result<()> {
     let token = client.sign_in().refresh_token;
-    client.token("/oauth2/revoke", &[("token", &token)]).await?;
-    client.forget()?;
+    client.post_oauth_form("/oauth2/revoke", &[("token", &token)]).await?;
+    client.remove_sign_in()?;
     output::done(json, pick("signed out", "로그아웃했습니다"))
 }
 

@@ -30,7 +30,7 @@ pub fn is_private(found: &Metadata) -> bool {
 
 /// Returns whether only the owner may enter a folder. The drive stores no permissions for folders, so the files in such
 /// a folder count as private.
-pub fn is_closed(folder: &Metadata) -> bool {
+pub fn is_private_folder(folder: &Metadata) -> bool {
     folder.mode() & 0o011 == 0
 }
 

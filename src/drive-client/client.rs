@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body as _, Incoming};
 use onggi_base::percent::segment;
 use onggi_base::private_file;
-use onggi_client::https::{self, HttpsClient, causes};
+use onggi_client::https::{self, HttpsClient, error_chain_text};
 use onggi_client::language::pick;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -60,7 +60,7 @@ pub fn is_refused(error: &anyhow::Error, code: &str) -> bool {
 
 /// A failed transfer. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
-pub enum NoAnswer {
+pub enum TransferError {
     #[error("{}", cannot_connect(.0))]
     Unreachable(String),
     #[error("{}", pick("the connection was interrupted", "연결이 끊어졌습니다"))]
@@ -120,7 +120,7 @@ impl DriveClient {
     }
 
     /// Makes all further requests relative to a shared folder.
-    pub fn enter(&mut self, root: String) {
+    pub fn set_root(&mut self, root: String) {
         self.root = Some(root);
     }
 
@@ -166,8 +166,8 @@ impl DriveClient {
     pub async fn call_once<T: DeserializeOwned>(&self, path: &str, argument: &impl Serialize) -> Result<T> {
         let (body, token) = (Bytes::from(serde_json::to_vec(argument)?), self.sign_in().access_token);
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static("application/json"))]);
-        let response = checked(self.attempt(&Method::POST, path, &headers, body, &token).await?).await?;
-        decode(&whole(response).await?)
+        let response = error_for_status(self.attempt(&Method::POST, path, &headers, body, &token).await?).await?;
+        decode(&read_whole_body(response).await?)
     }
 
     pub async fn json<T: DeserializeOwned>(
@@ -178,7 +178,7 @@ impl DriveClient {
         body: Bytes,
     ) -> Result<T> {
         let response = self.send(method, path, headers, body).await?;
-        decode(&whole(response).await?)
+        decode(&read_whole_body(response).await?)
     }
 
     /// Returns a successful response, or an error caused by `Refused`. Status 308 is a success, which reports the
@@ -193,16 +193,16 @@ impl DriveClient {
         let token = self.sign_in().access_token;
         let response = self.attempt(&method, path, &headers, body.clone(), &token).await?;
         if response.status() != StatusCode::UNAUTHORIZED {
-            return checked(response).await;
+            return error_for_status(response).await;
         }
         // A wrong code is not sent again, because it would count as two wrong guesses.
-        if let Err(error) = checked(response).await
+        if let Err(error) = error_for_status(response).await
             && is_refused(&error, "wrong_second_factor")
         {
             return Err(error);
         }
         let token = self.refresh(&token).await?;
-        checked(self.attempt(&method, path, &headers, body, &token).await?).await
+        error_for_status(self.attempt(&method, path, &headers, body, &token).await?).await
     }
 
     async fn attempt(
@@ -230,12 +230,12 @@ impl DriveClient {
         let answer = answer.map_err(|_| {
             anyhow!(say!("no response within {} s", "{}초 안에 응답이 없습니다", ANSWER_TIMEOUT.as_secs()))
         });
-        let answer = answer.and_then(|answer| answer.map_err(|error| anyhow!(causes(&error))));
-        answer.map_err(|error| error.context(NoAnswer::Unreachable(self.endpoint.clone())))
+        let answer = answer.and_then(|answer| answer.map_err(|error| anyhow!(error_chain_text(&error))));
+        answer.map_err(|error| error.context(TransferError::Unreachable(self.endpoint.clone())))
     }
 
     /// Sends a form to an OAuth endpoint (RFC 6749), without an access token.
-    pub async fn token(&self, path: &str, fields: &[(&str, &str)]) -> Result<Response<Incoming>> {
+    pub async fn post_oauth_form(&self, path: &str, fields: &[(&str, &str)]) -> Result<Response<Incoming>> {
         let pairs: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={}", segment(value))).collect();
         let request = Request::post(format!("{}{path}", self.endpoint))
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
@@ -256,20 +256,20 @@ impl DriveClient {
         }
         let refresh_token = self.sign_in().refresh_token;
         let fields = [("grant_type", "refresh_token"), ("refresh_token", refresh_token.as_str())];
-        let response = self.token("/oauth2/token", &fields).await?;
+        let response = self.post_oauth_form("/oauth2/token", &fields).await?;
         match response.status() {
             status if status.is_success() => {}
             status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
-                return Err(Refused::of(status, &whole(response).await?).into());
+                return Err(Refused::from_response(status, &read_whole_body(response).await?).into());
             }
             _ => return Err(SignedOut.into()),
         }
-        let tokens: Tokens = decode(&whole(response).await?)?;
-        self.keep(tokens)
+        let tokens: Tokens = decode(&read_whole_body(response).await?)?;
+        self.store_tokens(tokens)
     }
 
     /// Stores new tokens for this and later commands. Returns the access token.
-    pub fn keep(&self, tokens: Tokens) -> Result<String> {
+    pub fn store_tokens(&self, tokens: Tokens) -> Result<String> {
         let mut kept = self.sign_in();
         kept.access_token.clone_from(&tokens.access_token);
         if let Some(refresh_token) = tokens.refresh_token {
@@ -281,7 +281,7 @@ impl DriveClient {
         Ok(tokens.access_token)
     }
 
-    pub fn forget(&self) -> Result<()> {
+    pub fn remove_sign_in(&self) -> Result<()> {
         std::fs::remove_file(&self.file)
             .with_context(|| say!("cannot remove {}", "{} 파일을 삭제할 수 없습니다", self.file.display()))
     }
@@ -303,9 +303,9 @@ fn read_sign_in(file: &Path) -> Result<SignIn> {
     })
 }
 
-pub async fn whole(response: Response<Incoming>) -> Result<Bytes> {
+pub async fn read_whole_body(response: Response<Incoming>) -> Result<Bytes> {
     let body = Limited::new(response.into_body(), JSON_BYTES_MAX).collect().await;
-    Ok(body.map_err(|error| anyhow!(error).context(NoAnswer::BrokenOff))?.to_bytes())
+    Ok(body.map_err(|error| anyhow!(error).context(TransferError::BrokenOff))?.to_bytes())
 }
 
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
@@ -315,23 +315,23 @@ pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     ))
 }
 
-async fn checked(response: Response<Incoming>) -> Result<Response<Incoming>> {
+async fn error_for_status(response: Response<Incoming>) -> Result<Response<Incoming>> {
     let status = response.status();
     if status.is_success() || status == StatusCode::PERMANENT_REDIRECT {
         return Ok(response);
     }
-    Err(Refused::of(status, &whole(response).await?).into())
+    Err(Refused::from_response(status, &read_whole_body(response).await?).into())
 }
 
 /// Enough attempts to wait for a server that restarts.
 const ATTEMPTS_MAX: u32 = 6;
 
 /// Repeats `attempt` with increasing delays, as long as it fails with a temporary error.
-pub async fn retried<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+pub async fn with_retries<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     let mut failures = 0;
     loop {
         match attempt().await {
-            Err(error) if is_passing(&error) && failures < ATTEMPTS_MAX => {
+            Err(error) if is_retryable(&error) && failures < ATTEMPTS_MAX => {
                 failures += 1;
                 tokio::time::sleep(Duration::from_secs(1 << failures)).await;
             }
@@ -341,12 +341,12 @@ pub async fn retried<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T
 }
 
 /// Returns whether an error is temporary: there was no response, or the server asks to try again.
-pub fn is_passing(error: &anyhow::Error) -> bool {
+pub fn is_retryable(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<Refused>() {
         // Storage that is full stays full until somebody frees space.
         Some(refused) if refused.status == StatusCode::INSUFFICIENT_STORAGE || refused.code == "full" => false,
         Some(refused) => refused.status.is_server_error() || refused.status == StatusCode::TOO_MANY_REQUESTS,
-        None => error.is::<NoAnswer>(),
+        None => error.is::<TransferError>(),
     }
 }
 

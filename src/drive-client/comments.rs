@@ -6,7 +6,7 @@ use onggi_client::language::pick;
 use onggi_client::output;
 use serde_json::{Value, json};
 
-use super::client::{DriveClient, retried};
+use super::client::{DriveClient, with_retries};
 use super::entries::text;
 
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub async fn write(client: &DriveClient, arguments: CommentArguments, json: bool
             "/files/comments/add"
         }
     };
-    let written: Value = retried(async || client.call::<Value>(operation, &asked).await).await?;
+    let written: Value = with_retries(async || client.call::<Value>(operation, &asked).await).await?;
     if json {
         return output::print_json(&written);
     }

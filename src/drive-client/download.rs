@@ -26,12 +26,12 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use super::attributes::{make_private, set_executable};
-use super::client::{DriveClient, Entry, File, NoAnswer, Revision, Revisions};
+use super::client::{DriveClient, Entry, File, Revision, Revisions, TransferError};
 use super::entries;
 use super::hashed_file::HashedFile;
 use super::report::Report;
 use super::session::FILES_MAX;
-use crate::client::retried;
+use crate::client::with_retries;
 
 /// Size of one request. Pieces are kept in memory and written in order, so that a partial file always is the
 /// beginning of the file.
@@ -71,7 +71,7 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
         Entry::Folder(folder) => {
             std::fs::create_dir_all(local_path(&to, &above, &folder.path))?;
             let mut files = Vec::new();
-            for entry in entries::all(client, &folder.path, true).await? {
+            for entry in entries::list_all(client, &folder.path, true).await? {
                 match entry {
                     Entry::File(file) => files.push(file),
                     // Empty folders are created, too.
@@ -87,7 +87,7 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
         }
         Entry::Removed { path } => bail!(say!("{path} no longer exists", "{path} 항목이 더 이상 없습니다")),
     };
-    let transfers = Transfers::of(files.iter().map(|file| file.size).sum());
+    let transfers = Transfers::new(files.iter().map(|file| file.size).sum());
     let fetched = futures::stream::iter(&files).map(|file| async {
         let local = local_path(&to, &above, &file.path);
         let fetched = fetch(client, file, &local, overwrite, &mut transfers.file(&file.path)).await;
@@ -102,7 +102,7 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
         }
     }
     transfers.end();
-    report.end()
+    report.finish()
 }
 
 /// Returns the metadata of an earlier revision of a file.
@@ -147,20 +147,20 @@ async fn fetch(
         if existing.is_dir() {
             bail!(say!("{} is a folder", "{} 항목은 폴더입니다", local.display()));
         }
-        if file.content_hash.is_some() && holds(local, file.size, file.content_hash.as_ref()).await {
+        if file.content_hash.is_some() && has_contents(local, file.size, file.content_hash.as_ref()).await {
             show(file.size);
             return Ok(());
         }
         // The server does not know the hash of files that were uploaded in parts through S3.
         if !overwrite && (file.content_hash.is_some() || existing.len() != file.size) {
-            return Err(taken(local));
+            return Err(already_exists_error(local));
         }
     }
     // The name contains the revision, so that a download never continues another one's partial file. It does not
     // contain the name of the file, which may already have the maximum length.
     let part = local.with_file_name(format!(".{}-{}.onggi-part", file.id.trim_start_matches("id:"), file.rev));
     let hash = fetch_part(client, &file.into(), &part, show).await?;
-    if existing.is_some() && !overwrite && holds(local, file.size, Some(&hash)).await {
+    if existing.is_some() && !overwrite && has_contents(local, file.size, Some(&hash)).await {
         return Ok(std::fs::remove_file(&part)?);
     }
     let opened = std::fs::File::options().append(true).open(&part)?;
@@ -174,25 +174,27 @@ async fn fetch(
         make_private(&opened)?;
     }
     set_executable(&opened, file.executable)?;
-    place(&part, local, overwrite)
+    move_into_place(&part, local, overwrite)
 }
 
 /// Returns whether the local file already has these contents.
-async fn holds(local: &Path, bytes: u64, hash: Option<&String>) -> bool {
+async fn has_contents(local: &Path, bytes: u64, hash: Option<&String>) -> bool {
     let path = local.to_owned();
     let seen = spawn_blocking(move || {
         let is_as_long = path.metadata().is_ok_and(|found| found.is_file() && found.len() == bytes);
-        is_as_long.then(|| HashedFile::of(&path).ok()).flatten()
+        is_as_long.then(|| HashedFile::open(&path).ok()).flatten()
     });
     seen.await.is_ok_and(|seen| seen.is_some_and(|seen| Some(&seen.hash) == hash))
 }
 
-fn place(part: &Path, local: &Path, overwrite: bool) -> Result<()> {
+fn move_into_place(part: &Path, local: &Path, overwrite: bool) -> Result<()> {
     let flags = if overwrite { RenameFlags::empty() } else { RenameFlags::NOREPLACE };
     let placed = match renameat_with(CWD, part, CWD, local, flags) {
-        Err(Errno::EXIST) => return Err(taken(local)),
+        Err(Errno::EXIST) => return Err(already_exists_error(local)),
         // Some file systems do not support `RENAME_NOREPLACE`.
-        Err(Errno::INVAL | Errno::NOSYS) if local.symlink_metadata().is_ok() => return Err(taken(local)),
+        Err(Errno::INVAL | Errno::NOSYS) if local.symlink_metadata().is_ok() => {
+            return Err(already_exists_error(local));
+        }
         Err(Errno::INVAL | Errno::NOSYS) => std::fs::rename(part, local),
         placed => placed.map_err(std::io::Error::from),
     };
@@ -201,7 +203,7 @@ fn place(part: &Path, local: &Path, overwrite: bool) -> Result<()> {
     })
 }
 
-fn taken(local: &Path) -> anyhow::Error {
+fn already_exists_error(local: &Path) -> anyhow::Error {
     anyhow!(say!(
         "{} already exists with different contents: use --overwrite to replace it",
         "내용이 다른 {} 파일이 이미 있습니다. 덮어쓰려면 --overwrite를 쓰세요",
@@ -210,7 +212,7 @@ fn taken(local: &Path) -> anyhow::Error {
 }
 
 /// The revision of a file to download.
-pub struct Wanted {
+pub struct DownloadTarget {
     pub id: String,
     pub rev: String,
     pub bytes: u64,
@@ -220,7 +222,7 @@ pub struct Wanted {
     pub private: bool,
 }
 
-impl From<&File> for Wanted {
+impl From<&File> for DownloadTarget {
     fn from(file: &File) -> Self {
         Self {
             id: file.id.clone(),
@@ -236,12 +238,12 @@ impl From<&File> for Wanted {
 /// hash, the file is complete and synced to disk.
 pub async fn fetch_part(
     client: &DriveClient,
-    wanted: &Wanted,
+    wanted: &DownloadTarget,
     part: &Path,
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<String> {
-    has_space(wanted.bytes, part)?;
-    let received = retried(async || receive(client, wanted, part, show).await).await;
+    check_free_space(wanted.bytes, part)?;
+    let received = with_retries(async || receive(client, wanted, part, show).await).await;
     let is_full = |error: &std::io::Error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     if received.as_ref().is_err_and(|error| error.downcast_ref().is_some_and(is_full)) {
         // The partial file is removed, to leave the remaining space to other programs.
@@ -251,7 +253,7 @@ pub async fn fetch_part(
 }
 
 /// Returns an error if the disk has not enough free space for the rest of the file.
-fn has_space(bytes: u64, part: &Path) -> Result<()> {
+fn check_free_space(bytes: u64, part: &Path) -> Result<()> {
     let folder = part.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let found = statvfs(folder).with_context(|| folder.display().to_string())?;
     let missing = bytes.saturating_sub(part.metadata().map_or(0, |part| part.len()));
@@ -270,7 +272,7 @@ fn has_space(bytes: u64, part: &Path) -> Result<()> {
 
 async fn receive(
     client: &DriveClient,
-    wanted: &Wanted,
+    wanted: &DownloadTarget,
     part: &Path,
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<String> {
@@ -293,23 +295,23 @@ async fn receive(
     out.flush().await?;
     out.sync_all().await?;
     let path = part.to_owned();
-    let hash = spawn_blocking(move || HashedFile::of(&path)).await??.hash;
+    let hash = spawn_blocking(move || HashedFile::open(&path)).await??.hash;
     if received != wanted.bytes || wanted.hash.as_ref().is_some_and(|expected| *expected != hash) {
         // The partial file may have been damaged by an interruption, so the next attempt starts from the beginning.
         tokio::fs::remove_file(part).await?;
-        return Err(NoAnswer::Damaged.into());
+        return Err(TransferError::Damaged.into());
     }
     Ok(hash)
 }
 
-async fn receive_piece(client: &DriveClient, wanted: &Wanted, range: Range<u64>) -> Result<Bytes> {
+async fn receive_piece(client: &DriveClient, wanted: &DownloadTarget, range: Range<u64>) -> Result<Bytes> {
     let headers = HeaderMap::from_iter([(RANGE, format!("bytes={}-{}", range.start, range.end - 1).parse()?)]);
     let target = format!("/files/download?id={}&rev={}", segment(&wanted.id), wanted.rev);
     let body = client.send(Method::GET, &target, headers, Bytes::new()).await?.into_body();
     let body = Limited::new(body, usize::try_from(PIECE_BYTES)?).collect().await;
-    let piece = body.map_err(|error| anyhow!(error).context(NoAnswer::BrokenOff))?.to_bytes();
+    let piece = body.map_err(|error| anyhow!(error).context(TransferError::BrokenOff))?.to_bytes();
     match piece.len() as u64 == range.end - range.start {
         true => Ok(piece),
-        false => Err(NoAnswer::BrokenOff.into()),
+        false => Err(TransferError::BrokenOff.into()),
     }
 }

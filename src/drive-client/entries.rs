@@ -20,15 +20,15 @@ pub const PAGE_ENTRIES: u32 = 2000;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Requests all entries of a folder, page by page.
-pub async fn all(client: &DriveClient, path: &str, recursive: bool) -> Result<Vec<Entry>> {
+pub async fn list_all(client: &DriveClient, path: &str, recursive: bool) -> Result<Vec<Entry>> {
     let path = if path == "/" { "" } else { path };
     let mut page: Page =
         client.call("/files/list", &json!({ "path": path, "recursive": recursive, "limit": PAGE_ENTRIES })).await?;
     let mut listed = Listed::default();
     loop {
-        page.entries.into_iter().for_each(|entry| listed.take(entry));
+        page.entries.into_iter().for_each(|entry| listed.insert(entry));
         if !page.has_more {
-            return Ok(listed.entries());
+            return Ok(listed.into_entries());
         }
         page = client.call("/files/list/continue", &json!({ "cursor": page.cursor, "limit": PAGE_ENTRIES })).await?;
     }
@@ -44,7 +44,7 @@ struct Listed {
 }
 
 impl Listed {
-    fn take(&mut self, entry: Entry) {
+    fn insert(&mut self, entry: Entry) {
         let path = name::folded(entry.path());
         if !matches!(entry, Entry::Folder(_)) {
             // `0` is the next character after `/`.
@@ -57,7 +57,7 @@ impl Listed {
         };
     }
 
-    fn entries(self) -> Vec<Entry> {
+    fn into_entries(self) -> Vec<Entry> {
         let mut entries: Vec<_> = self.by_path.into_values().collect();
         entries.sort_by_key(|(place, _)| *place);
         entries.into_iter().map(|(_, entry)| entry).collect()
@@ -65,7 +65,7 @@ impl Listed {
 }
 
 pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool) -> Result<()> {
-    let entries = all(client, path, recursive).await?;
+    let entries = list_all(client, path, recursive).await?;
     if json {
         return output::print_json(&entries);
     }
@@ -86,7 +86,7 @@ pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool)
 
 pub async fn create_folder(client: &DriveClient, path: &str, json: bool) -> Result<()> {
     let entry: Value = client.call("/files/create_folder", &json!({ "path": path })).await?;
-    shown(&entry, pick("created", "만들었습니다:"), json)
+    print_entry(&entry, pick("created", "만들었습니다:"), json)
 }
 
 /// Returns the new path of a moved or copied entry. If `to` ends with a slash (as the root does) and is another folder
@@ -106,7 +106,7 @@ async fn destination(client: &DriveClient, from: &str, to: &str) -> Result<Strin
 pub async fn relocate(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
     let to = destination(client, from, to).await?;
     let entry: Value = client.call("/files/move", &json!({ "from": from, "to": to })).await?;
-    shown(&entry, pick("moved to", "이동했습니다:"), json)
+    print_entry(&entry, pick("moved to", "이동했습니다:"), json)
 }
 
 pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
@@ -118,7 +118,7 @@ pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Res
     };
     // The last figure is outdated, so the line is erased.
     drop(line);
-    shown(&entry, pick("copied to", "복사했습니다:"), json)
+    print_entry(&entry, pick("copied to", "복사했습니다:"), json)
 }
 
 async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infallible {
@@ -180,10 +180,10 @@ pub async fn trash(client: &DriveClient, json: bool) -> Result<()> {
 
 pub async fn undelete(client: &DriveClient, item: &str, to: Option<String>, json: bool) -> Result<()> {
     let entry: Value = client.call("/files/undelete", &json!({ "trashed": item, "to": to })).await?;
-    shown(&entry, pick("restored to", "복원했습니다:"), json)
+    print_entry(&entry, pick("restored to", "복원했습니다:"), json)
 }
 
-fn shown(entry: &Value, verb: &str, json: bool) -> Result<()> {
+fn print_entry(entry: &Value, verb: &str, json: bool) -> Result<()> {
     if json {
         return output::print_json(entry);
     }
@@ -262,8 +262,8 @@ mod tests {
     fn a_listing_ends_with_the_last_state() {
         let folder = |path: &str| Entry::Folder(Folder { id: String::new(), path: path.into(), files: 0, bytes: 0 });
         let mut listed = Listed::default();
-        ["/z", "/a", "/a/b", "/a b", "/c", "/C"].into_iter().for_each(|path| listed.take(folder(path)));
-        listed.take(Entry::Removed { path: "/A".into() });
-        assert_eq!(listed.entries().iter().map(Entry::path).collect::<Vec<_>>(), ["/z", "/a b", "/C"]);
+        ["/z", "/a", "/a/b", "/a b", "/c", "/C"].into_iter().for_each(|path| listed.insert(folder(path)));
+        listed.insert(Entry::Removed { path: "/A".into() });
+        assert_eq!(listed.into_entries().iter().map(Entry::path).collect::<Vec<_>>(), ["/z", "/a b", "/C"]);
     }
 }

@@ -41,7 +41,7 @@ pub struct HashedFile {
 pub struct FileKeepsChanging;
 
 impl HashedFile {
-    pub fn of(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         let mut file = File::open(path)?;
         let (mut block, mut blocks, mut bytes) = (Sha256::new(), Vec::new(), 0);
         let mut buffer = vec![0; READ_BYTES];
@@ -94,7 +94,7 @@ mod tests {
         for bytes in [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 9 << 20] {
             let contents: Vec<u8> = (0..bytes).map(|at| (at * 31 + at / 4099) as u8).collect();
             fs::write(&path, &contents).unwrap();
-            let seen = HashedFile::of(&path).unwrap();
+            let seen = HashedFile::open(&path).unwrap();
             let blocks: Vec<u8> = contents.chunks(BLOCK).flat_map(|block| Sha256::digest(block).to_vec()).collect();
             assert_eq!(seen.hash, hex::encode(Sha256::digest(&blocks)), "{bytes} bytes");
             assert_eq!(seen.read(0..bytes as u64).unwrap(), contents);
@@ -107,7 +107,7 @@ mod tests {
         let path = dir.path().join("a");
         let end = (2 * BLOCK + 5) as u64;
         fs::write(&path, vec![b'1'; 2 * BLOCK + 5]).unwrap();
-        let seen = HashedFile::of(&path).unwrap();
+        let seen = HashedFile::open(&path).unwrap();
         let file = File::options().write(true).open(&path).unwrap();
         let changes = |range| seen.read(range).is_err_and(|error| error.is::<FileKeepsChanging>());
 
@@ -124,6 +124,6 @@ mod tests {
         fs::write(dir.path().join("b"), "new").unwrap();
         fs::rename(dir.path().join("b"), &path).unwrap();
         assert!(!changes(0..BLOCK as u64));
-        assert_eq!(HashedFile::of(&path).unwrap().bytes, 3);
+        assert_eq!(HashedFile::open(&path).unwrap().bytes, 3);
     }
 }

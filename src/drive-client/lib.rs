@@ -174,9 +174,9 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
     if let Some(folder) = shared_folder {
         let root = match &verb {
             SignedIn::Sync(arguments) if !arguments.once => sync::wait_for_root(&client, &folder).await?,
-            _ => sharing::root_of(&client, &folder).await?,
+            _ => sharing::resolve_root(&client, &folder).await?,
         };
-        client.enter(root);
+        client.set_root(root);
     }
     match verb {
         SignedIn::Logout => account::logout(&client, json).await,

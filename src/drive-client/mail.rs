@@ -45,7 +45,7 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
     }
     if let Some(address) = address {
         let is_needed = now["needs_password"] == true;
-        let password = is_needed.then(|| password::known(password_stdin, client.user())).transpose()?;
+        let password = is_needed.then(|| password::read_current(password_stdin, client.user())).transpose()?;
         let address = if address == "none" { "" } else { address.as_str() };
         let change = json!({ "address": address, "password": password });
         now = call_with_factor(client, "/account/mail/address", change, password_stdin).await?;

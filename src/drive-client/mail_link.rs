@@ -50,7 +50,7 @@ pub async fn use_link(home: &Path, arguments: LinkArguments, json: bool) -> Resu
         say!("this link is for the user {user}", "{user} 사용자의 링크입니다")
     );
     let needs_password = link["kind"] != "address";
-    let password = needs_password.then(|| password::new(password_stdin, user)).transpose()?;
+    let password = needs_password.then(|| password::read_new(password_stdin, user)).transpose()?;
     post(&client, "/account/mail/link/use", json!({ "token": token, "password": password })).await?;
     output::done(
         json,

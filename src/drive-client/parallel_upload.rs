@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use super::client::{DriveClient, File};
 use super::hashed_file::HashedFile;
 use super::session::{PIECE_BYTES, Progress, UploadSession};
-use crate::client::retried;
+use crate::client::with_retries;
 
 /// Maximum number of pieces of one file that are sent concurrently.
 const PIECES_MAX: usize = 4;
@@ -43,7 +43,8 @@ pub async fn send(
     room: &Semaphore,
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<File> {
-    let stored: Stored = retried(|| client.json(Method::GET, session.url(), HeaderMap::new(), Bytes::new())).await?;
+    let stored: Stored =
+        with_retries(|| client.json(Method::GET, session.url(), HeaderMap::new(), Bytes::new())).await?;
     let stored: Vec<Range<u64>> = stored.stored.into_iter().map(|range| range.first..range.last + 1).collect();
     let missing = missing(session.bytes(), &stored);
     let mut sent = session.bytes() - missing.iter().map(|piece| piece.end - piece.start).sum::<u64>();
@@ -52,7 +53,7 @@ pub async fn send(
         let _room = room.acquire().await?;
         let (file, range) = (file.clone(), piece.clone());
         let bytes = spawn_blocking(move || file.read(range)).await??;
-        let progress = retried(|| session.put_piece(piece.start, bytes.clone())).await?;
+        let progress = with_retries(|| session.put_piece(piece.start, bytes.clone())).await?;
         anyhow::Ok((piece, progress))
     });
     let mut pieces = futures::stream::iter(pieces).buffer_unordered(PIECES_MAX);
@@ -67,7 +68,7 @@ pub async fn send(
     match made {
         Some(made) => Ok(made),
         // Nothing was missing, or the response with the finished file was lost.
-        None => match retried(|| session.progress()).await? {
+        None => match with_retries(|| session.progress()).await? {
             Progress::Finished(made) => Ok(*made),
             Progress::Received(_) => bail!(pick(
                 "the server has received all data, but did not create the file",

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::client::SignedOut;
 use super::session::FILES_MAX;
-use crate::client::is_passing;
+use crate::client::is_retryable;
 
 /// Collects the results and prints them at the end.
 pub struct Report {
@@ -32,7 +32,7 @@ impl Report {
         Self { what, json, files: 0, bytes: 0, left_out: Vec::new(), failed: Vec::new(), unanswered: 0, is_over: false }
     }
 
-    pub fn leave_out(&mut self, path: &Path, why: &'static str) {
+    pub fn add_skipped(&mut self, path: &Path, why: &'static str) {
         self.left_out.push((path.display().to_string(), why));
     }
 
@@ -45,7 +45,7 @@ impl Report {
                 true
             }
             Err(error) => {
-                self.unanswered = if is_passing(&error) { self.unanswered + 1 } else { 0 };
+                self.unanswered = if is_retryable(&error) { self.unanswered + 1 } else { 0 };
                 self.is_over |= error.is::<SignedOut>() || self.unanswered == FILES_MAX;
                 self.failed.push((name, error));
                 !self.is_over
@@ -54,7 +54,7 @@ impl Report {
     }
 
     /// Prints all results. Returns an error if a file failed.
-    pub fn end(mut self) -> Result<()> {
+    pub fn finish(mut self) -> Result<()> {
         if self.files == 0 && self.failed.len() == 1 && self.left_out.is_empty() {
             let (name, error) = self.failed.remove(0);
             return Err(error.context(name));

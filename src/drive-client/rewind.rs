@@ -19,7 +19,7 @@ pub struct RewindArguments {
     #[arg(default_value = "/")]
     path: String,
     /// Time to restore: a duration ago like 2h, or a time like 2026-11-22T20:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = gone_by)]
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
     to: String,
     /// Show what would change, without changing anything
     #[arg(long)]
@@ -79,12 +79,12 @@ pub async fn rewind(client: &DriveClient, arguments: RewindArguments, json: bool
 // server unchanged, which reports invalid times.
 
 /// Parses a time in the future. `7d` is in a week.
-pub fn to_come(text: &str) -> Result<String, String> {
+pub fn parse_future_time(text: &str) -> Result<String, String> {
     from_now(text, |now, distance| now.checked_add(distance))
 }
 
 /// Parses a time in the past. `2h` is two hours ago.
-pub fn gone_by(text: &str) -> Result<String, String> {
+pub fn parse_past_time(text: &str) -> Result<String, String> {
     from_now(text, |now, distance| now.checked_sub(distance))
 }
 
@@ -97,15 +97,15 @@ fn from_now(text: &str, there: impl Fn(Duration, Duration) -> Option<Duration>) 
 
 #[cfg(test)]
 mod tests {
-    use crate::rewind::{gone_by, to_come};
+    use crate::rewind::{parse_future_time, parse_past_time};
 
     #[test]
     fn a_distance_becomes_a_date_and_a_date_stays() {
-        let (before, after) = (gone_by("2h").unwrap(), to_come("7d").unwrap());
+        let (before, after) = (parse_past_time("2h").unwrap(), parse_future_time("7d").unwrap());
         assert!(before.ends_with('Z') && before < after, "{before} {after}");
         for date in ["2026-12-24T18:00:00Z", "1700000000", "tomorrow"] {
-            assert_eq!((to_come(date), gone_by(date)), (Ok(date.into()), Ok(date.into())));
+            assert_eq!((parse_future_time(date), parse_past_time(date)), (Ok(date.into()), Ok(date.into())));
         }
-        assert!(gone_by("99999d").is_err());
+        assert!(parse_past_time("99999d").is_err());
     }
 }

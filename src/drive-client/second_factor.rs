@@ -47,7 +47,7 @@ pub async fn run(home: &Path, arguments: FactorArguments, json: bool) -> Result<
         FactorCommand::RemovePasskey { id } => (signed_in()?, json!({ "action": "remove_passkey", "id": id })),
         FactorCommand::NewCodes => (signed_in()?, json!({ "action": "new_recovery_codes" })),
     };
-    let typed = password::known(from_stdin, client.user())?;
+    let typed = password::read_current(from_stdin, client.user())?;
     let proof = json!({ "user": client.user(), "password": typed });
     let ticket = call_with_factor(&client, "/account/second_factor/begin", proof, from_stdin).await?;
     change["ticket"] = ticket["ticket"].clone();
@@ -60,7 +60,7 @@ pub async fn run(home: &Path, arguments: FactorArguments, json: bool) -> Result<
                     "지금의 비밀번호는 2단계 인증 없이 쓸 수 있는 액세스 키의 비밀 키와 같습니다."
                 )
             );
-            change["new_password"] = password::new(from_stdin, client.user())?.into();
+            change["new_password"] = password::read_new(from_stdin, client.user())?.into();
         }
         eprintln!(
             "{}",

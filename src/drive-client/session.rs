@@ -12,8 +12,8 @@ use onggi_client::language::pick;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::client::{DriveClient, File, decode, is_refused, whole};
-use crate::client::{is_passing, retried};
+use super::client::{DriveClient, File, decode, is_refused, read_whole_body};
+use crate::client::{is_retryable, with_retries};
 
 /// Maximum size of one request. Larger files are sent in pieces of this size.
 pub const PIECE_BYTES: u64 = 16 << 20;
@@ -92,10 +92,10 @@ impl<'a> UploadSession<'a> {
         if let Some(unfinished) = unfinished(memory) {
             let session = new(unfinished.session);
             let is_of_this = unfinished.content_hash.is_none() || unfinished.content_hash == content_hash;
-            match session.goes_on(is_of_this).await {
+            match session.can_resume(is_of_this).await {
                 Ok(true) => return Ok(session),
                 // The stored data is still valid, so the session is kept.
-                Err(error) if is_passing(&error) || is_refused(&error, "exists") => return Err(error),
+                Err(error) if is_retryable(&error) || is_refused(&error, "exists") => return Err(error),
                 _ => {}
             }
         }
@@ -129,23 +129,23 @@ impl<'a> UploadSession<'a> {
 
     /// Returns whether the session can be resumed. `is_of_this` is whether the file is unchanged since the session was
     /// started.
-    async fn goes_on(&self, is_of_this: bool) -> Result<bool> {
+    async fn can_resume(&self, is_of_this: bool) -> Result<bool> {
         let get = || self.client.json(Method::GET, &self.url, HeaderMap::new(), Bytes::new());
-        let SessionStatus { finished } = retried(get).await?;
+        let SessionStatus { finished } = with_retries(get).await?;
         match (finished, is_of_this) {
             // The file that the session created may have been deleted since.
             (true, _) => Ok(false),
             (false, false) => {
-                self.give_up().await;
+                self.abort().await;
                 Ok(false)
             }
-            (false, true) => retried(|| self.progress()).await.map(|_| true),
+            (false, true) => with_retries(|| self.progress()).await.map(|_| true),
         }
     }
 
     /// Cancels the session and frees its data on the server. If this fails, the server deletes the session after some
     /// days.
-    pub async fn give_up(&self) {
+    pub async fn abort(&self) {
         let _ = self.client.send(Method::DELETE, &self.url, HeaderMap::new(), Bytes::new()).await;
     }
 
@@ -168,10 +168,10 @@ impl<'a> UploadSession<'a> {
         base: Option<&Base>,
         show: &mut (impl FnMut(u64) + Send),
     ) -> Result<File> {
-        retried(async || self.send_from_where_it_stands(&read, runs, base, show).await).await
+        with_retries(async || self.send_remaining(&read, runs, base, show).await).await
     }
 
-    async fn send_from_where_it_stands(
+    async fn send_remaining(
         &self,
         read: &impl AsyncFn(u64, usize) -> Result<Bytes>,
         runs: &[Run],
@@ -210,22 +210,22 @@ impl<'a> UploadSession<'a> {
 
     async fn put(&self, range: String, piece: Bytes) -> Result<Progress> {
         let headers = HeaderMap::from_iter([(CONTENT_RANGE, range.parse()?)]);
-        progress_of(self.client.send(Method::PUT, &self.pieces_url, headers, piece).await?).await
+        parse_progress(self.client.send(Method::PUT, &self.pieces_url, headers, piece).await?).await
     }
 
     async fn copy(&self, base: &Base, first: u64, bytes: u64, at: u64) -> Result<Progress> {
         let argument = json!({ "id": base.id, "rev": base.rev, "first": first, "bytes": bytes, "at": at });
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         let body = Bytes::from(serde_json::to_vec(&argument)?);
-        progress_of(self.client.send(Method::POST, &format!("{}/copy", self.url), headers, body).await?).await
+        parse_progress(self.client.send(Method::POST, &format!("{}/copy", self.url), headers, body).await?).await
     }
 }
 
-async fn progress_of(response: Response<Incoming>) -> Result<Progress> {
+async fn parse_progress(response: Response<Incoming>) -> Result<Progress> {
     if response.status() == StatusCode::PERMANENT_REDIRECT {
-        return Ok(Progress::Received(stored(response.headers())));
+        return Ok(Progress::Received(stored_bytes(response.headers())));
     }
-    Ok(Progress::Finished(Box::new(decode(&whole(response).await?)?)))
+    Ok(Progress::Finished(Box::new(decode(&read_whole_body(response).await?)?)))
 }
 
 #[derive(Deserialize)]
@@ -238,7 +238,7 @@ fn unfinished(memory: &Path) -> Option<Unfinished> {
 }
 
 /// Parses the number of stored bytes from `Range: bytes=0-262143`. Without this header, nothing is stored yet.
-fn stored(headers: &HeaderMap) -> u64 {
+fn stored_bytes(headers: &HeaderMap) -> u64 {
     let range = headers.get(RANGE).and_then(|range| range.to_str().ok());
     let last = range.and_then(|range| range.rsplit('-').next()).and_then(|last| last.parse::<u64>().ok());
     last.map_or(0, |last| last + 1)

@@ -29,7 +29,7 @@ pub struct ShareArguments {
     #[arg(long, value_enum, default_value_t = Role::View)]
     role: Role,
     /// Expiry of the link: a duration like 7d, or a time like 2026-12-24T18:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = rewind::to_come)]
+    #[arg(long, value_name = "TIME", value_parser = rewind::parse_future_time)]
     expires: Option<String>,
     /// Ask for a password that protects the link
     #[arg(long)]
@@ -65,7 +65,7 @@ pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) 
         asked["expires"] = json!(expires);
     }
     if password || password_stdin {
-        asked["password"] = json!(password::new(password_stdin, pick("the link", "링크의"))?);
+        asked["password"] = json!(password::read_new(password_stdin, pick("the link", "링크의"))?);
     }
     if let Some(max_downloads) = max_downloads {
         asked["max_downloads"] = json!(max_downloads);
@@ -263,7 +263,7 @@ pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
 }
 
 /// Returns the root ID of a shared folder or file. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
-pub async fn root_of(client: &DriveClient, folder: &str) -> Result<String> {
+pub async fn resolve_root(client: &DriveClient, folder: &str) -> Result<String> {
     let folders = shared_with_me(client).await?;
     let is_named = |shared: &&SharedFolder| shared.root == folder || shared.label() == folder;
     let (owner, name) = folder.split_once('/').unwrap_or_default();

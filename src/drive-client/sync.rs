@@ -34,7 +34,7 @@ use watch::Watch;
 
 use super::account::machine_name;
 use super::client::DriveClient;
-use crate::client::is_passing;
+use crate::client::is_retryable;
 use crate::sync::excluded::Excluded;
 
 /// Delay until the next pass if files are changing or something failed. It doubles from the minimum to the maximum.
@@ -43,7 +43,7 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Maximum delay if there is no connection, or no space on the disk.
 const FAULT_RETRY_MAX: Duration = Duration::from_secs(15);
 /// Files that other programs write to for longer than this are reported.
-const BUSY_TOLD: Duration = Duration::from_secs(60);
+const BUSY_REPORT_DELAY: Duration = Duration::from_secs(60);
 /// Maximum number of passes with `--once`.
 const PASSES_MAX: u32 = 20;
 /// Maximum number of passes with `--once` if only files that are being written to are left.
@@ -83,16 +83,16 @@ pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> 
     let device = device.or_else(machine_name).unwrap_or_default();
     let excluded = Excluded::new(&exclude, with_temporary).context("--exclude")?.only(&only).context("--only")?;
     let sync = Sync { client: Arc::new(client), dir, path, device, excluded, told: BTreeSet::new(), fault: None, json };
-    if once { sync.once().await } else { sync.always().await }
+    if once { sync.run_once().await } else { sync.run_continuously().await }
 }
 
 /// Looks up the root ID of a shared folder. Retries while there is no connection, as the sync itself does.
 pub async fn wait_for_root(client: &DriveClient, folder: &str) -> Result<String> {
     let mut delay = RETRY_MIN;
     loop {
-        match super::sharing::root_of(client, folder).await {
-            Err(error) if is_passing(&error) && delay == RETRY_MIN => eprintln!("{}", retrying(&error)),
-            Err(error) if is_passing(&error) => {}
+        match super::sharing::resolve_root(client, folder).await {
+            Err(error) if is_retryable(&error) && delay == RETRY_MIN => eprintln!("{}", retrying(&error)),
+            Err(error) if is_retryable(&error) => {}
             found => return found,
         }
         tokio::time::sleep(delay).await;
@@ -122,22 +122,22 @@ impl Sync {
         Engine::open(self.client.clone(), &self.dir, &self.path, &self.device, self.excluded.clone()).await
     }
 
-    async fn once(mut self) -> Result<()> {
+    async fn run_once(mut self) -> Result<()> {
         let mut engine = self.open().await?;
         let (mut counts, mut delay, mut tries) = (Counts::default(), RETRY_MIN, 1);
         for pass in 1..=PASSES_MAX {
             match engine.pass().await {
                 Ok(outcome) => {
                     counts += outcome.counts;
-                    self.tell_problems(&engine, &outcome, &[], None);
+                    self.print_problems(&engine, &outcome, &[], None);
                     match outcome.problems.is_empty() {
                         false if outcome.may_pass && tries < TRIES_MAX => tries += 1,
                         false => {
-                            self.tell(counts)?;
+                            self.print_counts(counts)?;
                             return Err(incomplete(&engine, &outcome).into());
                         }
                         true if outcome.is_settled => {
-                            self.tell(counts)?;
+                            self.print_counts(counts)?;
                             let is_whole = engine.unsyncable().next().is_none();
                             return if is_whole { Ok(()) } else { Err(incomplete(&engine, &outcome).into()) };
                         }
@@ -145,13 +145,13 @@ impl Sync {
                         true => {}
                     }
                 }
-                Err(error) if is_passing(&error) => eprintln!("{}", retrying(&error)),
+                Err(error) if is_retryable(&error) => eprintln!("{}", retrying(&error)),
                 Err(error) => return Err(error),
             }
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_MAX);
         }
-        self.tell(counts)?;
+        self.print_counts(counts)?;
         match engine.busy() {
             [] => bail!(pick(
                 "the sync did not finish: files kept changing, or the drive did not respond. Run it again",
@@ -165,44 +165,44 @@ impl Sync {
         }
     }
 
-    async fn always(mut self) -> Result<()> {
-        let mut watch = Watch::of(self.dir.clone());
+    async fn run_continuously(mut self) -> Result<()> {
+        let mut watch = Watch::new(self.dir.clone());
         loop {
             let error = match self.open().await {
                 Ok(engine) => {
-                    let Err(error) = self.follow(engine, &mut watch).await;
+                    let Err(error) = self.sync_on_changes(engine, &mut watch).await;
                     error
                 }
                 Err(error) => error,
             };
             // If the disk is full, the state database is opened again after the delay.
-            if !is_passing(&error) && !error.is::<StateNotWritten>() {
+            if !is_retryable(&error) && !error.is::<StateNotWritten>() {
                 return Err(error);
             }
-            self.wait(&error).await;
+            self.back_off(&error).await;
         }
     }
 
-    async fn follow(&mut self, mut engine: Engine, watch: &mut Watch) -> Result<Infallible> {
+    async fn sync_on_changes(&mut self, mut engine: Engine, watch: &mut Watch) -> Result<Infallible> {
         let (mut delay, mut at_rest) = (RETRY_MIN, Instant::now());
         loop {
             let begun = Instant::now();
             let outcome = match engine.pass().await {
-                Err(error) if is_passing(&error) => {
-                    self.wait(&error).await;
+                Err(error) if is_retryable(&error) => {
+                    self.back_off(&error).await;
                     continue;
                 }
                 outcome => outcome?,
             };
             self.fault = None;
-            let has_new_folders = watch.cover(engine.folders());
+            let has_new_folders = watch.watch_folders(engine.folders());
             if engine.busy().is_empty() {
                 at_rest = begun;
             }
-            let busy = if at_rest.elapsed() > BUSY_TOLD { engine.busy() } else { &[] };
-            self.tell_problems(&engine, &outcome, busy, watch.problem());
+            let busy = if at_rest.elapsed() > BUSY_REPORT_DELAY { engine.busy() } else { &[] };
+            self.print_problems(&engine, &outcome, busy, watch.problem());
             if outcome.counts != Counts::default() {
-                self.tell(outcome.counts)?;
+                self.print_counts(outcome.counts)?;
             }
             if has_new_folders {
                 continue;
@@ -210,7 +210,8 @@ impl Sync {
             let is_done = outcome.is_settled && outcome.problems.is_empty();
             delay = if is_done { RETRY_MIN } else { (delay * 2).min(RETRY_MAX) };
             let at_most = (!is_done).then_some(delay);
-            if watch.next(&self.client, engine.cursor(), begun.elapsed(), at_most).await && outcome.problems.is_empty()
+            if watch.wait_for_change(&self.client, engine.cursor(), begun.elapsed(), at_most).await
+                && outcome.problems.is_empty()
             {
                 // Otherwise a file that was written to for a while would wait a minute after its last change.
                 delay = RETRY_MIN;
@@ -219,7 +220,7 @@ impl Sync {
     }
 
     /// Reports an error if it is new, and waits. The delay doubles until a pass succeeds.
-    async fn wait(&mut self, error: &anyhow::Error) {
+    async fn back_off(&mut self, error: &anyhow::Error) {
         let (told, delay) = self.fault.take().unwrap_or((String::new(), RETRY_MIN));
         let text = retrying(error);
         if text != told {
@@ -230,7 +231,7 @@ impl Sync {
     }
 
     /// Reports new problems. `busy` are files that other programs have been writing to for a long time.
-    fn tell_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], of_watch: Option<&str>) {
+    fn print_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], of_watch: Option<&str>) {
         let failed =
             outcome.problems.iter().map(|(key, why)| say!("not synced: {key}: {why}", "동기화 안 됨: {key}: {why}"));
         let unsyncable = engine.unsyncable().map(|(_, why)| say!("not synced: {why}", "동기화 안 됨: {why}"));
@@ -245,7 +246,7 @@ impl Sync {
         self.told = all;
     }
 
-    fn tell(&self, counts: Counts) -> Result<()> {
+    fn print_counts(&self, counts: Counts) -> Result<()> {
         if self.json {
             return output::print_json(&json!({ "done": counts, "sent_bytes": self.client.sent_bytes() }));
         }

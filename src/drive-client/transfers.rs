@@ -8,31 +8,31 @@ use onggi_client::output;
 use onggi_client::progress::{self, Line};
 use serde_json::{Value, json};
 
-use super::client::{DriveClient, retried};
+use super::client::{DriveClient, with_retries};
 use super::entries::text;
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub async fn give(client: &DriveClient, path: &str, to: &str, json: bool) -> Result<()> {
     let transfer = client.call("/transfers/create", &json!({ "path": path, "user": to })).await?;
-    follow(client, transfer, json).await
+    wait_for_transfer(client, transfer, json).await
 }
 
 /// Accepts, declines or cancels a transfer. `verb` is "accept", "decline" or "cancel".
 pub async fn answer(client: &DriveClient, verb: &str, id: &str, json: bool) -> Result<()> {
     let transfer = client.call(&format!("/transfers/{verb}"), &json!({ "transfer": id })).await?;
-    follow(client, transfer, json).await
+    wait_for_transfer(client, transfer, json).await
 }
 
 pub async fn list(client: &DriveClient, json: bool) -> Result<()> {
-    let transfers = all(client).await?;
+    let transfers = fetch_transfers(client).await?;
     if json {
         return output::print_json(&transfers);
     }
     let row = |transfer: &Value| {
         let state = match transfer["reason"].as_str() {
-            Some(_) if transfer["no_space"] == true => say!("failed: {}", "실패: {}", why_not(transfer)),
-            Some(reason) => pick(format!("failed: {reason}"), format!("실패: {}", why_not(transfer))),
+            Some(_) if transfer["no_space"] == true => say!("failed: {}", "실패: {}", failure_reason(transfer)),
+            Some(reason) => pick(format!("failed: {reason}"), format!("실패: {}", failure_reason(transfer))),
             None if transfer["state"] == "copying" => bar(transfer),
             None => state_in_words(&text(&transfer["state"])).to_owned(),
         };
@@ -61,7 +61,7 @@ fn state_in_words(state: &str) -> &str {
     pick(state, korean)
 }
 
-async fn all(client: &DriveClient) -> Result<Vec<Value>> {
+async fn fetch_transfers(client: &DriveClient) -> Result<Vec<Value>> {
     let answer: Value = client.call_outside("/transfers/list", &json!({})).await?;
     Ok(answer["transfers"].as_array().cloned().unwrap_or_default())
 }
@@ -76,15 +76,15 @@ fn bar(transfer: &Value) -> String {
 }
 
 /// Waits while the transfer runs. The server continues it if this command is interrupted.
-async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result<()> {
+async fn wait_for_transfer(client: &DriveClient, mut transfer: Value, json: bool) -> Result<()> {
     let mut line = Line::default();
     let is_cancelled = transfer["state"] == "stopping" || transfer["state"] == "cancelled";
     while matches!(transfer["state"].as_str(), Some("copying" | "switching" | "stopping")) {
         if !json && !is_cancelled {
             line.show(bar(&transfer));
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
-        let listed = retried(async || all(client).await).await?;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let listed = with_retries(async || fetch_transfers(client).await).await?;
         let now = listed.into_iter().find(|now| now["id"] == transfer["id"]);
         transfer =
             now.context(pick("the server no longer lists the transfer", "서버의 목록에 이 넘기기가 더 이상 없습니다"))?;
@@ -99,7 +99,11 @@ async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result
         "done" => say!("{name} now belongs to {to}", "{name} 폴더의 소유자는 이제 {to}입니다"),
         "declined" => pick("the offer was declined", "제안이 거절되었습니다").to_owned(),
         "cancelled" if is_cancelled => pick("the transfer was cancelled", "넘기기가 취소되었습니다").to_owned(),
-        _ => bail!(say!("{name} stays where it was: {}", "{name} 폴더를 넘기지 못했습니다: {}", why_not(&transfer))),
+        _ => bail!(say!(
+            "{name} stays where it was: {}",
+            "{name} 폴더를 넘기지 못했습니다: {}",
+            failure_reason(&transfer)
+        )),
     };
     if json {
         return output::print_json(&transfer);
@@ -108,7 +112,7 @@ async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result
     Ok(())
 }
 
-fn why_not(transfer: &Value) -> &'static str {
+fn failure_reason(transfer: &Value) -> &'static str {
     match transfer["reason"].as_str() {
         None => pick("the transfer was cancelled", "넘기기가 취소되었습니다"),
         Some("quota_exceeded") => {

@@ -29,7 +29,7 @@ use super::hashed_file::{FileKeepsChanging, HashedFile};
 use super::parallel_upload::{self, PIECES_OF_ALL_MAX};
 use super::report::Report;
 use super::session::{FILES_MAX, PIECE_BYTES, SessionKind, UploadSession};
-use crate::client::{is_passing, retried};
+use crate::client::{is_retryable, with_retries};
 
 /// Maximum number of attempts for a file that other programs are writing to, and the delay between two attempts.
 const TRIES_MAX: u32 = 3;
@@ -72,12 +72,12 @@ pub async fn put(client: &DriveClient, home: &Path, arguments: PutArguments, jso
     let mut search =
         Search { client, mode, files: Vec::new(), report: Report::new(pick("uploaded", "업로드"), json) };
     for from in &from {
-        if !search.below(from, to).await {
-            return search.report.end();
+        if !search.walk(from, to).await {
+            return search.report.finish();
         }
     }
     let Search { files, mut report, .. } = search;
-    let transfers = Transfers::of(files.iter().map(|file| file.bytes).sum());
+    let transfers = Transfers::new(files.iter().map(|file| file.bytes).sum());
     let room = Semaphore::new(PIECES_OF_ALL_MAX);
     let sent = futures::stream::iter(&files).map(|file| async {
         let name = file.local.display().to_string();
@@ -93,7 +93,7 @@ pub async fn put(client: &DriveClient, home: &Path, arguments: PutArguments, jso
         }
     }
     transfers.end();
-    report.end()
+    report.finish()
 }
 
 /// Searches for files to upload, and creates their folders in the drive, including empty ones.
@@ -114,7 +114,7 @@ struct Place {
 impl Search<'_> {
     /// Searches a file or folder. Symbolic links are followed, except in cycles. Returns whether the search should
     /// continue.
-    async fn below(&mut self, from: &Path, to: &str) -> bool {
+    async fn walk(&mut self, from: &Path, to: &str) -> bool {
         let name = from.canonicalize().map(|path| path.file_name().map(OsString::from).unwrap_or_default());
         let place = |name| Place { local: from.to_owned(), path: format!("{to}/{name}"), above: Vec::new() };
         let mut left = match name.map_err(anyhow::Error::from).and_then(text) {
@@ -123,7 +123,7 @@ impl Search<'_> {
         };
         while let Some(place) = left.pop() {
             let name = place.local.display().to_string();
-            match self.look(place).await {
+            match self.visit(place).await {
                 Ok(children) => left.extend(children),
                 Err(error) => {
                     if !self.report.add(name, Err(error)) {
@@ -136,11 +136,11 @@ impl Search<'_> {
     }
 
     /// Adds a file, or returns the contents of a folder.
-    async fn look(&mut self, place: Place) -> Result<Vec<Place>> {
+    async fn visit(&mut self, place: Place) -> Result<Vec<Place>> {
         let Place { local, path, mut above } = place;
         let found = match std::fs::metadata(&local) {
             Err(error) if !above.is_empty() && is_dangling(&error) => {
-                self.report.leave_out(&local, pick("a link whose target does not exist", "대상이 없는 링크입니다"));
+                self.report.add_skipped(&local, pick("a link whose target does not exist", "대상이 없는 링크입니다"));
                 return Ok(Vec::new());
             }
             found => found?,
@@ -153,13 +153,13 @@ impl Search<'_> {
             if above.is_empty() {
                 bail!(pick("it is neither a file nor a folder", "파일도 폴더도 아닙니다"));
             }
-            self.report.leave_out(&local, pick("neither a file nor a folder", "파일도 폴더도 아닙니다"));
+            self.report.add_skipped(&local, pick("neither a file nor a folder", "파일도 폴더도 아닙니다"));
             return Ok(Vec::new());
         }
         let folder = (found.dev(), found.ino());
         if above.contains(&folder) {
             self.report
-                .leave_out(&local, pick("a link to one of its parent folders", "상위 폴더를 가리키는 링크입니다"));
+                .add_skipped(&local, pick("a link to one of its parent folders", "상위 폴더를 가리키는 링크입니다"));
             return Ok(Vec::new());
         }
         above.push(folder);
@@ -205,15 +205,15 @@ async fn send(
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<u64> {
     for _ in 1..TRIES_MAX {
-        match send_as_it_is(client, home, file, room, show).await {
+        match send_once(client, home, file, room, show).await {
             Err(error) if error.is::<FileKeepsChanging>() => tokio::time::sleep(PAUSE).await,
             sent => return sent,
         }
     }
-    send_as_it_is(client, home, file, room, show).await
+    send_once(client, home, file, room, show).await
 }
 
-async fn send_as_it_is(
+async fn send_once(
     client: &DriveClient,
     home: &Path,
     file: &Upload,
@@ -231,10 +231,10 @@ async fn send_as_it_is(
     };
     let is_refused_anyway = |there: &File| file.mode == "add" && there.size != file.bytes;
     if existing.as_ref().is_some_and(is_refused_anyway) {
-        return Err(taken(file));
+        return Err(already_exists_error(file));
     }
     let local = file.local.clone();
-    let seen = Arc::new(spawn_blocking(move || HashedFile::of(&local)).await??);
+    let seen = Arc::new(spawn_blocking(move || HashedFile::open(&local)).await??);
     let bytes = seen.bytes;
     if bytes <= PIECE_BYTES {
         send_whole(client, file, &seen).await?;
@@ -247,7 +247,7 @@ async fn send_as_it_is(
             std::fs::remove_file(&memory).ok();
             return Ok(bytes);
         }
-        Some(_) if file.mode == "add" => return Err(taken(file)),
+        Some(_) if file.mode == "add" => return Err(already_exists_error(file)),
         _ => {}
     }
     let argument = json!({
@@ -263,9 +263,9 @@ async fn send_as_it_is(
     match &sent {
         // The uploaded data is kept, so that the same command can continue, or replace the existing file with
         // `--overwrite`.
-        Err(error) if is_passing(error) || is_refused(error, "exists") => {}
+        Err(error) if is_retryable(error) || is_refused(error, "exists") => {}
         Err(_) => {
-            session.give_up().await;
+            session.abort().await;
             std::fs::remove_file(&memory).ok();
         }
         Ok(_) => drop(std::fs::remove_file(&memory)),
@@ -285,7 +285,7 @@ async fn send_whole(client: &DriveClient, file: &Upload, seen: &HashedFile) -> R
         is_executable(&seen.metadata),
         is_private(&seen.metadata)
     );
-    let _: File = retried(|| client.json(Method::POST, &target, headers.clone(), body.clone())).await?;
+    let _: File = with_retries(|| client.json(Method::POST, &target, headers.clone(), body.clone())).await?;
     Ok(())
 }
 
@@ -297,7 +297,7 @@ pub async fn existing(client: &DriveClient, path: &str) -> Result<Option<Entry>>
     }
 }
 
-fn taken(file: &Upload) -> anyhow::Error {
+fn already_exists_error(file: &Upload) -> anyhow::Error {
     anyhow!(say!(
         "{} already exists with different contents: use --overwrite to store a new revision",
         "내용이 다른 {} 파일이 이미 있습니다. 새 버전으로 저장하려면 --overwrite를 쓰세요",

@@ -44,13 +44,13 @@ impl Arguments {
     }
 
     /// Checks and deserializes the arguments of a route. `T` must have the fields that the table marks as `read`.
-    pub fn of_route<T: DeserializeOwned>(&self, route: &str, given: Value) -> Result<T> {
+    pub fn parse_for_route<T: DeserializeOwned>(&self, route: &str, given: Value) -> Result<T> {
         // A route that is not in the table takes no arguments.
         let kind = self.routes.get(route).map(String::as_str);
-        self.of_types(kind.as_slice(), given)
+        self.parse_for_types(kind.as_slice(), given)
     }
 
-    pub fn of_types<T: DeserializeOwned>(&self, types: &[&str], mut given: Value) -> Result<T> {
+    pub fn parse_for_types<T: DeserializeOwned>(&self, types: &[&str], mut given: Value) -> Result<T> {
         if let Value::Object(fields) = &mut given {
             self.check(types, fields)?;
         }
@@ -85,14 +85,14 @@ impl Arguments {
                     continue;
                 }
                 Some(Treatment::Harmless(reason)) => tracing::trace!(name, reason, "ignored an argument"),
-                None => return Err(DriveError::invalid(format!("unknown argument `{}`", shown(&name)))),
+                None => return Err(DriveError::invalid(format!("unknown argument `{}`", escape_name(&name)))),
                 Some(_) if value.is_null() => {}
                 Some(Treatment::Only(values)) if values.contains(bare(value)) => {}
                 Some(Treatment::Only(values)) => {
                     let values: Vec<String> = values.iter().map(Value::to_string).collect();
-                    return Err(refused(&format!("`{name}` can only be {}", values.join(" or "))));
+                    return Err(not_implemented(&format!("`{name}` can only be {}", values.join(" or "))));
                 }
-                Some(Treatment::Refused) => return Err(refused(&format!("`{name}` is not supported"))),
+                Some(Treatment::Refused) => return Err(not_implemented(&format!("`{name}` is not supported"))),
             }
             fields.remove(&name);
         }
@@ -108,7 +108,7 @@ impl Arguments {
     }
 }
 
-fn refused(what: &str) -> DriveError {
+fn not_implemented(what: &str) -> DriveError {
     let message = format!("{what}: see docs/files/clients.md");
     DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message)
 }
@@ -118,7 +118,7 @@ fn bare(value: &Value) -> &Value {
     value.get(".tag").unwrap_or(value)
 }
 
-fn shown(name: &str) -> String {
+fn escape_name(name: &str) -> String {
     name.chars().take(SHOWN_CHARS_MAX).flat_map(char::escape_debug).collect()
 }
 
@@ -204,7 +204,7 @@ mod tests {
     "#;
 
     fn answer(given: Value) -> String {
-        match Arguments::new(TABLE).of_route::<Value>("files/find", given) {
+        match Arguments::new(TABLE).parse_for_route::<Value>("files/find", given) {
             Ok(read) => read.to_string(),
             Err(error) => format!("{} {}", error.status.as_u16(), error.message),
         }

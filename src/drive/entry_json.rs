@@ -148,8 +148,8 @@ impl EntryJson {
                     size: head.bytes,
                     modified: text_form::time(head.modified_ms),
                     client_modified: text_form::client_time(head),
-                    executable: Attributes::of(head).executable,
-                    private: Attributes::of(head).private,
+                    executable: Attributes::from_revision(head).executable,
+                    private: Attributes::from_revision(head).private,
                     created,
                     content_hash: head.content_hash.map(hex::encode),
                     md5: md5(&head.etag).map(hex::encode),
@@ -162,7 +162,7 @@ impl EntryJson {
         }
     }
 
-    pub fn of_item(actor: &Actor, item: &Item) -> Self {
+    pub fn from_item(actor: &Actor, item: &Item) -> Self {
         match item {
             Item::Entry(entry) => Self::new(actor, entry),
             Item::Removed { path, entry, was_folder } => Self::Removed(RemovedJson {
@@ -181,8 +181,8 @@ impl RevisionJson {
             size: revision.bytes,
             modified: text_form::time(revision.modified_ms),
             client_modified: text_form::client_time(revision),
-            executable: Attributes::of(revision).executable,
-            private: Attributes::of(revision).private,
+            executable: Attributes::from_revision(revision).executable,
+            private: Attributes::from_revision(revision).private,
             author: author(actor, &revision.author),
             author_deleted: None,
             device: revision.author.device.clone(),

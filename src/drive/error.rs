@@ -25,7 +25,7 @@ pub type Result<T> = std::result::Result<T, DriveError>;
 /// When to retry a request that found no majority.
 const UNAVAILABLE_FOR: Duration = Duration::from_secs(2);
 /// When to retry a request that must wait for an earlier, long one of the same user.
-const UNDER_WAY_FOR: Duration = Duration::from_secs(10);
+const IN_PROGRESS_RETRY_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct DriveError {
@@ -44,7 +44,7 @@ impl DriveError {
     pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         let retry_after = match status {
             StatusCode::SERVICE_UNAVAILABLE => Some(UNAVAILABLE_FOR),
-            StatusCode::TOO_MANY_REQUESTS => Some(UNDER_WAY_FOR),
+            StatusCode::TOO_MANY_REQUESTS => Some(IN_PROGRESS_RETRY_AFTER),
             _ => None,
         };
         Self { status, code, message: message.into(), fields: Map::new(), retry_after, is_expired_token: false }
@@ -71,7 +71,7 @@ impl DriveError {
 impl From<AuthError> for DriveError {
     fn from(error: AuthError) -> Self {
         error.log();
-        let (status, code) = error.answer();
+        let (status, code) = error.status_and_code();
         let is_expired_token = matches!(error.0, AccountError::ExpiredToken);
         Self { retry_after: error.retry_after(), is_expired_token, ..Self::new(status, code, error.message()) }
     }
@@ -124,7 +124,7 @@ impl From<ShareError> for DriveError {
 impl From<Error> for DriveError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Refused(refusal) => of_refusal(refusal),
+            Error::Refused(refusal) => map_refusal(refusal),
             Error::Name(rule) => rule.into(),
             Error::Overload(overload) => overload.into(),
             Error::CursorReset => {
@@ -135,13 +135,13 @@ impl From<Error> for DriveError {
                 Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", error.to_string())
             }
             Error::DigestMismatch(_) => Self::invalid(error.to_string()).with("reason", "digest_mismatch"),
-            error => of_kind(&error),
+            error => map_by_kind(&error),
         }
     }
 }
 
 /// Maps refusals that have a code of their own. For the others, their kind is sufficient.
-fn of_refusal(refusal: Refusal) -> DriveError {
+fn map_refusal(refusal: Refusal) -> DriveError {
     let conflict = |code| DriveError::conflict(code, refusal.to_string());
     match refusal {
         Refusal::EntryExists { is_folder, .. } => {
@@ -167,11 +167,11 @@ fn of_refusal(refusal: Refusal) -> DriveError {
         Refusal::PathTooDeep => NameRule::TooDeep.into(),
         Refusal::PathTooLong => NameRule::PathTooLong.into(),
         Refusal::LinkExpired => DriveError::new(StatusCode::GONE, "link_expired", refusal.to_string()),
-        _ => of_kind(&Error::Refused(refusal)),
+        _ => map_by_kind(&Error::Refused(refusal)),
     }
 }
 
-fn of_kind(error: &Error) -> DriveError {
+fn map_by_kind(error: &Error) -> DriveError {
     error.log_if_unavailable();
     let (status, code) = match error.kind() {
         ErrorKind::NotFound => (StatusCode::NOT_FOUND, "not_found"),
@@ -197,7 +197,7 @@ fn of_kind(error: &Error) -> DriveError {
 
 impl IntoResponse for DriveError {
     fn into_response(self) -> Response {
-        access::fails_with(self.code);
+        access::note_error_code(self.code);
         let body = ErrorJson::new(self.code, self.message, self.fields);
         let mut response = (self.status, Json(body)).into_response();
         if let Some(wait) = self.retry_after {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use utoipa::ToSchema;
 
 /// The interval between keep-alive spaces. Proxies time out after a minute, and some after half a minute.
-const BEAT: Duration = Duration::from_secs(20);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 #[derive(Serialize, ToSchema)]
 pub struct Waited {
@@ -25,18 +25,18 @@ pub struct Waited {
 }
 
 /// Responds with the result of `waiting`. An error that occurs before the first space is sent gets its own HTTP status.
-pub async fn answer<W>(waiting: W) -> Result<Response, Error>
+pub async fn respond<W>(waiting: W) -> Result<Response, Error>
 where
     W: Future<Output = Result<bool, Error>> + Send + 'static,
 {
-    access::waits();
+    access::note_waiting();
     let mut waiting = Box::pin(waiting);
-    if let Ok(changes) = timeout(BEAT, &mut waiting).await {
+    if let Ok(changes) = timeout(KEEP_ALIVE_INTERVAL, &mut waiting).await {
         return Ok(Json(Waited { changes: changes? }).into_response());
     }
     let beats = stream::unfold(Some(waiting), |waiting| async {
         let mut waiting = waiting?;
-        let Ok(changes) = timeout(BEAT, &mut waiting).await else {
+        let Ok(changes) = timeout(KEEP_ALIVE_INTERVAL, &mut waiting).await else {
             return Some((Bytes::from_static(b" "), Some(waiting)));
         };
         // After an error, report a change. The client then asks for the changes and receives the error.
@@ -60,7 +60,7 @@ mod tests {
             sleep(Duration::from_secs(seconds)).await;
             changes
         };
-        let body = answer(waiting).await.ok()?.into_body();
+        let body = respond(waiting).await.ok()?.into_body();
         Some(String::from_utf8(to_bytes(body, 1000).await.unwrap().to_vec()).unwrap())
     }
 

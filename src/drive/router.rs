@@ -17,7 +17,7 @@ use onggi_services::presign::Presigner;
 use onggi_services::{KeyPair, Services};
 use onggi_storage_engine::jobs::Jobs;
 use onggi_web::routes;
-use onggi_web::routes::routed;
+use onggi_web::routes::router_from_operations;
 use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::compat::wopi::editor::Editor;
@@ -71,7 +71,7 @@ impl DriveApi {
     }
 
     pub fn with_options(self, options: DriveOptions) -> Self {
-        let cleaner = options.thumbnails.as_ref().and_then(|thumbnails| thumbnails.keep_tidy(self.drive()));
+        let cleaner = options.thumbnails.as_ref().and_then(|thumbnails| thumbnails.spawn_cleanup(self.drive()));
         Self { options, _thumbnail_cleaner: cleaner.map(Arc::new), ..self }
     }
 
@@ -154,7 +154,7 @@ impl DriveApi {
     }
 
     pub fn router(self) -> Router {
-        Router::from(routed(operations()))
+        Router::from(router_from_operations(operations()))
             .merge(google::router())
             .merge(tus::router())
             .merge(dropbox::router())

@@ -81,7 +81,8 @@ pub fn seconds_before_1970(text: &str) -> Option<u64> {
 
 /// The time that a file had on the client's disk, which may be before 1970.
 pub fn client_time(revision: &RevisionRecord) -> Option<String> {
-    let before = Attributes::of(revision).before_1970_seconds.and_then(|seconds| i64::try_from(seconds).ok());
+    let before =
+        Attributes::from_revision(revision).before_1970_seconds.and_then(|seconds| i64::try_from(seconds).ok());
     match before.and_then(|seconds| OffsetDateTime::from_unix_timestamp(-seconds).ok()) {
         Some(before) => before.format(MILLISECONDS).ok(),
         None => revision.client_modified_ms.map(time),

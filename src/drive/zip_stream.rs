@@ -40,7 +40,7 @@ const FOLDER_MODE: u32 = 0o040_755;
 /// The length of the archive that `body` sends. It takes the same steps, with zeros as the contents of files.
 pub fn length(name: &str, folder: &WholeFolder) -> Result<u64> {
     static ZEROS: [u8; 1 << 20] = [0; 1 << 20];
-    let mut archive = Archive::new(name, Counted(0));
+    let mut archive = Archive::new(name, ByteCounter(0));
     archive.add_folder("", folder.entry.record.created_ms)?;
     for member in &folder.members {
         let Some(file) = member.file else {
@@ -80,7 +80,7 @@ async fn write(
     actor: Actor,
     sender: mpsc::Sender<Bytes>,
 ) -> Result<()> {
-    let outbox = Outbox::default();
+    let outbox = SendBuffer::default();
     let mut archive = Archive::new(&name, outbox.clone());
     archive.add_folder("", folder.entry.record.created_ms)?;
     let WholeFolder { members, place: _place, .. } = folder;
@@ -94,7 +94,7 @@ async fn write(
         };
         let mut pieces = match ahead {
             Some(pieces) => pieces,
-            None => drive.read_fixed(&actor, file).await?,
+            None => drive.read_pinned_file(&actor, file).await?,
         };
         let mut checksum = crc_fast::Digest::new(CrcAlgorithm::Crc32IsoHdlc);
         let mut entry = archive.begin_file(&member, file.bytes)?;
@@ -114,7 +114,7 @@ async fn write(
 /// Returns the member, with its contents already opened if it is a small file.
 async fn open_ahead(drive: DriveService, actor: Actor, member: Member) -> Result<(Member, Option<Pieces>)> {
     let pieces = match member.file.filter(|file| file.bytes <= AHEAD_BYTES_MAX) {
-        Some(file) => Some(drive.read_fixed(&actor, file).await?),
+        Some(file) => Some(drive.read_pinned_file(&actor, file).await?),
         None => None,
     };
     Ok((member, pieces))
@@ -228,9 +228,9 @@ impl Time {
 
 /// Bytes that are written but not sent. Shared, because an entry that is being written borrows the archive.
 #[derive(Clone, Default)]
-struct Outbox(Arc<Mutex<Vec<u8>>>);
+struct SendBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Outbox {
+impl SendBuffer {
     /// Sends the bytes, if there are at least `bytes_min`.
     async fn send(&self, sender: &mpsc::Sender<Bytes>, bytes_min: usize) -> Result<()> {
         let piece = {
@@ -244,7 +244,7 @@ impl Outbox {
     }
 }
 
-impl Write for Outbox {
+impl Write for SendBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().write(bytes)
     }
@@ -255,9 +255,9 @@ impl Write for Outbox {
 }
 
 /// Only counts the bytes that are written.
-struct Counted(u64);
+struct ByteCounter(u64);
 
-impl Write for Counted {
+impl Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 += bytes.len() as u64;
         Ok(bytes.len())

@@ -60,7 +60,7 @@ impl Assertion {
 impl Site {
     /// Parses an origin like `https://host:port`. Returns `None` for an IP address, for which browsers create no
     /// passkeys.
-    pub fn of(origin: &str) -> Option<Self> {
+    pub fn from_origin(origin: &str) -> Option<Self> {
         let origin = origin.strip_suffix(":443").unwrap_or(origin).to_ascii_lowercase();
         let host = origin.strip_prefix("https://")?.split(':').next()?.to_owned();
         let is_name = !host.is_empty() && !host.starts_with('[') && host.parse::<Ipv4Addr>().is_err();
@@ -82,7 +82,7 @@ impl Site {
         let credential: RegistrationCredential = serde_json::from_str(answer)?;
         client_data(&credential.response.client_data_json)?;
         let (options, state) = self.registration(handle, "", challenge, &[])?;
-        let made = self.party().finish_passkey_registration(&credential, &state)?;
+        let made = self.relying_party().finish_passkey_registration(&credential, &state)?;
         if options.pub_key_cred_params.iter().all(|offered| offered.alg != made.algorithm) {
             return Err("the algorithm was not offered".into());
         }
@@ -106,7 +106,11 @@ impl Site {
     /// Verifies that the passkey has signed the assertion's challenge at this site. Returns its new counter.
     pub fn verify(&self, handle: &[u8], passkey: &Passkey, assertion: &Assertion) -> Result<u32> {
         let (_, state) = self.authentication(&assertion.challenge, std::slice::from_ref(passkey))?;
-        let verified = self.party().finish_passkey_authentication(&assertion.credential, &state, &stored(passkey))?;
+        let verified = self.relying_party().finish_passkey_authentication(
+            &assertion.credential,
+            &state,
+            &to_stored_passkey(passkey),
+        )?;
         // Some browsers send an empty handle for none.
         if verified.user_handle.is_some_and(|named| !named.is_empty() && named != handle) {
             return Err("the passkey is that of another user".into());
@@ -118,7 +122,7 @@ impl Site {
         Ok(verified.counter)
     }
 
-    fn party(&self) -> Passki {
+    fn relying_party(&self) -> Passki {
         Passki::new(&self.host, std::slice::from_ref(&self.origin), "Onggi")
     }
 
@@ -129,11 +133,11 @@ impl Site {
         challenge: &[u8],
         known: &[Passkey],
     ) -> Result<(RegistrationChallenge, RegistrationState)> {
-        let known: Vec<StoredPasskey> = known.iter().map(stored).collect();
+        let known: Vec<StoredPasskey> = known.iter().map(to_stored_passkey).collect();
         let mut wanted = RegistrationOptions::default();
         (wanted.timeout, wanted.user_verification) = (TIMEOUT_MS, VERIFICATION);
         wanted.exclude_credentials = Some(known.as_slice());
-        let (mut options, mut state) = self.party().start_passkey_registration(handle, name, name, wanted)?;
+        let (mut options, mut state) = self.relying_party().start_passkey_registration(handle, name, name, wanted)?;
         (options.challenge, state.challenge) = (Passki::base64_encode(challenge), challenge.to_vec());
         Ok((options, state))
     }
@@ -143,10 +147,10 @@ impl Site {
         challenge: &[u8],
         known: &[Passkey],
     ) -> Result<(AuthenticationChallenge, AuthenticationState)> {
-        let known: Vec<StoredPasskey> = known.iter().map(stored).collect();
+        let known: Vec<StoredPasskey> = known.iter().map(to_stored_passkey).collect();
         let mut wanted = AuthenticationOptions::default();
         (wanted.timeout, wanted.user_verification) = (TIMEOUT_MS, VERIFICATION);
-        let (mut options, mut state) = self.party().start_passkey_authentication(&known, wanted)?;
+        let (mut options, mut state) = self.relying_party().start_passkey_authentication(&known, wanted)?;
         (options.challenge, state.challenge) = (Passki::base64_encode(challenge), challenge.to_vec());
         Ok((options, state))
     }
@@ -159,7 +163,7 @@ fn client_data(encoded: &str) -> Result<ClientData> {
     if data.top_origin.is_some() { Err("the page is in a frame".into()) } else { Ok(data) }
 }
 
-fn stored(passkey: &Passkey) -> StoredPasskey {
+fn to_stored_passkey(passkey: &Passkey) -> StoredPasskey {
     let mut stored = StoredPasskey::default();
     (stored.credential_id, stored.public_key) = (passkey.id.clone(), passkey.public_key.clone());
     (stored.algorithm, stored.counter) = (-i32::from(passkey.algorithm), passkey.counter);
@@ -230,7 +234,7 @@ mod tests {
         object.extend((data.len() as u16).to_be_bytes());
         object.extend(data);
         let answer = said.answer(json!({"attestationObject": Passki::base64_encode(&object)}));
-        Site::of(ORIGIN).unwrap().register(&HANDLE, &CHALLENGE, &answer)
+        Site::from_origin(ORIGIN).unwrap().register(&HANDLE, &CHALLENGE, &answer)
     }
 
     fn verify(change: fn(&mut Said)) -> Result<u32> {
@@ -242,7 +246,7 @@ mod tests {
             "signature": Passki::base64_encode(said.key().sign(&signed).as_ref()),
             "userHandle": Passki::base64_encode(&said.handle),
         }));
-        Site::of(ORIGIN).unwrap().verify(&HANDLE, &register(|_| {}).unwrap(), &Assertion::parse(&answer)?)
+        Site::from_origin(ORIGIN).unwrap().verify(&HANDLE, &register(|_| {}).unwrap(), &Assertion::parse(&answer)?)
     }
 
     #[test]
@@ -278,9 +282,9 @@ mod tests {
 
     #[test]
     fn a_site_has_a_host_name() {
-        assert_eq!(Site::of("https://Drive.example:443").unwrap().origin(), ORIGIN);
+        assert_eq!(Site::from_origin("https://Drive.example:443").unwrap().origin(), ORIGIN);
         for origin in ["", "https://", "https://127.0.0.1:9001", "https://[::1]:9001"] {
-            assert!(Site::of(origin).is_none(), "{origin}");
+            assert!(Site::from_origin(origin).is_none(), "{origin}");
         }
     }
 }

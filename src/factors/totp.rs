@@ -11,7 +11,7 @@ pub const STEP_MS: u64 = 30_000;
 
 /// Returns the time step for which `code` is correct, if any. The steps just before and after the current one are
 /// accepted too.
-pub fn step_of(secret: &[u8], code: &str, unix_ms: u64) -> Option<u64> {
+pub fn matching_step(secret: &[u8], code: &str, unix_ms: u64) -> Option<u64> {
     Builder::new().with_secret(secret).with_skew(1).build_noncompliant().check(code, unix_ms / 1000)
 }
 
@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn a_clock_may_be_one_step_off() {
-        let found = [1, 2, 3, 4, 5].map(|step: u64| step_of(SECRET, "969429", step * 30_000));
+        let found = [1, 2, 3, 4, 5].map(|step: u64| matching_step(SECRET, "969429", step * 30_000));
         assert_eq!(found, [None, Some(3), Some(3), Some(3), None]);
     }
 

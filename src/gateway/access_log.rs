@@ -94,7 +94,7 @@ impl RequestEnd {
         self.until_answer = Some(self.started.elapsed());
     }
 
-    fn tell_others(&self, status: u16, operation: &'static str, elapsed: Duration, note: &Note) {
+    fn notify_observers(&self, status: u16, operation: &'static str, elapsed: Duration, note: &Note) {
         // An operator who watches the live requests would otherwise see little but the requests of that watch.
         let is_watching = operation == "admin" && status == 200 && self.path == "/admin/v1/requests";
         if is_watching || matches!(operation, "healthz" | "readyz" | "metrics" | "console") {
@@ -153,7 +153,7 @@ impl Drop for RequestEnd {
             bytes_sent: self.bytes_sent,
         });
         let note = std::mem::take(&mut *self.note.lock());
-        self.tell_others(status, operation, elapsed, &note);
+        self.notify_observers(status, operation, elapsed, &note);
         let Note { user, access_key, error_code, .. } = note;
         tracing::info!(
             target: "onggi::access",

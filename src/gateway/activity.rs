@@ -25,7 +25,7 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 const STOP_STALL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct ConnectionTimeouts {
     /// The longest time from the first byte of a request to the end of its headers.
     pub headers: Duration,
     pub idle: Duration,
@@ -112,7 +112,7 @@ impl Activity {
     }
 
     /// Returns whether the connection was idle or stalled for too long, or its request headers take too long.
-    pub fn expired(&self, bounds: Bounds, stopping: bool) -> bool {
+    pub fn expired(&self, bounds: ConnectionTimeouts, stopping: bool) -> bool {
         let since = |ms| self.opened.elapsed().saturating_sub(Duration::from_millis(ms));
         let quiet = since(self.last_ms.load(Ordering::Relaxed));
         let (requests, waiting) = (self.requests.load(Ordering::Relaxed), self.waiting.load(Ordering::Relaxed));
@@ -227,7 +227,7 @@ pub struct ActiveStream<S> {
 
 impl<S> ActiveStream<S> {
     pub fn new(inner: S, http2: bool, activity: Arc<Activity>) -> Self {
-        let frames = http2.then(|| (Frames::of_client(), Frames::default()));
+        let frames = http2.then(|| (Frames::after_preface(), Frames::default()));
         Self { inner, activity, frames, linger: None }
     }
 
@@ -379,7 +379,7 @@ pub struct Frames {
 }
 
 impl Frames {
-    pub fn of_client() -> Self {
+    pub fn after_preface() -> Self {
         Self { payload_left: PREFACE_BYTES, ..Self::default() }
     }
 
@@ -432,12 +432,17 @@ mod tests {
     use tokio::time::{advance, timeout};
 
     use crate::activity::{
-        ActiveStream, Activity, BUFFERED_BYTES_MAX, Bounds, DATA, Frames, HEADERS, PacedBody, STOP_GRACE, STOP_STALL,
+        ActiveStream, Activity, BUFFERED_BYTES_MAX, ConnectionTimeouts, DATA, Frames, HEADERS, PacedBody, STOP_GRACE,
+        STOP_STALL,
     };
     use onggi_base::admission::Connection;
 
-    fn bounds(idle: u64, stall: u64) -> Bounds {
-        Bounds { headers: Duration::from_secs(10), idle: Duration::from_secs(idle), stall: Duration::from_secs(stall) }
+    fn bounds(idle: u64, stall: u64) -> ConnectionTimeouts {
+        ConnectionTimeouts {
+            headers: Duration::from_secs(10),
+            idle: Duration::from_secs(idle),
+            stall: Duration::from_secs(stall),
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -560,7 +565,7 @@ mod tests {
     #[test]
     fn pings_and_settings_are_no_content() {
         let (ping, settings, window) = (frame(6, &[0; 8]), frame(4, &[]), frame(8, &[0; 4]));
-        let mut frames = Frames::of_client();
+        let mut frames = Frames::after_preface();
         assert!(!frames.have_content(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
         for other in [&ping, &settings, &window, &[&ping[..], &settings].concat()] {
             assert!(!frames.have_content(other));

@@ -35,7 +35,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for AwaitedBody<B> {
         let polled = Pin::new(&mut this.inner).poll_frame(cx);
         let Some(slot) = &this.slot else { return polled };
         if this.is_waiting || polled.is_pending() {
-            if !slot.reads_on(polled.is_pending().then_some(cx.waker())) {
+            if !slot.note_body_read_poll(polled.is_pending().then_some(cx.waker())) {
                 this.is_waiting = true;
                 return Poll::Ready(Some(Err(ENDED.into())));
             }

@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::activity::{ActiveStream, Activity, Bounds, PacedBody, RequestGuard};
+use crate::activity::{ActiveStream, Activity, ConnectionTimeouts, PacedBody, RequestGuard};
 use crate::tls::Handshake;
 
 /// Concurrent HTTP/2 streams per connection: more than any SDK opens, few enough to bound the memory.
@@ -67,7 +67,7 @@ pub trait Service: Clone + Send + Sync + 'static {
 
     /// Tries to free a connection by closing an idle or stalled one. It is called repeatedly while the listener is
     /// full.
-    fn relieve(&self);
+    fn reclaim_connection(&self);
 }
 
 /// Facts about a connection that its requests inherit.
@@ -88,7 +88,7 @@ pub struct ConnectionInfo {
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
     pub header_bytes_max: usize,
-    pub bounds: Bounds,
+    pub bounds: ConnectionTimeouts,
     /// The proxies whose connections begin with a PROXY protocol header.
     pub announced_by: Option<Proxies>,
     /// Whether a client that does not begin a TLS handshake is served in plain HTTP.
@@ -98,16 +98,16 @@ pub struct ConnectionOptions {
 
 /// The limit on the open connections of a listener. Cheap to clone.
 #[derive(Clone)]
-pub struct Crowd {
+pub struct ConnectionLimit {
     /// One permit for each further connection.
     pub free: Arc<Semaphore>,
     pub connections_max: usize,
 }
 
-impl Crowd {
+impl ConnectionLimit {
     /// Returns whether to close the connection so that others can be accepted: the listener is nearly full, and the
     /// connection belongs to no known sender, or to one who has too many.
-    fn displaces(&self, activity: &Activity) -> bool {
+    fn should_evict(&self, activity: &Activity) -> bool {
         self.free.available_permits() <= self.connections_max / 16 && !activity.has_share()
     }
 }
@@ -118,7 +118,7 @@ pub async fn serve<S: Service>(
     peer: SocketAddr,
     tls: Option<Handshake>,
     options: &ConnectionOptions,
-    crowd: Crowd,
+    crowd: ConnectionLimit,
     service: S,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
@@ -159,7 +159,7 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
     http2: bool,
     info: ConnectionInfo,
     options: &ConnectionOptions,
-    crowd: Crowd,
+    crowd: ConnectionLimit,
     service: S,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
@@ -177,7 +177,7 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
             if has_body && !response.status().is_success() {
                 activity.refused_a_body();
             }
-            if !http2 && crowd.displaces(&activity) {
+            if !http2 && crowd.should_evict(&activity) {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response.map(|body| PacedBody::new(body, (!http2).then_some(activity))))
@@ -222,8 +222,8 @@ async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
     connection: C,
     graceful_shutdown: impl Fn(Pin<&mut C>),
     activity: &Arc<Activity>,
-    bounds: Bounds,
-    crowd: &Crowd,
+    bounds: ConnectionTimeouts,
+    crowd: &ConnectionLimit,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
     let mut connection = pin!(connection);
@@ -238,7 +238,7 @@ async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
             () = poll_fn(|cx| activity.poll_closed(cx)) => return Ok(()),
             () = stop.cancelled(), if !stopping => {}
             _ = check.tick() => match activity.expired(bounds, stopping) {
-                false if !stopping && may_be_displaced() && crowd.displaces(activity) => {}
+                false if !stopping && may_be_displaced() && crowd.should_evict(activity) => {}
                 false => continue,
                 true if stopping || !activity.is_idle() => return Ok(()),
                 // A request may be on its way: a graceful shutdown tells an HTTP/2 client whether it will still be

@@ -18,14 +18,14 @@ use crate::unread_body::RequestBody;
 
 /// The parts of a running node that an extension may use.
 #[derive(Clone, Copy)]
-pub struct Inside<'a> {
+pub struct ExtensionContext<'a> {
     pub services: &'a Services,
     pub system: &'a dyn System,
     pub metrics: &'a Metrics,
 }
 
 /// What an extension needs for a response that keeps streaming after its request was handled.
-pub struct Lasting<'a> {
+pub struct StreamingContext<'a> {
     pub services: &'a Services,
     pub system: Arc<dyn System>,
     pub s3: &'a S3Api,
@@ -33,7 +33,7 @@ pub struct Lasting<'a> {
 }
 
 /// A node that serves only the import of its extension, in plain HTTP on loopback.
-pub struct Private<'a> {
+pub struct ImportContext<'a> {
     pub s3: SocketAddr,
     pub admin: SocketAddr,
     /// The region that requests must be signed for. Empty if any is accepted.
@@ -65,10 +65,10 @@ pub trait Extension: Send + Sync + 'static {
 
     /// Imports the extension's data. It runs after `prepare`, which runs again afterwards, and the node is not ready
     /// until then. The future may be dropped at any time.
-    fn import<'a>(&'a self, node: Private<'a>) -> LocalBoxFuture<'a, anyhow::Result<()>>;
+    fn import<'a>(&'a self, node: ImportContext<'a>) -> LocalBoxFuture<'a, anyhow::Result<()>>;
 
     /// Returns whether a request names the access key of `import`. The APIs verify its signature.
-    fn is_of_import(&self, headers: &HeaderMap) -> bool;
+    fn is_import_request(&self, headers: &HeaderMap) -> bool;
 
     /// Returns whether `answer` takes this path of the S3 port also while `import` runs.
     fn answers_during_import(&self, path: &str) -> bool;
@@ -82,10 +82,10 @@ pub trait Extension: Send + Sync + 'static {
     /// Returns whether `stream` handles this request, which has an S3 address.
     fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool;
 
-    fn stream<'a>(&'a self, request: Request<RequestBody>, node: Lasting<'a>) -> BoxFuture<'a, Reply>;
+    fn stream<'a>(&'a self, request: Request<RequestBody>, node: StreamingContext<'a>) -> BoxFuture<'a, Reply>;
 
     /// Returns whether `answer` takes this path of the S3 port.
     fn owns(&self, path: &str) -> bool;
 
-    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: Inside<'a>) -> BoxFuture<'a, Reply>;
+    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: ExtensionContext<'a>) -> BoxFuture<'a, Reply>;
 }

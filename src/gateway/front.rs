@@ -11,7 +11,7 @@ use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version}
 use hyper::body::{Body, Incoming};
 use onggi_base::admission::{Admission, Arrival, RequestSlot, ticket};
 use onggi_base::config::gateway::GatewayConfig;
-use onggi_base::observability::access::noting;
+use onggi_base::observability::access::with_note;
 use onggi_base::proxies::Proxies;
 use onggi_cluster::ThisHost;
 use tracing::Instrument;
@@ -120,18 +120,18 @@ impl<A: Api> Service for Front<A> {
         let request = request.map(|body| NotedBody::new(body, host.clone()));
         let request = request.map(|body| IncomingBody::new(body, self.stall_max, end.bytes_received(), line));
         let request = request.map(|body| AwaitedBody::new(GatheredBody::new(body), slot.as_ref()));
-        let request = request.map(|body| MeteredBody::of_request(body, slot.clone()));
-        let (mut request, unread_body) = UnreadBody::of(request);
+        let request = request.map(|body| MeteredBody::for_request(body, slot.clone()));
+        let (mut request, unread_body) = UnreadBody::wrap_request(request);
         let mut response = if slot.is_some() || A::is_for_monitoring(&request) {
             if let Some(slot) = &slot {
                 request.extensions_mut().insert(slot.clone());
             }
             let span = tracing::info_span!("request", request_id = %id, api = A::NAME);
-            ticket::holding(slot.clone(), noting(end.note(), self.api.handle(request, id, connection)))
+            ticket::with_ticket(slot.clone(), with_note(end.note(), self.api.handle(request, id, connection)))
                 .instrument(span)
                 .await
         } else {
-            let response = noting(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
+            let response = with_note(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
             drop(request);
             response
         };
@@ -141,7 +141,7 @@ impl<A: Api> Service for Front<A> {
             let (request, operation) =
                 (Request::new(RequestBody::default()), response.extensions_mut().remove::<OperationName>());
             let cors = std::mem::take(response.headers_mut());
-            response = noting(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
+            response = with_note(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
             for (name, value) in cors.iter().filter(|(name, _)| name.as_str().starts_with("access-control-")) {
                 response.headers_mut().insert(name, value.clone());
             }
@@ -166,12 +166,12 @@ impl<A: Api> Service for Front<A> {
         let length = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let response = response.map(|body| TrackedBody::new(body, length, end));
         let response =
-            response.map(|body| MeteredBody::of_response(body, slot, document_bytes >= CHARGED_DOCUMENT_BYTES_MIN));
+            response.map(|body| MeteredBody::for_response(body, slot, document_bytes >= CHARGED_DOCUMENT_BYTES_MIN));
         response.map(|body| NotedBody::new(body, host))
     }
 
-    fn relieve(&self) {
-        self.admission.take_back_connection();
+    fn reclaim_connection(&self) {
+        self.admission.reclaim_connection();
     }
 }
 

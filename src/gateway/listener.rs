@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::activity::Bounds;
-use crate::connection::{self, ConnectionOptions, Crowd, Service};
+use crate::activity::ConnectionTimeouts;
+use crate::connection::{self, ConnectionLimit, ConnectionOptions, Service};
 use crate::tls::Handshake;
 
 /// Pause after a failed accept, so that a process without free file descriptors does not spin.
@@ -43,7 +43,11 @@ impl Listener {
         };
         let options = ConnectionOptions {
             header_bytes_max: usize::try_from(config.header_bytes_max.0).unwrap_or(usize::MAX),
-            bounds: Bounds { headers: config.header_timeout, idle: config.idle_timeout, stall: config.stall_timeout },
+            bounds: ConnectionTimeouts {
+                headers: config.header_timeout,
+                idle: config.idle_timeout,
+                stall: config.stall_timeout,
+            },
             announced_by: None,
             is_tls_optional: false,
             is_memory_scarce: false,
@@ -59,7 +63,7 @@ impl Listener {
     }
 
     /// Lowers the limit on open connections.
-    pub fn admitting(self, connections_max: NonZeroUsize) -> Self {
+    pub fn with_connections_max(self, connections_max: NonZeroUsize) -> Self {
         Self { connections_max: self.connections_max.min(connections_max), ..self }
     }
 
@@ -79,13 +83,13 @@ impl Listener {
     }
 
     /// Also serves clients that begin no TLS handshake.
-    pub fn also_plain(mut self, is_tls_optional: bool) -> Self {
+    pub fn with_optional_tls(mut self, is_tls_optional: bool) -> Self {
         self.options.is_tls_optional = is_tls_optional;
         self
     }
 
     /// Expects a PROXY protocol header at the start of connections from these proxies.
-    pub fn announced_by(mut self, proxies: Proxies) -> Self {
+    pub fn with_proxy_protocol(mut self, proxies: Proxies) -> Self {
         self.options.announced_by = Some(proxies);
         self
     }
@@ -110,7 +114,7 @@ impl Listener {
             while connections.try_join_next().is_some() {}
             let (tls, options, service, stop) = (self.tls.clone(), options.clone(), service.clone(), stop.clone());
             let listener = self.name;
-            let crowd = Crowd { free: permits.clone(), connections_max: self.connections_max.get() };
+            let crowd = ConnectionLimit { free: permits.clone(), connections_max: self.connections_max.get() };
             connections.spawn(async move {
                 let _permit = permit;
                 if let Err(error) = connection::serve(stream, peer, tls, &options, crowd, service, stop).await {
@@ -140,7 +144,7 @@ impl Listener {
         let permit = loop {
             tokio::select! {
                 permit = permits.clone().acquire_owned() => break permit.ok()?,
-                () = sleep(SEARCH_INTERVAL) => service.relieve(),
+                () = sleep(SEARCH_INTERVAL) => service.reclaim_connection(),
                 () = stop.cancelled() => return None,
             }
         };

@@ -45,13 +45,13 @@ impl AsRef<[u8]> for ChargedPiece {
 }
 
 impl<B> MeteredBody<B> {
-    pub fn of_request(inner: B, slot: Option<RequestSlot>) -> Self {
+    pub fn for_request(inner: B, slot: Option<RequestSlot>) -> Self {
         let rest = Bytes::new();
         Self { inner, slot, has_charged_pieces: false, is_response: false, rest, due: None, passed: 0, turn: None }
     }
 
-    pub fn of_response(inner: B, slot: Option<RequestSlot>, has_charged_pieces: bool) -> Self {
-        let body = Self { has_charged_pieces, is_response: true, ..Self::of_request(inner, slot) };
+    pub fn for_response(inner: B, slot: Option<RequestSlot>, has_charged_pieces: bool) -> Self {
+        let body = Self { has_charged_pieces, is_response: true, ..Self::for_request(inner, slot) };
         body.set_sending(true);
         body
     }
@@ -151,14 +151,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_the_long_bodies_of_a_busy_party_wait_for_turns_and_only_beside_another_party() {
         let config = Config::default();
-        let shares = Shares::new(&MemoryPlan::of_process(&config));
+        let shares = Shares::new(&MemoryPlan::from_config(&config));
         let admission = Admission::new(&config.gateway, config.gateway.connections_max, shares);
         let arrival = Arrival { address: [127, 0, 0, 1].into(), may_wait: true, is_for_operators: false };
         let body_of = async |user: u64| {
             let slot = admission.admit(Activity::new(), arrival);
-            ticket::holding(slot.clone(), ticket::admit(Sender::User(UserId(user)))).await.unwrap();
+            ticket::with_ticket(slot.clone(), ticket::admit(Sender::User(UserId(user)))).await.unwrap();
             let piece = || Ok::<_, std::convert::Infallible>(Frame::data(Bytes::from(vec![0; TURN_BYTES])));
-            MeteredBody::of_request(StreamBody::new(stream::repeat_with(piece)), slot)
+            MeteredBody::for_request(StreamBody::new(stream::repeat_with(piece)), slot)
         };
         fn pieces_at_once(body: &mut (impl Body + Unpin)) -> usize {
             (0..3).take_while(|_| body.frame().now_or_never().is_some()).count()
@@ -177,17 +177,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_body_over_the_limit_is_slow_and_whole() {
         let (config, ana) = (Config::default(), UserId(2));
-        let shares = Shares::new(&MemoryPlan::of_process(&config));
+        let shares = Shares::new(&MemoryPlan::from_config(&config));
         let subject = RateSubject::User(ana);
         let limit = RateLimitRecord { subject, requests_per_second: None, bytes_per_second: Some(1000) };
         shares.set_rate_limits(vec![limit]);
         let arrival = Arrival { address: [127, 0, 0, 1].into(), may_wait: true, is_for_operators: false };
         let admission = Admission::new(&config.gateway, config.gateway.connections_max, shares);
         let slot = admission.admit(Activity::new(), arrival);
-        ticket::holding(slot.clone(), ticket::admit(Sender::User(ana))).await.unwrap();
+        ticket::with_ticket(slot.clone(), ticket::admit(Sender::User(ana))).await.unwrap();
 
         let (whole, began) = ((0..100_000).map(|at: u32| at as u8).collect::<Bytes>(), Instant::now());
-        let mut body = MeteredBody::of_response(Full::new(whole.clone()), slot, true);
+        let mut body = MeteredBody::for_response(Full::new(whole.clone()), slot, true);
         let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!((first.len(), body.size_hint().exact(), body.is_end_stream()), (125, Some(99_875), false));
         assert_eq!(body.collect().await.unwrap().to_bytes(), whole.slice(125..));

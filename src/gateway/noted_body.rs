@@ -15,7 +15,7 @@ pub struct NotedBody<B> {
 
 impl<B> NotedBody<B> {
     pub fn new(inner: B, host: Option<ThisHost>) -> Self {
-        host.iter().for_each(ThisHost::note_use);
+        host.iter().for_each(ThisHost::note_client_activity);
         Self { inner, host }
     }
 }
@@ -27,7 +27,7 @@ impl<B: Body + Unpin> Body for NotedBody<B> {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let polled = Pin::new(&mut self.inner).poll_frame(cx);
         if polled.is_ready() {
-            self.host.iter().for_each(ThisHost::note_use);
+            self.host.iter().for_each(ThisHost::note_client_activity);
         }
         polled
     }

@@ -21,12 +21,12 @@ const PREFIX: &str = "plain";
 pub fn refusal(operation: OperationName, method: &Method, path: &str) -> Option<Response> {
     let bucket = path.strip_prefix("/account/buckets/").and_then(|rest| rest.split('/').next()).unwrap_or("");
     // No bucket's name needs percent-encoding.
-    let is_of_drive = bucket.contains('%') || BucketName::parse(bucket).is_ok_and(|name| name.is_of_drive());
+    let is_of_drive = bucket.contains('%') || BucketName::parse(bucket).is_ok_and(|name| name.is_drive());
     let makes_app_password = method == Method::POST && path == "/account/app_passwords";
     if SERVED.contains(&operation.0) && !is_of_drive && !makes_app_password {
         return None;
     }
-    access::fails_with("needs_https");
+    access::note_error_code("needs_https");
     let message = "drives and sign-ins of programs need HTTPS: use https:// with the same address";
     Some((StatusCode::FORBIDDEN, Json(json!({"error": {"code": "needs_https", "message": message}}))).into_response())
 }

@@ -232,7 +232,7 @@ impl Handshake {
 
     /// Performs the handshake. Returns the stream, and the calling region if the client is one.
     pub async fn accept(&self, stream: TcpStream) -> Result<(TlsStream<TcpStream>, Option<RegionCaller>), BoxError> {
-        if is_spoken(&stream).await? {
+        if is_plain_http(&stream).await? {
             refuse(stream).await?;
             return Err("the client sent plain HTTP to an HTTPS port".into());
         }
@@ -240,7 +240,7 @@ impl Handshake {
             return Ok((TlsAcceptor::from(self.config.clone()).accept(stream).await?, None));
         };
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let Some(api) = regions().filter(|api| api.is_called(begun.client_hello().server_name())) else {
+        let Some(api) = regions().filter(|api| api.matches_server_name(begun.client_hello().server_name())) else {
             return Ok((begun.into_stream(self.config.clone()).await?, None));
         };
         let handshake_state = api.handshake_state().await?;
@@ -257,7 +257,7 @@ const ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n
 
 /// Returns whether the client speaks plain HTTP. TLS begins with the byte 22 (RFC 8446 §5.1), and HTTP with the
 /// upper-case letters of its method. The byte stays in the stream.
-pub async fn is_spoken(stream: &TcpStream) -> io::Result<bool> {
+pub async fn is_plain_http(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     let received = stream.peek(&mut first).await?;
     Ok(received > 0 && first[0].is_ascii_uppercase())

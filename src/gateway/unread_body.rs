@@ -54,7 +54,7 @@ impl<B> UnreadBody<B>
 where
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + Unpin + 'static,
 {
-    pub fn of(request: Request<B>) -> (Request<RequestBody>, Self) {
+    pub fn wrap_request(request: Request<B>) -> (Request<RequestBody>, Self) {
         let is_stream = request.version() > Version::HTTP_11;
         if request.body().is_end_stream() {
             let request = request.map(|body| body.map_err(Into::into).boxed());
@@ -229,7 +229,7 @@ mod tests {
     where
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + Unpin + 'static,
     {
-        let (request, unread) = UnreadBody::of(request);
+        let (request, unread) = UnreadBody::wrap_request(request);
         drop(request);
         let mut response = Response::builder().status(status).body(()).unwrap();
         unread.settle(&mut response).await;
@@ -289,7 +289,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_that_was_read_before_the_refusal_is_no_reason() {
-        let (request, unread) = UnreadBody::of(put(of_bytes(1 << 20)));
+        let (request, unread) = UnreadBody::wrap_request(put(of_bytes(1 << 20)));
         assert_eq!(request.into_body().collect().await.unwrap().to_bytes().len(), 1 << 20);
         let mut response = Response::builder().status(400).body(()).unwrap();
         unread.settle(&mut response).await;

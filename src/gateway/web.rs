@@ -58,7 +58,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    pub fn have(path: &str) -> bool {
+    pub fn serves_path(path: &str) -> bool {
         ["/healthz", "/readyz", "/metrics"].contains(&path)
     }
 
@@ -70,7 +70,7 @@ impl Pages {
             Err(never) => match never {},
         };
         response.extensions_mut().insert(name);
-        stamped(response, id)
+        with_request_id(response, id)
     }
 
     fn router(self) -> Router {
@@ -131,14 +131,14 @@ impl Api for Web {
         if let Some(caller) = connection.region {
             let mut response = self.regions.handle(caller, request.map(Body::new)).await;
             response.extensions_mut().insert(OperationName("region"));
-            return stamped(response, id);
+            return with_request_id(response, id);
         }
         if s3::is_for_s3(request.uri(), request.headers()) {
             let address =
                 self.buckets.drive.s3_address(&format!("https://{}", host_of(request.uri(), request.headers())));
             let mut response = s3::answer(&request, id, &address).map(Body::new);
             response.extensions_mut().insert(OperationName("misdirected"));
-            return stamped(response, id);
+            return with_request_id(response, id);
         }
         request.extensions_mut().insert(PeerAddress(connection.client.address));
         let info = s3::info(id, connection);
@@ -153,11 +153,11 @@ impl Api for Web {
         let mut response = match refusal.or_else(|| self.cors.preflight(&request)) {
             Some(answer) => answer,
             None => {
-                let of_bucket = (name.0 == "buckets").then(|| RequestFacts::of(&request, &info));
-                let answer = standing::of_request(self.routes.call(request.map(Body::new)));
+                let of_bucket = (name.0 == "buckets").then(|| RequestFacts::from_request(&request, &info));
+                let answer = standing::scope_request(self.routes.call(request.map(Body::new)));
                 let answer = answer.map(|answered| answered.unwrap_or_else(|never| match never {}));
                 match of_bucket {
-                    Some(request) => Box::pin(self.buckets.s3.logging_page(request, answer)).await,
+                    Some(request) => Box::pin(self.buckets.s3.log_console_request(request, answer)).await,
                     None => answer.await,
                 }
             }
@@ -167,25 +167,25 @@ impl Api for Web {
         }
         response.extensions_mut().insert(name);
         response.headers_mut().extend(for_browsers);
-        stamped(response, id)
+        with_request_id(response, id)
     }
 
     fn is_for_monitoring(request: &Request<RequestBody>) -> bool {
-        Pages::have(request.uri().path())
+        Pages::serves_path(request.uri().path())
     }
 
     fn slow_down(&self, request: &Request<RequestBody>, id: RequestId, _: ConnectionInfo) -> Response<Body> {
-        access::fails_with("Overloaded");
+        access::note_error_code("Overloaded");
         let body =
             Json(json!({ "error": { "code": "Overloaded", "message": "too many requests: try again in a second" } }));
         let mut response = (StatusCode::SERVICE_UNAVAILABLE, [(RETRY_AFTER, "1")], body).into_response();
         response.headers_mut().extend(self.cors.headers(request));
-        stamped(response, id)
+        with_request_id(response, id)
     }
 }
 
 /// Adds the request ID to the response.
-pub fn stamped(mut response: Response<Body>, id: RequestId) -> Response<Body> {
+pub fn with_request_id(mut response: Response<Body>, id: RequestId) -> Response<Body> {
     if let Ok(id) = HeaderValue::try_from(id.to_string()) {
         response.headers_mut().insert(REQUEST_ID, id);
     }

@@ -36,10 +36,10 @@ impl Import<'_> {
             let first: Vec<_> = BLOCKS[..2].iter().copied().filter(|name| blocks.contains(name)).collect();
             set_block(bucket, &first).await?;
         } else if self.arguments.delete {
-            bucket.to.bytes(bucket.here(Method::DELETE).query("publicAccessBlock", "")).await?;
+            bucket.to.bytes(bucket.target_call(Method::DELETE).query("publicAccessBlock", "")).await?;
         }
         let opened = async {
-            self.setting(bucket, "policy").await.context("policy")?;
+            self.copy_setting(bucket, "policy").await.context("policy")?;
             match owner.filter(|_| self.arguments.with_acls) {
                 Some(owner) => self.acls(bucket, owner).await.context("ACL"),
                 None => Ok(()),
@@ -53,20 +53,22 @@ impl Import<'_> {
     }
 
     async fn acls(&self, bucket: Bucket<'_>, owner: &str) -> Result<()> {
-        self.acl(bucket, owner, bucket.source, bucket.there(Method::GET), |method| bucket.here(method)).await?;
+        self.acl(bucket, owner, bucket.source, bucket.source_call(Method::GET), |method| bucket.target_call(method))
+            .await?;
         let of_key = async |key: &str, there: Vec<Entry>, here: Vec<Entry>| {
             let what = format!("{}/{key}", bucket.source);
             for Pair { entry, origin, .. } in
                 pair_up(&there, &here).0.into_iter().filter(|pair| pair.entry.etag.is_some())
             {
                 let version = Version { import: self, bucket, entry, origin };
-                let outcome = self
-                    .acl(bucket, owner, &what, version.original().call(Method::GET), |method| version.imported(method));
+                let outcome = self.acl(bucket, owner, &what, version.original().call(Method::GET), |method| {
+                    version.imported_call(method)
+                });
                 outcome.await.context("its ACL")?;
             }
             Ok(())
         };
-        self.each_key(bucket, of_key).await
+        self.for_each_key(bucket, of_key).await
     }
 
     /// Imports the ACL of a bucket or a version. Without `--delete`, a private ACL in the source leaves the ACL here
@@ -114,7 +116,7 @@ async fn set_block(bucket: Bucket<'_>, blocks: &[&str]) -> Result<()> {
     let document = XmlWriter::root("PublicAccessBlockConfiguration", |xml| {
         BLOCKS.iter().for_each(|name| xml.text(name, if blocks.contains(name) { "true" } else { "false" }));
     });
-    let put = bucket.here(Method::PUT).query("publicAccessBlock", "").body(document);
+    let put = bucket.target_call(Method::PUT).query("publicAccessBlock", "").body(document);
     bucket.to.bytes(put).await.map(drop).context("public access block")
 }
 

@@ -13,7 +13,7 @@ use onggi_admin::message::{CreateKey, CreateUser, CreatedKey, ExistingKey, Key, 
 use onggi_admin::message::{User, Users};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
-use onggi_client::store::{Call, Store, is_passing};
+use onggi_client::store::{Call, Store, is_retryable};
 use onggi_cluster::id::UserId;
 use onggi_s3::owner::account_id;
 use onggi_services::{KeyPair, Secret};
@@ -76,7 +76,7 @@ impl<'a> Ceph<'a> {
     pub async fn find(from: &'a Store, admin: &'a AdminClient) -> Result<Option<Self>> {
         let list = Call::new(Method::GET, "/admin/metadata/user");
         match from.headers(list.clone()).await {
-            Err(error) if is_passing(&error) => return Err(error),
+            Err(error) if is_retryable(&error) => return Err(error),
             // A response with an ETag is just an object that somebody has put into a bucket named `admin`.
             Ok(head) if !head.contains_key("etag") => {}
             _ => return Ok(None),
@@ -111,7 +111,7 @@ impl<'a> Ceph<'a> {
             Some((user, Some(known))) if known == uid => return Ok(user.clone()),
             Some((user, _)) => {
                 ensure!(
-                    self.keys_of(user).await?.iter().any(|key| key.description == mark),
+                    self.list_keys(user).await?.iter().any(|key| key.description == mark),
                     "a user {name} is here already. If it is Ceph's, give it a key with the description `{mark}`"
                 );
                 user.clone()
@@ -132,7 +132,7 @@ impl<'a> Ceph<'a> {
     /// switch-over.
     pub async fn borrow_key(&self, owner: &User, bucket: &str) -> Result<KeyPair> {
         let description = format!("for the import of {bucket}");
-        for left in self.keys_of(owner).await?.iter().filter(|key| key.description == description) {
+        for left in self.list_keys(owner).await?.iter().filter(|key| key.description == description) {
             self.delete_key(&left.access_key).await?;
         }
         let key = self.add_key(owner, CreateKey { description, ..CreateKey::default() }).await?;
@@ -147,7 +147,7 @@ impl<'a> Ceph<'a> {
         self.admin.patch(&format!("/keys/{}", segment(access_key)), &UpdateKey { enabled: false }).await
     }
 
-    async fn keys_of(&self, user: &User) -> Result<Vec<Key>> {
+    async fn list_keys(&self, user: &User) -> Result<Vec<Key>> {
         Ok(self.admin.get::<Keys>(&format!("/users/{}/keys", segment(&user.name))).await?.keys)
     }
 
@@ -175,7 +175,7 @@ impl<'a> Ceph<'a> {
     /// Creates all users, with their keys and quotas.
     pub async fn import_users(&self, report: &Report) -> Result<()> {
         for uid in &self.uids {
-            report.settle(&format!("user {uid}"), self.import_user(uid, report).await)?;
+            report.record_outcome(&format!("user {uid}"), self.import_user(uid, report).await)?;
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl<'a> Ceph<'a> {
     async fn import_user(&self, uid: &str, report: &Report) -> Result<()> {
         let there: CephUser = self.ask(Call::new(Method::GET, "/admin/user").query("uid", uid)).await?;
         let (user, named) = (self.user(uid).await?, format!("user {uid}"));
-        let known = self.keys_of(&user).await?;
+        let known = self.list_keys(&user).await?;
         let is_enabled = |key: &CephKey| there.suspended == 0 && key.active != Some(false);
         for key in known.iter().filter(|key| key.enabled && key.description == IMPORTED) {
             if !there.keys.iter().any(|other| other.access_key == key.access_key && is_enabled(other)) {
@@ -200,9 +200,9 @@ impl<'a> Ceph<'a> {
                     "the key is here already, and keeps its secret and the rights that it has here",
                 );
             } else {
-                let made = async { self.add_key(&user, there.limits_of(key)?).await };
+                let made = async { self.add_key(&user, there.key_request(key)?).await };
                 let made = made.await.map(|_| report.count(|counts| counts.access_keys += 1));
-                report.settle(&format!("access key {}", key.access_key), made)?;
+                report.record_outcome(&format!("access key {}", key.access_key), made)?;
             }
         }
         if !there.swift_keys.is_empty() {
@@ -219,7 +219,7 @@ impl<'a> Ceph<'a> {
 
 impl CephUser {
     /// Builds the request that imports a key with the same restrictions. Fails if Onggi has no equivalent restriction.
-    fn limits_of(&self, key: &CephKey) -> Result<CreateKey> {
+    fn key_request(&self, key: &CephKey) -> Result<CreateKey> {
         let subuser = self.subusers.iter().find(|subuser| subuser.id == key.user);
         let of_user = if key.user.contains(':') { "<none>" } else { "full-control" };
         let permissions = subuser.map_or(of_user, |subuser| &subuser.permissions);

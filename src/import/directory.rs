@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use onggi_admin::message::{self, CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateBucket};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
-use onggi_minio_data::{Data, Key, Keys, Settings, State, Version};
+use onggi_minio_data::{Key, Keys, MinioData, Settings, State, Version};
 use tokio::task::spawn_blocking;
 
 use crate::Bucket;
@@ -19,7 +19,7 @@ use crate::report::Report;
 const BATCH_VERSIONS: usize = 256;
 
 pub struct Directory {
-    pub data: Data,
+    pub data: MinioData,
 }
 
 pub struct Walk {
@@ -136,7 +136,7 @@ pub fn keep_readable(entries: &mut Vec<Entry>, bucket: Bucket<'_>, report: &Repo
             }
         };
         is_complete = false;
-        report.settle(&what(), Err(anyhow::Error::msg(why)))?;
+        report.record_outcome(&what(), Err(anyhow::Error::msg(why)))?;
     }
     Ok(is_complete)
 }

@@ -31,7 +31,7 @@ use onggi_base::http::xml_writer::XmlWriter;
 use onggi_client::connection::ConnectionArguments;
 use onggi_client::https::{AdminClient, authority};
 use onggi_client::store::{Call, Store, has_code, status_of, unless_missing};
-use onggi_minio_data::{Data, Secrets, bucket_policy, ellipses};
+use onggi_minio_data::{MinioData, Secrets, bucket_policy, ellipses};
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::{KeyPair, Secret};
 
@@ -121,11 +121,11 @@ struct Bucket<'a> {
 }
 
 impl Bucket<'_> {
-    fn there(&self, method: Method) -> Call {
+    fn source_call(&self, method: Method) -> Call {
         Call::bucket(method, self.source)
     }
 
-    fn here(&self, method: Method) -> Call {
+    fn target_call(&self, method: Method) -> Call {
         Call::bucket(method, self.name)
     }
 }
@@ -150,14 +150,14 @@ pub fn run<'a>(
 pub fn from_directories<'a>(
     admin: &'a AdminClient,
     to: &'a Store,
-    data: Data,
+    data: MinioData,
     observer: Arc<dyn Observer>,
 ) -> LocalBoxFuture<'a, Result<Counts>> {
     Box::pin(async move {
         let directory = Directory { data };
         let arguments = ImportArguments { with_lifecycle: true, with_users: true, jobs: JOBS, ..Default::default() };
-        let (from, report) = (Source::Directory(&directory), Report::telling(observer));
-        Import { from, admin, to, ceph: None, own_ca: None, arguments, report }.all().await
+        let (from, report) = (Source::Directory(&directory), Report::with_observer(observer));
+        Import { from, admin, to, ceph: None, own_ca: None, arguments, report }.import_all().await
     })
 }
 
@@ -185,31 +185,32 @@ async fn execute(
             for pattern in &arguments.directories {
                 paths.extend(ellipses::expand(pattern)?.into_iter().map(PathBuf::from));
             }
-            directory = Directory { data: Data::open(&paths, secrets()?)? };
+            directory = Directory { data: MinioData::open(&paths, secrets()?)? };
             Source::Directory(&directory)
         }
     };
     let import = Import { from, admin, to: &to, ceph: None, own_ca, arguments, report: Report::default() };
-    import.all().await?.print(connection.json)
+    import.import_all().await?.print(connection.json)
 }
 
 impl Import<'_> {
-    async fn all(mut self) -> Result<Counts> {
+    async fn import_all(mut self) -> Result<Counts> {
         let (admin, to) = (self.admin, self.to);
         // Checks that `to` is this cluster: another store would accept the versions but drop their origin.
-        let owner =
-            users::Owner::of(to).await.with_context(|| format!("--to: cannot use {} as this cluster", to.endpoint))?;
+        let owner = users::Owner::fetch(to)
+            .await
+            .with_context(|| format!("--to: cannot use {} as this cluster", to.endpoint))?;
         match self.from {
             Source::Store(store) => self.ceph = Ceph::find(store, admin).await?,
             Source::Directory(directory) => {
                 directory.data.warnings().iter().for_each(|warning| self.report.note("disks", warning));
-                self.report.settle("the KMS key", directory.create_named_key(admin).await)?;
+                self.report.record_outcome("the KMS key", directory.create_named_key(admin).await)?;
             }
         }
         for name in self.bucket_names().await? {
             if self.report.needs_bucket(&name) {
-                self.report.settle(&name, self.bucket(&name).await)?;
-                self.report.ended_bucket(&name)?;
+                self.report.record_outcome(&name, self.import_bucket(&name).await)?;
+                self.report.finish_bucket(&name)?;
             }
         }
         if self.arguments.with_users {
@@ -217,9 +218,9 @@ impl Import<'_> {
                 Some(ceph) => ceph.import_users(&self.report).await,
                 None => users::import(&self, admin, &owner).await,
             };
-            self.report.settle("users", outcome)?;
+            self.report.record_outcome("users", outcome)?;
         }
-        Ok(self.report.end())
+        Ok(self.report.into_counts())
     }
 
     async fn bucket_names(&self) -> Result<Vec<String>> {
@@ -232,7 +233,7 @@ impl Import<'_> {
         self.from.buckets().await.context("cannot list the buckets")
     }
 
-    async fn bucket(&self, source: &str) -> Result<()> {
+    async fn import_bucket(&self, source: &str) -> Result<()> {
         let from = match self.from {
             Source::Store(store) => store,
             Source::Directory(directory) => {
@@ -272,25 +273,25 @@ impl Import<'_> {
         let lock = self.from.document(source, "object-lock").await?;
         let has_locks = lock.is_some_and(|lock| lock.text("ObjectLockEnabled") == Some("Enabled"));
         let bucket = Bucket { source, name, to, has_versions: status.is_some(), has_locks };
-        let create = bucket.here(Method::PUT).header("x-amz-bucket-object-lock-enabled", has_locks.to_string());
+        let create = bucket.target_call(Method::PUT).header("x-amz-bucket-object-lock-enabled", has_locks.to_string());
         match to.bytes(create).await {
             Err(error) if !has_code(&error, "BucketAlreadyOwnedByYou") => return Err(error),
             _ => {}
         }
         if let Some(status) = status {
             let document = XmlWriter::root("VersioningConfiguration", |xml| xml.text("Status", status));
-            to.bytes(bucket.here(Method::PUT).query("versioning", "").body(document)).await?;
+            to.bytes(bucket.target_call(Method::PUT).query("versioning", "").body(document)).await?;
         }
         let ([encryption, others @ ..], failed_before) = (SETTINGS, self.report.failed());
-        self.setting(bucket, encryption).await.context("its encryption")?;
-        self.each_key(bucket, async |key, there, here| self.key(bucket, key, there, here).await).await?;
+        self.copy_setting(bucket, encryption).await.context("its encryption")?;
+        self.for_each_key(bucket, async |key, there, here| self.import_key(bucket, key, there, here).await).await?;
         let others = others.into_iter().filter(|setting| has_locks || *setting != "object-lock");
         // Lifecycle rules would delete an old version whose lock or tags have not been copied.
         let takes_rules = self.arguments.with_lifecycle && self.report.failed() == failed_before;
         for setting in others.chain(takes_rules.then_some("lifecycle")) {
-            self.report.settle(&format!("{source}: {setting}"), self.setting(bucket, setting).await)?;
+            self.report.record_outcome(&format!("{source}: {setting}"), self.copy_setting(bucket, setting).await)?;
         }
-        self.report.settle(source, self.access(bucket, owner).await)?;
+        self.report.record_outcome(source, self.access(bucket, owner).await)?;
         let left_out = [
             ("notification", "its notifications are left out: add their targets, and set them again"),
             ("replication", "its replication rules are left out"),
@@ -306,7 +307,7 @@ impl Import<'_> {
             }
             let is_taken = match setting {
                 // A takeover has configured MinIO's webhooks under their original names.
-                "notification" => self.report.is_observed() && self.setting(bucket, setting).await.is_ok(),
+                "notification" => self.report.is_observed() && self.copy_setting(bucket, setting).await.is_ok(),
                 _ => setting == "lifecycle" && takes_rules,
             };
             if !is_taken {
@@ -319,10 +320,10 @@ impl Import<'_> {
         Ok(())
     }
 
-    async fn setting(&self, bucket: Bucket<'_>, setting: &str) -> Result<()> {
-        let (to, call) = (bucket.to, |method| bucket.here(method).query(setting, ""));
+    async fn copy_setting(&self, bucket: Bucket<'_>, setting: &str) -> Result<()> {
+        let (to, call) = (bucket.to, |method| bucket.target_call(method).query(setting, ""));
         let document = self.from.setting(bucket.source, setting).await?;
-        let root = document.as_deref().and_then(xml_in).unwrap_or_default();
+        let root = document.as_deref().and_then(parse_xml).unwrap_or_default();
         match document.filter(|_| root.name != LISTING) {
             Some(document) => {
                 let document = match (setting, &self.ceph) {
@@ -348,7 +349,7 @@ impl Import<'_> {
 
     /// Merges the listings of both stores. Calls `step` with each key, its versions in the source and its versions
     /// here.
-    async fn each_key(
+    async fn for_each_key(
         &self,
         bucket: Bucket<'_>,
         step: impl AsyncFn(&str, Vec<Entry>, Vec<Entry>) -> Result<()>,
@@ -364,14 +365,14 @@ impl Import<'_> {
         let step = &step;
         keys.try_for_each_concurrent(usize::from(self.arguments.jobs), |(key, (there, here))| async move {
             let outcome = step(&key, there, here).await;
-            self.report.settle(&format!("{}/{key}", bucket.source), outcome)
+            self.report.record_outcome(&format!("{}/{key}", bucket.source), outcome)
         })
         .await
     }
 
     /// Imports one key. `there` and `here` are its versions in the two stores, oldest first. If one version fails, the
     /// others are still copied.
-    async fn key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
+    async fn import_key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
         let is_complete = keep_readable(&mut there, bucket, &self.report)?;
         // Detects that source and target are the same store. Aliases are skipped, since they are meant to be equal in
         // both stores.
@@ -382,12 +383,13 @@ impl Import<'_> {
             && !pair_up(&there, &here).1.is_empty()
         {
             // Lists the key again, so that nothing is deleted just because a listing was in an unusual order.
-            there = Listing::new(from, bucket.source, bucket.has_versions).only(key).await?;
+            there = Listing::new(from, bucket.source, bucket.has_versions).versions_of_key(key).await?;
         }
         let ((pairs, surplus), mut outcome) = (pair_up(&there, &here), Ok(()));
         for Pair { entry, origin, is_here, may_be_here } in pairs {
             let version = Version { import: self, bucket, entry, origin };
-            outcome = outcome.and(if is_here { version.follow().await } else { version.copy(may_be_here).await });
+            outcome =
+                outcome.and(if is_here { version.update_existing().await } else { version.copy(may_be_here).await });
         }
         // Nothing is deleted after a failure: until its successor is copied, an old version may be the only one.
         outcome?;
@@ -403,7 +405,7 @@ impl Import<'_> {
     }
 }
 
-fn xml_in(document: &[u8]) -> Option<Element> {
+fn parse_xml(document: &[u8]) -> Option<Element> {
     parse_tree(str::from_utf8(document).ok()?).ok()
 }
 

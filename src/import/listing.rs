@@ -52,7 +52,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns the versions of one key.
-    pub async fn only(mut self, key: &str) -> Result<Vec<Entry>> {
+    pub async fn versions_of_key(mut self, key: &str) -> Result<Vec<Entry>> {
         self.first = self.first.query("prefix", key);
         self.take(key).await
     }
@@ -63,7 +63,7 @@ impl<'a> Listing<'a> {
             && let Some(markers) = self.next.take()
         {
             let call = markers.iter().fold(self.first.clone(), |call, (name, value)| call.query(name, value));
-            self.add(&self.store.document(call).await?)?;
+            self.add_page(&self.store.document(call).await?)?;
             ensure!(self.next.as_ref() != Some(&markers), "the listing of {} does not go on", self.store.endpoint);
         }
         Ok(self.entries.front().map(|entry| entry.key.clone()))
@@ -80,7 +80,7 @@ impl<'a> Listing<'a> {
         Ok(versions)
     }
 
-    fn add(&mut self, page: &Element) -> Result<()> {
+    fn add_page(&mut self, page: &Element) -> Result<()> {
         ensure!(matches!(&*page.name, "ListVersionsResult" | "ListBucketResult"), "the answer is no listing");
         let key_in = |element: &Element, name| {
             let text = element.child(name).map_or("", |key| &key.text);

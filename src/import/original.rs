@@ -27,17 +27,17 @@ use tokio::task::spawn_blocking;
 use crate::listing::{Entry, NULL};
 use crate::report::Report;
 use crate::source::Source;
-use crate::{Bucket, xml_in};
+use crate::{Bucket, parse_xml};
 
 const FRAME_BYTES: u64 = 1 << 20;
 
 /// The MD5 of the bytes does not match the source's ETag. Not every store derives the ETag from the bytes.
 #[derive(Debug, thiserror::Error)]
 #[error("the bytes do not have the ETag of the source")]
-pub struct Unproven;
+pub struct EtagUnverified;
 
 #[derive(Clone, Copy)]
-pub struct Original<'a> {
+pub struct SourceVersion<'a> {
     pub from: Source<'a>,
     pub bucket: Bucket<'a>,
     pub entry: &'a Entry,
@@ -63,7 +63,7 @@ pub struct Lock {
     pub is_held: bool,
 }
 
-impl Original<'_> {
+impl SourceVersion<'_> {
     /// Returns a request for this version in a store.
     pub fn call(&self, method: Method) -> Call {
         let call = Call::object(method, self.bucket.source, &self.entry.key);
@@ -91,7 +91,7 @@ impl Original<'_> {
     }
 
     pub async fn head(&self) -> Result<HeaderMap> {
-        let Source::Store(store) = self.from else { return headers_of(self.object()?) };
+        let Source::Store(store) = self.from else { return object_headers(self.object()?) };
         match store.headers(self.read(Method::HEAD)).await {
             Err(error) if matches!(status_of(&error), Some(404 | 412)) => {
                 bail!("it was deleted or replaced while it was copied: run the command again")
@@ -112,14 +112,14 @@ impl Original<'_> {
                 report.note(&what, "the source cannot read its tags, which are left out");
                 Ok(None)
             }
-            Some(document) => Ok(Some(tags_in(&xml_in(&document).context("the source sends its tags in no XML")?))),
+            Some(document) => Ok(Some(tags_in(&parse_xml(&document).context("the source sends its tags in no XML")?))),
             None => Ok(None),
         }
     }
 
     pub async fn lock(&self) -> Result<Lock> {
         match self.from {
-            Source::Store(store) => Lock::of(store, self.call(Method::GET)).await,
+            Source::Store(store) => Lock::fetch(store, self.call(Method::GET)).await,
             Source::Directory(_) => Lock::new(
                 self.stored_header("x-amz-object-lock-retain-until-date")?,
                 self.stored_header("x-amz-object-lock-mode")?,
@@ -132,12 +132,15 @@ impl Original<'_> {
         let Source::Store(store) = self.from else {
             let range = match span {
                 Span::Whole => 0..self.entry.bytes,
-                Span::Part(number) => self.object()?.parts().nth(*number as usize - 1).ok_or(Unproven)?,
+                Span::Part(number) => self.object()?.parts().nth(*number as usize - 1).ok_or(EtagUnverified)?,
                 Span::Range(range) => range.clone(),
             };
             let (bytes, failure) = (range.end - range.start, Arc::new(OnceLock::new()));
-            let body =
-                if bytes == 0 { whole(Bytes::new()) } else { body_of(self.object()?.read(range), failure.clone()) };
+            let body = if bytes == 0 {
+                whole(Bytes::new())
+            } else {
+                body_from_stream(self.object()?.read(range), failure.clone())
+            };
             return Ok(Opened { bytes, body, failure });
         };
         let read = self.read(Method::GET);
@@ -152,7 +155,7 @@ impl Original<'_> {
         let is_part = head.headers.contains_key("content-range")
             || self.entry.etag.as_ref().is_some_and(|etag| etag.ends_with("-1"));
         if matches!(span, Span::Part(_)) && !is_part {
-            return Err(Unproven.into());
+            return Err(EtagUnverified.into());
         }
         Ok(Opened { bytes, body: body.map_err(BoxError::from).boxed_unsync(), failure: Arc::default() })
     }
@@ -182,7 +185,7 @@ impl Lock {
 
     /// Reads the retention and the legal hold with requests of their own, because the object's headers omit what the
     /// key may not see.
-    pub async fn of(store: &Store, version: Call) -> Result<Self> {
+    pub async fn fetch(store: &Store, version: Call) -> Result<Self> {
         let read = async |part| match store.document(version.clone().query(part, "")).await {
             Err(error) if has_code(&error, "NoSuchObjectLockConfiguration") => Ok(None),
             answer => unless_missing(answer),
@@ -194,7 +197,7 @@ impl Lock {
 }
 
 /// Returns the headers with which MinIO would answer a HEAD request.
-fn headers_of(object: &Object) -> Result<HeaderMap> {
+fn object_headers(object: &Object) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (name, value) in object.headers.iter().filter(|(name, _)| !name.starts_with("x-amz-server-side-encryption")) {
         let invalid = || format!("its header {name} is not valid");
@@ -214,7 +217,7 @@ fn headers_of(object: &Object) -> Result<HeaderMap> {
     Ok(headers)
 }
 
-fn body_of(stream: Stream, failure: Arc<OnceLock<String>>) -> AnyBody {
+fn body_from_stream(stream: Stream, failure: Arc<OnceLock<String>>) -> AnyBody {
     let frames = stream::try_unfold(stream, move |stream| next_frame(stream, failure.clone()));
     StreamBody::new(frames).map_err(BoxError::from).boxed_unsync()
 }
@@ -263,7 +266,7 @@ fn tags_in_header(header: &str) -> Pairs {
 /// Returns the SHA-256 of the response body to the request `read`.
 pub async fn digest(store: &Store, read: Call) -> Result<[u8; 32]> {
     let (mut body, mut digest) = (store.send(read, None).await?.into_body(), Sha256::new());
-    while let Some(frame) = store.in_time(body.frame()).await? {
+    while let Some(frame) = store.with_timeout(body.frame()).await? {
         digest.update(frame.map_err(|error| store.broken(&error))?.into_data().unwrap_or_default());
     }
     Ok(digest.finalize().into())

@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 use onggi_client::store::{Call, Store, has_code};
-use onggi_minio_data::policy::{built_in, list, shown, stored};
+use onggi_minio_data::policy::{built_in, list, to_original, to_stored};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use crate::users::found;
+use crate::users::text_at_path;
 
 /// How the existing policy of the same name compares with MinIO's.
 #[derive(Debug, PartialEq)]
-enum Standing {
+enum PolicyComparison {
     Same,
     /// An earlier release imported the policy without its admin statements and with narrower denials, or it is a
     /// built-in policy that MinIO has redefined.
@@ -30,62 +30,64 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
         created => return created.map(drop),
     }
     let versions = to.document(Call::iam("GetPolicy", &[("PolicyArn", arn)])).await?;
-    let id = found(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
+    let id = text_at_path(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
     let here = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", id)])).await?;
-    let here = found(&here, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
-    match standing(name, &percent_decode_str(here).decode_utf8()?, document)? {
-        Standing::Same => Ok(()),
-        Standing::Outdated => {
+    let here = text_at_path(&here, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
+    match compare_with_existing(name, &percent_decode_str(here).decode_utf8()?, document)? {
+        PolicyComparison::Same => Ok(()),
+        PolicyComparison::Outdated => {
             let fields = [("PolicyArn", arn), ("PolicyDocument", document), ("SetAsDefault", "true")];
             to.bytes(Call::iam("CreatePolicyVersion", &fields)).await.map(drop).context("cannot update it")
         }
-        Standing::Other => bail!("it says something else here"),
+        PolicyComparison::Other => bail!("it says something else here"),
     }
 }
 
 /// Returns whether `document` differs from the built-in policy of this name, or there is no such built-in policy.
-pub fn is_own(name: &str, document: &str) -> Result<bool> {
+pub fn is_custom(name: &str, document: &str) -> Result<bool> {
     let Some(built_in) = stored_built_in(name) else { return Ok(true) };
-    let (usual, wanted) = (rules_in(&built_in)?, rules_in(document)?);
+    let (usual, wanted) = (parse_rules(&built_in)?, parse_rules(document)?);
     // The admin actions differ between MinIO's releases. Converting to the stored form adds some to every policy.
-    let varies = rules(&shown(&built_in)).iter().any(|rule| rule.is_of_admin);
-    Ok(if varies { compare(&built_in, document)? != Standing::Same } else { usual != wanted })
+    let varies = rules(&to_original(&built_in)).iter().any(|rule| rule.is_of_admin);
+    Ok(if varies { compare(&built_in, document)? != PolicyComparison::Same } else { usual != wanted })
 }
 
 fn stored_built_in(name: &str) -> Option<String> {
-    stored(&built_in(name)?)
+    to_stored(&built_in(name)?)
 }
 
-fn standing(name: &str, here: &str, wanted: &str) -> Result<Standing> {
+fn compare_with_existing(name: &str, here: &str, wanted: &str) -> Result<PolicyComparison> {
     match stored_built_in(name) {
-        Some(built_in) if rules_in(&built_in)? == rules_in(here)? && is_own(name, wanted)? => Ok(Standing::Outdated),
+        Some(built_in) if parse_rules(&built_in)? == parse_rules(here)? && is_custom(name, wanted)? => {
+            Ok(PolicyComparison::Outdated)
+        }
         _ => compare(here, wanted),
     }
 }
 
-fn rules_in(document: &str) -> Result<BTreeSet<Rule>> {
+fn parse_rules(document: &str) -> Result<BTreeSet<Rule>> {
     Ok(rules(&serde_json::from_str::<Value>(document)?))
 }
 
-fn compare(here: &str, wanted: &str) -> Result<Standing> {
+fn compare(here: &str, wanted: &str) -> Result<PolicyComparison> {
     let mut standing: Value = serde_json::from_str(here)?;
     let mark = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
     let is_of_earlier_release = list(&standing["Statement"]).any(|statement| *statement == mark);
     if is_of_earlier_release {
         // Converting to the stored form also changes statements, such as those with `NotAction`.
-        standing = shown(&stored(&standing).unwrap_or_default());
+        standing = to_original(&to_stored(&standing).unwrap_or_default());
     }
-    let written = shown(wanted);
-    let (here, wanted) = (rules(&standing), rules_in(wanted)?);
+    let written = to_original(wanted);
+    let (here, wanted) = (rules(&standing), parse_rules(wanted)?);
     Ok(if !here.is_subset(&wanted) {
-        Standing::Other
+        PolicyComparison::Other
     } else if is_of_earlier_release && rules(&written).difference(&here).all(|rule| rule.is_of_admin) {
-        Standing::Outdated
+        PolicyComparison::Outdated
     } else if wanted.difference(&here).all(|rule| rule.is_of_admin && rule.is_allow) {
         // The built-in `diagnostics` has fewer actions than MinIO's.
-        Standing::Same
+        PolicyComparison::Same
     } else {
-        Standing::Other
+        PolicyComparison::Other
     })
 }
 
@@ -138,39 +140,48 @@ fn sort(value: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use onggi_minio_data::policy::{built_in, stored};
+    use onggi_minio_data::policy::{built_in, to_stored};
     use serde_json::{Value, json};
 
-    use super::{Standing, compare, is_own, standing, stored_built_in};
+    use super::{PolicyComparison, compare, compare_with_existing, is_custom, stored_built_in};
 
     fn of(effect: &str, actions: &[&str]) -> Value {
         json!({ "Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::jars/*"] })
     }
 
     fn as_stored(statements: &[Value]) -> String {
-        stored(&json!({ "Statement": statements })).unwrap()
+        to_stored(&json!({ "Statement": statements })).unwrap()
     }
 
     #[test]
     fn the_order_and_the_grouping_of_actions_do_not_matter() {
         let here = as_stored(&[of("Allow", &["s3:GetObject", "s3:PutObject"])]);
         let wanted = as_stored(&[of("Allow", &["s3:PutObject"]), of("Allow", &["s3:GetObject"])]);
-        assert_eq!(compare(&here, &wanted).unwrap(), Standing::Same);
+        assert_eq!(compare(&here, &wanted).unwrap(), PolicyComparison::Same);
         let exported = as_stored(&[
             json!({ "Effect": "Allow", "Action": ["admin:*"] }),
             json!({ "Effect": "Allow", "Action": ["kms:*"] }),
             json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"] }),
         ]);
-        assert_eq!(compare(&stored(&built_in("consoleAdmin").unwrap()).unwrap(), &exported).unwrap(), Standing::Same);
+        assert_eq!(
+            compare(&to_stored(&built_in("consoleAdmin").unwrap()).unwrap(), &exported).unwrap(),
+            PolicyComparison::Same
+        );
     }
 
     #[test]
     fn a_policy_that_allows_more_or_denies_less_is_another() {
         let read = of("Allow", &["s3:GetObject"]);
         let plain = as_stored(std::slice::from_ref(&read));
-        assert_eq!(compare(&as_stored(&[read.clone(), of("Allow", &["admin:*"])]), &plain).unwrap(), Standing::Other);
+        assert_eq!(
+            compare(&as_stored(&[read.clone(), of("Allow", &["admin:*"])]), &plain).unwrap(),
+            PolicyComparison::Other
+        );
         for denied in ["admin:CreateUser", "s3:PutObject"] {
-            assert_eq!(compare(&plain, &as_stored(&[read.clone(), of("Deny", &[denied])])).unwrap(), Standing::Other);
+            assert_eq!(
+                compare(&plain, &as_stored(&[read.clone(), of("Deny", &[denied])])).unwrap(),
+                PolicyComparison::Other
+            );
         }
     }
 
@@ -178,10 +189,11 @@ mod tests {
     fn a_redefinition_replaces_a_built_in_policy_that_nobody_has_changed() {
         let (usual, narrow) = (stored_built_in("readwrite").unwrap(), as_stored(&[of("Allow", &["s3:*"])]));
         let changed = as_stored(&[of("Allow", &["s3:GetObject"])]);
-        assert!(is_own("readwrite", &narrow).unwrap() && !is_own("readwrite", &usual).unwrap());
-        let standings = [&usual, &narrow, &changed].map(|here| standing("readwrite", here, &narrow).unwrap());
-        assert_eq!(standings, [Standing::Outdated, Standing::Same, Standing::Other]);
-        assert_eq!(standing("potters", &usual, &narrow).unwrap(), Standing::Other);
+        assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &usual).unwrap());
+        let standings =
+            [&usual, &narrow, &changed].map(|here| compare_with_existing("readwrite", here, &narrow).unwrap());
+        assert_eq!(standings, [PolicyComparison::Outdated, PolicyComparison::Same, PolicyComparison::Other]);
+        assert_eq!(compare_with_existing("potters", &usual, &narrow).unwrap(), PolicyComparison::Other);
     }
 
     #[test]
@@ -191,8 +203,8 @@ mod tests {
             as_stored(&[usual, json!({ "Effect": "Allow", "Action": ["admin:ServerTrace"] })])
         };
         let here = stored_built_in("readonly").unwrap();
-        assert_eq!(standing("readonly", &here, &with("readonly")).unwrap(), Standing::Outdated);
-        assert!(!is_own("diagnostics", &with("diagnostics")).unwrap(), "MinIO's own has more actions");
+        assert_eq!(compare_with_existing("readonly", &here, &with("readonly")).unwrap(), PolicyComparison::Outdated);
+        assert!(!is_custom("diagnostics", &with("diagnostics")).unwrap(), "MinIO's own has more actions");
     }
 
     #[test]
@@ -201,8 +213,8 @@ mod tests {
         let denial = of("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
         let here = json!({ "Statement": [keys, of("Allow", &["s3:*"]), denial] }).to_string();
         let mut written = vec![of("Allow", &["s3:*"]), of("Deny", &["s3:DeleteObject"]), of("Deny", &["admin:*"])];
-        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), Standing::Outdated);
+        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Outdated);
         written.push(of("Deny", &["s3:PutObject"]));
-        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), Standing::Other);
+        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Other);
     }
 }

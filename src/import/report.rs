@@ -10,7 +10,7 @@ use onggi_base::text::counted;
 use onggi_client::https::Refused;
 use onggi_client::output;
 use onggi_client::progress::Line;
-use onggi_client::store::{is_passing, status_of};
+use onggi_client::store::{is_retryable, status_of};
 
 /// A store counts as unreachable after this many consecutive failures that retries did not resolve.
 const UNREACHED_MAX: u32 = 20;
@@ -40,12 +40,12 @@ pub struct Counts {
 /// Receives the progress of an import in place of the terminal, and records what a later run can skip.
 pub trait Observer: Send + Sync {
     /// Is called after each version.
-    fn counted(&self, counts: &Counts);
+    fn on_progress(&self, counts: &Counts);
     /// Receives a note or a failure. The line may contain any character.
-    fn told(&self, line: &str, is_failure: bool);
+    fn on_message(&self, line: &str, is_failure: bool);
     /// Returns whether the bucket still has to be imported. Is called for each bucket, in the order of their names.
     fn needs_bucket(&self, name: &str) -> bool;
-    fn ended_bucket(&self, name: &str, counts: &Counts) -> Result<()>;
+    fn on_bucket_done(&self, name: &str, counts: &Counts) -> Result<()>;
 }
 
 #[derive(Default)]
@@ -56,7 +56,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn telling(observer: Arc<dyn Observer>) -> Self {
+    pub fn with_observer(observer: Arc<dyn Observer>) -> Self {
         Self { observer: Some(observer), ..Self::default() }
     }
 
@@ -64,7 +64,7 @@ impl Report {
         let (mut counts, mut line) = (self.counts.lock(), self.line.lock());
         change(&mut counts);
         if let Some(observer) = &self.observer {
-            observer.counted(&counts);
+            observer.on_progress(&counts);
         } else if line.is_in_place() {
             line.show(counts.summary());
         }
@@ -78,8 +78,8 @@ impl Report {
         self.observer.as_ref().is_none_or(|observer| observer.needs_bucket(name))
     }
 
-    pub fn ended_bucket(&self, name: &str) -> Result<()> {
-        self.observer.as_ref().map_or(Ok(()), |observer| observer.ended_bucket(name, &self.counts.lock()))
+    pub fn finish_bucket(&self, name: &str) -> Result<()> {
+        self.observer.as_ref().map_or(Ok(()), |observer| observer.on_bucket_done(name, &self.counts.lock()))
     }
 
     pub fn failed(&self) -> u64 {
@@ -87,21 +87,21 @@ impl Report {
     }
 
     pub fn note(&self, what: &str, note: &str) {
-        self.tell(&mut self.counts.lock().notes, format!("{what}: {note}"), false);
+        self.emit(&mut self.counts.lock().notes, format!("{what}: {note}"), false);
     }
 
     /// Records a failure, so that the import can continue. Returns an error if there is no point in continuing.
-    pub fn settle(&self, what: &str, outcome: Result<()>) -> Result<()> {
+    pub fn record_outcome(&self, what: &str, outcome: Result<()>) -> Result<()> {
         let mut counts = self.counts.lock();
         ensure!(counts.unreached < UNREACHED_MAX, "a store does not answer; the same command goes on from here");
         match outcome {
             Ok(()) => counts.unreached = 0,
             // An observed import is not repeated once it has ended, so it must not leave out what a later run could copy.
-            Err(error) if self.observer.is_some() && is_of_the_moment(&error) => return Err(error),
+            Err(error) if self.observer.is_some() && is_temporary_outage(&error) => return Err(error),
             Err(error) => {
                 counts.failed += 1;
-                counts.unreached += u32::from(is_passing(&error));
-                self.tell(&mut counts.failures, format!("{what}: {error:#}"), true);
+                counts.unreached += u32::from(is_retryable(&error));
+                self.emit(&mut counts.failures, format!("{what}: {error:#}"), true);
             }
         }
         Ok(())
@@ -109,9 +109,9 @@ impl Report {
 
     /// Prints a line or passes it to the observer. Keys and messages come from another store, and must not be able to
     /// control the terminal.
-    fn tell(&self, list: &mut Vec<String>, line: String, is_failure: bool) {
+    fn emit(&self, list: &mut Vec<String>, line: String, is_failure: bool) {
         match &self.observer {
-            Some(observer) => observer.told(&line, is_failure),
+            Some(observer) => observer.on_message(&line, is_failure),
             None => eprintln!("{line}"),
         }
         if list.len() < LISTED_MAX {
@@ -119,7 +119,7 @@ impl Report {
         }
     }
 
-    pub fn end(self) -> Counts {
+    pub fn into_counts(self) -> Counts {
         self.counts.into_inner()
     }
 }
@@ -152,7 +152,7 @@ impl Counts {
 
 /// Returns whether this cluster is full or does not respond. A 500 that is returned on every attempt concerns only its
 /// object.
-fn is_of_the_moment(error: &anyhow::Error) -> bool {
+fn is_temporary_outage(error: &anyhow::Error) -> bool {
     let status = status_of(error).or_else(|| error.downcast_ref::<Refused>().map(|refused| refused.status.as_u16()));
-    status == Some(507) || (status != Some(500) && is_passing(error))
+    status == Some(507) || (status != Some(500) && is_retryable(error))
 }

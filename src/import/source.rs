@@ -8,7 +8,7 @@ use onggi_s3::xml::reader::Element;
 
 use crate::directory::{Directory, Walk};
 use crate::listing::{Entry, Listing};
-use crate::{Bucket, xml_in};
+use crate::{Bucket, parse_xml};
 
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
@@ -66,7 +66,7 @@ impl<'a> Source<'a> {
             Self::Store(store) => unless_missing(store.document(get(bucket, name)).await),
             Self::Directory(_) => {
                 let setting = self.setting(bucket, name).await?;
-                setting.map(|setting| xml_in(&setting).with_context(|| format!("its {name} is no XML"))).transpose()
+                setting.map(|setting| parse_xml(&setting).with_context(|| format!("its {name} is no XML"))).transpose()
             }
         }
     }

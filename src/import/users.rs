@@ -12,7 +12,7 @@ use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::store::{Call, Store, has_code};
 use onggi_minio_data::Iam;
-use onggi_minio_data::policy::stored;
+use onggi_minio_data::policy::to_stored;
 use onggi_s3::xml::reader::Element;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -94,9 +94,9 @@ pub struct Owner {
 }
 
 impl Owner {
-    pub async fn of(store: &Store) -> Result<Self> {
+    pub async fn fetch(store: &Store) -> Result<Self> {
         let answer = store.document(Call::iam("GetUser", &[])).await?;
-        let text = |name| found(&answer, ["GetUserResult", "User", name]);
+        let text = |name| text_at_path(&answer, ["GetUserResult", "User", name]);
         let (name, (arn, _)) = (text("UserName")?, text("Arn")?.rsplit_once(':').unwrap_or_default());
         Ok(Self { name: name.to_owned(), arn: arn.to_owned() })
     }
@@ -104,11 +104,11 @@ impl Owner {
 
 pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> Result<()> {
     let (export, root) = match import.from {
-        Source::Store(store) => (Export::of_store(store).await?, store.keys.access_key.as_str()),
+        Source::Store(store) => (Export::from_store(store).await?, store.keys.access_key.as_str()),
         Source::Directory(directory) => {
             let data = directory.data.clone();
             let iam = tokio::task::spawn_blocking(move || data.iam()).await??;
-            (Export::of_directory(iam), directory.data.secrets().root_user())
+            (Export::from_directory(iam), directory.data.secrets().root_user())
         }
     };
     let known: Keys = admin.get(&format!("/users/{}/keys", segment(&owner.name))).await?;
@@ -120,13 +120,13 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         root,
         known: known.keys.into_iter().map(|key| (key.access_key.clone(), key)).collect(),
     };
-    import.report.settle("disabled keys", users.disable_keys().await)?;
-    let policies = users.policies().await?;
+    import.report.record_outcome("disabled keys", users.disable_keys().await)?;
+    let policies = users.import_policies().await?;
     let mut complete = BTreeSet::new();
     for (name, user) in &users.export.users {
-        let outcome = users.user(name, user, &policies).await;
+        let outcome = users.import_user(name, user, &policies).await;
         complete.extend(outcome.is_ok().then_some(name));
-        import.report.settle(&format!("user {name}"), outcome)?;
+        import.report.record_outcome(&format!("user {name}"), outcome)?;
     }
     for (name, group) in &users.export.groups {
         let has_user = group.members.iter().flatten().any(|member| users.export.users.contains_key(member));
@@ -135,14 +135,14 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         }
     }
     for (name, account) in &users.export.service_accounts {
-        let outcome = users.service_account(name, account, complete.contains(&account.parent)).await;
-        import.report.settle(&format!("access key {name}"), outcome)?;
+        let outcome = users.import_service_account(name, account, complete.contains(&account.parent)).await;
+        import.report.record_outcome(&format!("access key {name}"), outcome)?;
     }
     Ok(())
 }
 
 impl Export {
-    async fn of_store(store: &Store) -> Result<Self> {
+    async fn from_store(store: &Store) -> Result<Self> {
         let zip = store.bytes(Call::new(Method::GET, "/minio/admin/v3/export-iam")).await;
         let zip = zip.context("only MinIO and Ceph tell their users, and only to an admin")?;
         Ok(Self {
@@ -168,7 +168,7 @@ impl Export {
         self.of_users.get(user).into_iter().chain(of_groups).flat_map(Mapping::names).collect()
     }
 
-    fn of_directory(iam: Iam) -> Self {
+    fn from_directory(iam: Iam) -> Self {
         fn each<A, B>(named: BTreeMap<String, A>, convert: impl Fn(A) -> B) -> BTreeMap<String, B> {
             named.into_iter().map(|(name, value)| (name, convert(value))).collect()
         }
@@ -227,14 +227,14 @@ impl Users<'_> {
     }
 
     /// Imports the policies, including those that no user has, because an OpenID claim may name them.
-    async fn policies(&self) -> Result<Policies<'_>> {
+    async fn import_policies(&self) -> Result<Policies<'_>> {
         let used: BTreeSet<&str> = self.export.users.keys().flat_map(|user| self.export.policies_of(user)).collect();
         let mut imported = Policies::new();
         for (name, policy) in &self.export.policies {
             let name = name.as_str();
             let is_used = used.contains(name);
-            let Some(document) = stored(policy) else { continue };
-            if !is_used && !policies::is_own(name, &document)? {
+            let Some(document) = to_stored(policy) else { continue };
+            if !is_used && !policies::is_custom(name, &document)? {
                 continue;
             }
             let arn = format!("{}:policy/{name}", self.owner.arn);
@@ -242,32 +242,38 @@ impl Users<'_> {
             if is_used {
                 imported.insert(name, outcome.map(|()| arn).map_err(|error| format!("{error:#}")));
             } else {
-                self.import.report.settle(&format!("policy {name}"), outcome)?;
+                self.import.report.record_outcome(&format!("policy {name}"), outcome)?;
             }
         }
         Ok(imported)
     }
 
-    async fn user(&self, name: &str, user: &User, policies: &Policies<'_>) -> Result<()> {
+    async fn import_user(&self, name: &str, user: &User, policies: &Policies<'_>) -> Result<()> {
         // All policies are checked before any is attached, because the user may have a key from an earlier run.
         for policy in self.export.policies_of(name) {
             if let Some(Err(why)) = policies.get(policy) {
                 bail!("policy {policy}: {why}");
             }
         }
-        self.identity("User", name, self.export.of_users.get(name), policies).await?;
+        self.create_identity("User", name, self.export.of_users.get(name), policies).await?;
         for group in self.export.groups_of(name) {
-            self.identity("Group", group, self.export.of_groups.get(group), policies)
+            self.create_identity("Group", group, self.export.of_groups.get(group), policies)
                 .await
                 .with_context(|| format!("group {group}"))?;
             self.iam("AddUserToGroup", &[("UserName", name), ("GroupName", group)]).await?;
         }
         let key = CreateKey { iam_user: Some(name.to_owned()), ..CreateKey::default() };
-        self.key(name, &user.secret_key, key).await
+        self.import_key(name, &user.secret_key, key).await
     }
 
     /// Creates a `User` or a `Group` and attaches its policies.
-    async fn identity(&self, kind: &str, name: &str, mapping: Option<&Mapping>, policies: &Policies<'_>) -> Result<()> {
+    async fn create_identity(
+        &self,
+        kind: &str,
+        name: &str,
+        mapping: Option<&Mapping>,
+        policies: &Policies<'_>,
+    ) -> Result<()> {
         let named = (&*format!("{kind}Name"), name);
         self.iam(&format!("Create{kind}"), &[named]).await?;
         for policy in mapping.into_iter().flat_map(Mapping::names) {
@@ -286,13 +292,13 @@ impl Users<'_> {
         }
     }
 
-    async fn service_account(&self, name: &str, account: &ServiceAccount, has_parent: bool) -> Result<()> {
+    async fn import_service_account(&self, name: &str, account: &ServiceAccount, has_parent: bool) -> Result<()> {
         let expires_s = account.expiration.as_deref().and_then(parse_iso_8601).filter(|expires_s| *expires_s > 0);
         if expires_s.is_some_and(|expires_s| expires_s <= unix_seconds(std::time::SystemTime::now())) {
             self.import.report.note(name, "the key has expired, and is left out");
             return Ok(());
         }
-        let (policy, expires_ms) = (stored(&account.session_policy), expires_s.map(|expires_s| expires_s * 1000));
+        let (policy, expires_ms) = (to_stored(&account.session_policy), expires_s.map(|expires_s| expires_s * 1000));
         let mut key = CreateKey { policy, expires_ms, ..CreateKey::default() };
         let parent = self.export.users.get(&account.parent);
         match parent {
@@ -308,13 +314,13 @@ impl Users<'_> {
             // A service account of the root user may do whatever its own policy allows.
             None => {
                 let all = json!({ "Statement": [{ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["*"] }] });
-                key.policy = key.policy.take().or_else(|| stored(&all));
+                key.policy = key.policy.take().or_else(|| to_stored(&all));
             }
         }
-        self.key(name, &account.secret_key, key).await
+        self.import_key(name, &account.secret_key, key).await
     }
 
-    async fn key(&self, access_key: &str, secret_key: &str, key: CreateKey) -> Result<()> {
+    async fn import_key(&self, access_key: &str, secret_key: &str, key: CreateKey) -> Result<()> {
         let report = &self.import.report;
         if !self.is_enabled(access_key) {
             report.note(access_key, "the key is disabled, and is left out");
@@ -330,7 +336,7 @@ impl Users<'_> {
     }
 }
 
-pub fn found<'a>(answer: &'a Element, path: [&str; 3]) -> Result<&'a str> {
+pub fn text_at_path<'a>(answer: &'a Element, path: [&str; 3]) -> Result<&'a str> {
     let element = path.iter().try_fold(answer, |element, name| element.child(name));
     element.map(|element| element.text.trim()).with_context(|| format!("the answer has no {}", path.join("/")))
 }

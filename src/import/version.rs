@@ -12,14 +12,14 @@ use onggi_base::http::etag;
 use onggi_base::http::timestamp::iso_8601;
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_base::percent::segment;
-use onggi_client::store::{Call, has_code, repeated, status_of, unless_missing};
+use onggi_client::store::{Call, has_code, status_of, unless_missing, with_retries};
 use onggi_cluster::metadata::object::alias::id_text;
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_cluster::metadata::object::{ETag, Pairs};
 use onggi_s3::object::origin;
 
 use crate::listing::{Entry, NULL};
-use crate::original::{Lock, Opened, Original, Span, Unproven, digest, tags_in, text};
+use crate::original::{EtagUnverified, Lock, Opened, SourceVersion, Span, digest, tags_in, text};
 use crate::{Bucket, Import};
 
 /// The headers that are copied in addition to the user metadata.
@@ -48,20 +48,20 @@ pub struct Version<'a> {
 }
 
 impl Version<'_> {
-    pub fn original(&self) -> Original<'_> {
-        Original { from: self.import.from, bucket: self.bucket, entry: self.entry }
+    pub fn original(&self) -> SourceVersion<'_> {
+        SourceVersion { from: self.import.from, bucket: self.bucket, entry: self.entry }
     }
 
-    fn here(&self, method: Method) -> Call {
+    fn target_call(&self, method: Method) -> Call {
         match self.origin.id {
             OriginId::Null => self.key(method).query("versionId", NULL),
-            OriginId::Own | OriginId::Alias(_) => self.imported(method),
+            OriginId::Own | OriginId::Alias(_) => self.imported_call(method),
         }
     }
 
     /// Returns a request for the imported version. Unlike `here`, it never addresses a null version that a program has
     /// written since.
-    pub fn imported(&self, method: Method) -> Call {
+    pub fn imported_call(&self, method: Method) -> Call {
         self.key(method).query("versionId", &id_text(self.origin.version, false, self.origin.alias()))
     }
 
@@ -72,8 +72,8 @@ impl Version<'_> {
     /// Copies the version. `may_be_here` means that it may have been imported already, with another ETag.
     pub async fn copy(&self, may_be_here: bool) -> Result<()> {
         let (report, to) = (&self.import.report, self.bucket.to);
-        if may_be_here && to.headers(self.imported(Method::HEAD)).await.is_ok() {
-            return self.follow().await;
+        if may_be_here && to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
+            return self.update_existing().await;
         }
         let written = match &self.entry.etag {
             None => {
@@ -90,24 +90,24 @@ impl Version<'_> {
             Err(error) if to.has_refused(&error, "PreconditionFailed") => report.count(|counts| counts.unchanged += 1),
             Err(error) => return Err(error),
         }
-        self.follow_lock().await
+        self.sync_lock().await
     }
 
     /// Brings a version that was imported earlier up to date with the source.
-    pub async fn follow(&self) -> Result<()> {
+    pub async fn update_existing(&self) -> Result<()> {
         let (arguments, is_object) = (&self.import.arguments, self.entry.etag.is_some());
         if is_object && arguments.check {
             ensure!(
-                self.has_same_bytes(self.here(Method::GET)).await?,
+                self.has_same_bytes(self.target_call(Method::GET)).await?,
                 "version {} has other bytes here",
                 self.entry.id
             );
         }
         // Lifecycle rules can delete by tag, so the tags must be current.
         if is_object && (arguments.check || arguments.with_lifecycle) {
-            self.follow_tags().await?;
+            self.sync_tags().await?;
         }
-        self.follow_lock().await?;
+        self.sync_lock().await?;
         self.import.report.count(|counts| {
             counts.unchanged += 1;
             counts.unchanged_bytes += self.entry.bytes;
@@ -122,37 +122,37 @@ impl Version<'_> {
         let proven = match etag::parse(etag).filter(|_| text(head, "x-amz-server-side-encryption") != Some("aws:kms")) {
             Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
                 let put = begin(Method::PUT).header("content-md5", STANDARD.encode(md5));
-                self.pass_on(Span::Whole, put).await.map(drop)
+                self.copy_span(Span::Whole, put).await.map(drop)
             }
             Some(ETag { parts: Some(parts), md5 }) => {
                 let by_number = (1..=parts.min(PARTS_MAX as u32)).map(Span::Part).collect();
-                let outcome = self.in_parts(begin(Method::POST), by_number, Some(md5)).await;
+                let outcome = self.copy_multipart(begin(Method::POST), by_number, Some(md5)).await;
                 match likely_part_bytes(self.entry.bytes, parts) {
-                    Some(step) if known_parts.is_none() && outcome.as_ref().is_err_and(has_other_way) => {
-                        self.in_parts(begin(Method::POST), self.ranges(step), Some(md5)).await
+                    Some(step) if known_parts.is_none() && outcome.as_ref().is_err_and(needs_fallback) => {
+                        self.copy_multipart(begin(Method::POST), self.ranges(step), Some(md5)).await
                     }
                     _ => outcome,
                 }
             }
-            _ => Err(Unproven.into()),
+            _ => Err(EtagUnverified.into()),
         };
-        if !proven.as_ref().is_err_and(has_other_way) {
+        if !proven.as_ref().is_err_and(needs_fallback) {
             return proven;
         }
         let (bytes, step) = (self.entry.bytes, RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX)));
         let is_in_directory = known_parts.is_some();
         match known_parts.filter(|parts| parts.len() > 1) {
             Some(parts) => {
-                self.in_parts(begin(Method::POST), parts.into_iter().map(Span::Range).collect(), None).await?
+                self.copy_multipart(begin(Method::POST), parts.into_iter().map(Span::Range).collect(), None).await?
             }
-            None if bytes <= step => self.pass_on(Span::Whole, begin(Method::PUT)).await.map(drop)?,
-            None => self.in_parts(begin(Method::POST), self.ranges(step), None).await?,
+            None if bytes <= step => self.copy_span(Span::Whole, begin(Method::PUT)).await.map(drop)?,
+            None => self.copy_multipart(begin(Method::POST), self.ranges(step), None).await?,
         }
-        let compared = self.has_same_bytes(self.imported(Method::GET)).await;
+        let compared = self.has_same_bytes(self.imported_call(Method::GET)).await;
         if !matches!(compared, Ok(true)) {
             self.bucket
                 .to
-                .bytes(self.imported(Method::DELETE))
+                .bytes(self.imported_call(Method::DELETE))
                 .await
                 .context("cannot remove a copy that was not verified")?;
         }
@@ -185,13 +185,13 @@ impl Version<'_> {
     }
 
     /// Streams a span from the source into the request `write`. Returns its size, and the ETag that it has here.
-    async fn pass_on(&self, span: Span, write: Call) -> Result<(u64, String)> {
+    async fn copy_span(&self, span: Span, write: Call) -> Result<(u64, String)> {
         let expected_bytes = match &span {
             Span::Whole => Some(self.entry.bytes),
             Span::Part(_) => None,
             Span::Range(range) => Some(range.end - range.start),
         };
-        repeated(expected_bytes.unwrap_or(self.entry.bytes).min(PUT_BYTES_MAX), async || {
+        with_retries(expected_bytes.unwrap_or(self.entry.bytes).min(PUT_BYTES_MAX), async || {
             let Opened { bytes, body, failure } = self.original().open(&span).await?;
             ensure!(
                 expected_bytes.is_none_or(|expected| bytes == expected),
@@ -209,7 +209,7 @@ impl Version<'_> {
 
     /// Copies the version as a multipart upload, with one part for each of `spans`. `proof` is the expected MD5 of the
     /// parts' MD5s.
-    async fn in_parts(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
+    async fn copy_multipart(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
         let to = self.bucket.to;
         self.abort_earlier_uploads().await?;
         let begun = to.document(begin.query("uploads", "")).await?;
@@ -218,12 +218,12 @@ impl Version<'_> {
             let (mut etags, mut md5s, mut bytes) = (Vec::new(), Md5::new(), 0);
             for (number, span) in (1_u32..).zip(spans) {
                 let write = of_upload(Method::PUT).query("partNumber", &number.to_string());
-                let (more, etag) = self.pass_on(span, write).await?;
+                let (more, etag) = self.copy_span(span, write).await?;
                 md5s.update(etag::parse(&etag).context("a part has no ETag")?.md5);
                 etags.push((number, etag));
                 bytes += more;
             }
-            ensure!(bytes == self.entry.bytes && proof.is_none_or(|md5| md5s.finalize() == md5), Unproven);
+            ensure!(bytes == self.entry.bytes && proof.is_none_or(|md5| md5s.finalize() == md5), EtagUnverified);
             let parts = XmlWriter::root("CompleteMultipartUpload", |xml| {
                 for (number, etag) in &etags {
                     xml.nest("Part", |xml| {
@@ -258,16 +258,16 @@ impl Version<'_> {
     }
 
     async fn has_same_bytes(&self, here: Call) -> Result<bool> {
-        let there = repeated(self.entry.bytes, async || self.original().digest().await);
-        let here = repeated(self.entry.bytes, async || digest(self.bucket.to, here.clone()).await);
+        let there = with_retries(self.entry.bytes, async || self.original().digest().await);
+        let here = with_retries(self.entry.bytes, async || digest(self.bucket.to, here.clone()).await);
         let (there, here) = tokio::try_join!(there, here)?;
         Ok(there == here)
     }
 
-    async fn follow_tags(&self) -> Result<()> {
+    async fn sync_tags(&self) -> Result<()> {
         let to = self.bucket.to;
         let Some(wanted) = self.original().tags(&self.import.report).await? else { return Ok(()) };
-        if wanted != tags_in(&to.document(self.here(Method::GET).query("tagging", "")).await?) {
+        if wanted != tags_in(&to.document(self.target_call(Method::GET).query("tagging", "")).await?) {
             let write_tag = |xml: &mut XmlWriter, (name, value): &(String, String)| {
                 xml.nest("Tag", |xml| {
                     [("Key", name), ("Value", value)].iter().for_each(|(name, text)| xml.text(name, text))
@@ -276,19 +276,19 @@ impl Version<'_> {
             let document = XmlWriter::root("Tagging", |xml| {
                 xml.nest("TagSet", |xml| wanted.iter().for_each(|tag| write_tag(xml, tag)))
             });
-            to.bytes(self.here(Method::PUT).query("tagging", "").body(document)).await?;
+            to.bytes(self.target_call(Method::PUT).query("tagging", "").body(document)).await?;
         }
         Ok(())
     }
 
     /// Copies the retention and the legal hold. Each run compares them, because backup programs keep extending locks.
     /// Only `--delete` weakens a lock.
-    async fn follow_lock(&self) -> Result<()> {
+    async fn sync_lock(&self) -> Result<()> {
         if !self.bucket.has_locks || self.entry.etag.is_none() {
             return Ok(());
         }
         let (arguments, original, to) = (&self.import.arguments, self.original(), self.bucket.to);
-        let (there, here) = tokio::try_join!(original.lock(), Lock::of(to, self.here(Method::GET)))?;
+        let (there, here) = tokio::try_join!(original.lock(), Lock::fetch(to, self.target_call(Method::GET)))?;
         if there.retention != here.retention && (arguments.delete || there.retention > here.retention) {
             let document = XmlWriter::root("Retention", |xml| {
                 if let Some((until_s, mode)) = &there.retention {
@@ -296,22 +296,24 @@ impl Version<'_> {
                     xml.text("RetainUntilDate", &iso_8601(until_s * 1000));
                 }
             });
-            let put = self.here(Method::PUT).query("retention", "");
+            let put = self.target_call(Method::PUT).query("retention", "");
             let put = put.header("x-amz-bypass-governance-retention", "true");
             to.bytes(put.body(document)).await.context("its retention")?;
         }
         if there.is_held != here.is_held && (arguments.delete || there.is_held) {
             let document =
                 XmlWriter::root("LegalHold", |xml| xml.text("Status", if there.is_held { "ON" } else { "OFF" }));
-            to.bytes(self.here(Method::PUT).query("legal-hold", "").body(document)).await.context("its legal hold")?;
+            to.bytes(self.target_call(Method::PUT).query("legal-hold", "").body(document))
+                .await
+                .context("its legal hold")?;
         }
         Ok(())
     }
 }
 
-fn has_other_way(error: &anyhow::Error) -> bool {
+fn needs_fallback(error: &anyhow::Error) -> bool {
     let codes = ["BadDigest", "EntityTooSmall", "EntityTooLarge", "InvalidPartNumber", "InvalidPart"];
-    error.is::<Unproven>()
+    error.is::<EtagUnverified>()
         || codes.iter().any(|code| has_code(error, code))
         || matches!(status_of(error), Some(416 | 501))
 }

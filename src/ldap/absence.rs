@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use onggi_base::config::ldap::LdapConfig;
 
 use crate::entry::{Person, person_attributes};
-use crate::searches::{GROUP_NAME, Groups, NO_ATTRIBUTES, named_group, names, parts_of, with_members};
+use crate::searches::{GROUP_NAME, Groups, NO_ATTRIBUTES, group_name_filter, names, split_id, with_members};
 use crate::{Connection, Error, Result, dn, filter};
 
 pub const HAS_MEMBERS: &str = "(|(member=*)(uniqueMember=*)(memberUid=*))";
@@ -22,10 +22,10 @@ impl Connection {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
-            let (attribute, value) = parts_of(id)?;
+            let (attribute, value) = split_id(id)?;
             // A base has an id too, so a base without people passes this check.
             for base in config.user_bases() {
-                if !self.finds(vec![base.clone()], format!("({attribute}=*)")).await? {
+                if !self.has_match(vec![base.clone()], format!("({attribute}=*)")).await? {
                     return Err(Error::Unusable(format!("no entry in {base} shows its {attribute}")));
                 }
             }
@@ -57,7 +57,7 @@ impl Connection {
             let directory = self.directory.clone();
             let config = directory.config();
             let has_id: String = config.id_attributes.iter().map(|attribute| format!("({attribute}=*)")).collect();
-            let wanted = format!("(&(|{has_id}){})", filter::anybody(config.filter_of_users()));
+            let wanted = format!("(&(|{has_id}){})", filter::with_wildcards(config.filter_of_users()));
             let found = self.search(config.user_bases(), wanted, vec![NO_ATTRIBUTES.into()], SAMPLE).await?;
             Ok(found.iter().any(|entry| !dn::is_same(dn::parent(&entry.dn), dn::parent(&own_dn))))
         })
@@ -82,7 +82,7 @@ impl Connection {
             let config = directory.config();
             let or_empty = if may_be_empty { empty_group() } else { String::new() };
             for name in &config.allowed_groups {
-                let wanted = format!("(&{}(|{HAS_MEMBERS}{or_empty}))", named_group(name));
+                let wanted = format!("(&{}(|{HAS_MEMBERS}{or_empty}))", group_name_filter(name));
                 let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], 1).await?;
                 if found.iter().all(|group| group.texts(GROUP_NAME).next().is_none()) {
                     return Ok(false);
@@ -93,7 +93,7 @@ impl Connection {
     }
 
     /// Returns the names of the person's groups, by the default filter and with nested groups.
-    pub fn groups_by_default<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
+    pub fn groups_with_default_filter<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let config =
                 LdapConfig { group_filter: String::new(), nested_groups: true, ..self.directory.config().clone() };
@@ -111,7 +111,7 @@ impl Connection {
         Ok(self.by_name(name).await?.map(|person| person.dn).unwrap_or_default())
     }
 
-    pub(crate) async fn finds(&mut self, bases: Vec<String>, wanted: String) -> Result<bool> {
+    pub(crate) async fn has_match(&mut self, bases: Vec<String>, wanted: String) -> Result<bool> {
         Ok(!self.search(bases, wanted, vec![NO_ATTRIBUTES.into()], 1).await?.is_empty())
     }
 }

@@ -58,9 +58,9 @@ pub(crate) struct Lookup {
 impl Directory {
     /// Validates the settings. It does not connect yet.
     pub fn new(config: &LdapConfig) -> anyhow::Result<Self> {
-        let of_users = filter::anybody(config.filter_of_users());
+        let of_users = filter::with_wildcards(config.filter_of_users());
         ensure!(parse_filter(of_users).is_ok(), "`ldap.user_filter` must be a filter like `(uid=%s)`");
-        let of_groups = config.filter_of_groups().map(|template| filter::filled(template, "a", "cn=a"));
+        let of_groups = config.filter_of_groups().map(|template| filter::fill_template(template, "a", "cn=a"));
         let is_sound = of_groups.is_none_or(|of_groups| parse_filter(of_groups).is_ok());
         ensure!(is_sound, "`ldap.group_filter` must be a filter like `(member=%d)`");
         let tls = Arc::new(client_tls(config.ca.as_deref())?);
@@ -94,9 +94,9 @@ impl Directory {
     pub fn connect_to(&self, server: usize) -> BoxFuture<'_, Result<Connection>> {
         Box::pin(async move {
             let opening = transport::open(&self.config.servers[server].0, self.config.start_tls, self.tls.clone());
-            let (ldap, driver) = answer(self.config.timeout, opening).await?;
+            let (ldap, driver) = guarded_call(self.config.timeout, opening).await?;
             let mut connection = Connection { directory: self.clone(), server, ldap, driver };
-            connection.bind_to_search().await?;
+            connection.bind_as_search_account().await?;
             Ok(connection)
         })
     }
@@ -104,32 +104,33 @@ impl Directory {
 
 impl Connection {
     /// Returns whether the password is correct, by binding as the person.
-    pub fn is_password<'a>(&'a mut self, person: &'a Person, password: &'a str) -> BoxFuture<'a, Result<bool>> {
+    pub fn check_password<'a>(&'a mut self, person: &'a Person, password: &'a str) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
-            if !can_prove(password) || person.dn.is_empty() {
+            if !is_usable_password(password) || person.dn.is_empty() {
                 return Ok(false);
             }
             let is_right = self.bind(&person.dn, password).await;
-            self.bind_to_search().await?;
+            self.bind_as_search_account().await?;
             is_right
         })
     }
 
-    async fn bind_to_search(&mut self) -> Result<()> {
+    async fn bind_as_search_account(&mut self) -> Result<()> {
         let config = self.directory.config.clone();
         let password = match &config.bind_password_file {
             Some(path) => read_secret(path).await.map_err(Error::Unreachable)?,
             None => String::new(),
         };
-        if (config.bind_dn.is_empty() || can_prove(&password)) && self.bind(&config.bind_dn, &password).await? {
+        if (config.bind_dn.is_empty() || is_usable_password(&password)) && self.bind(&config.bind_dn, &password).await?
+        {
             return Ok(());
         }
         Err(Error::Unreachable("`ldap.bind_dn` or the password in `ldap.bind_password_file` is wrong".into()))
     }
 
     async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
-        let answered = answer(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
-        let result = answered.map_err(|error| self.give_up(error))?;
+        let answered = guarded_call(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
+        let result = answered.map_err(|error| self.fail_over(error))?;
         match result.rc {
             SUCCESS => Ok(true),
             INVALID_CREDENTIALS => Ok(false),
@@ -151,13 +152,13 @@ impl Connection {
         for base in bases {
             self.ldap.with_search_options(SearchOptions::new().sizelimit(enough as i32));
             let searching = self.ldap.search(&base, Scope::Subtree, &filter, attributes.clone());
-            let answered = answer(time_max, searching).await;
-            let SearchResult(found, result) = answered.map_err(|error| self.give_up(error))?;
+            let answered = guarded_call(time_max, searching).await;
+            let SearchResult(found, result) = answered.map_err(|error| self.fail_over(error))?;
             let why = || format!("the search in {base} failed: {}", quoted(&result.to_string()));
             match result.rc {
                 SUCCESS => {}
                 SIZE_LIMIT_EXCEEDED if found.len() >= enough => {}
-                BUSY | UNAVAILABLE => return Err(self.give_up(Error::Unreachable(why()))),
+                BUSY | UNAVAILABLE => return Err(self.fail_over(Error::Unreachable(why()))),
                 _ => return Err(Error::Unusable(why())),
             }
             for entry in found.into_iter().take(enough) {
@@ -175,17 +176,17 @@ impl Connection {
     pub(crate) async fn look_up(&mut self, dn: &str, filter: &str, attribute: &str) -> Result<Lookup> {
         let time_max = self.directory.config.timeout;
         let searching = self.ldap.search(dn, Scope::Base, filter, vec![attribute.to_owned()]);
-        let answered = answer(time_max, searching).await;
-        let SearchResult(found, result) = answered.map_err(|error| self.give_up(error))?;
+        let answered = guarded_call(time_max, searching).await;
+        let SearchResult(found, result) = answered.map_err(|error| self.fail_over(error))?;
         if matches!(result.rc, BUSY | UNAVAILABLE) {
             let why = format!("the search of {} failed: {}", quoted(dn), quoted(&result.to_string()));
-            return Err(self.give_up(Error::Unreachable(why)));
+            return Err(self.fail_over(Error::Unreachable(why)));
         }
         Ok(Lookup { entry: found.into_iter().find_map(Entry::parse), code: result.rc, matched_dn: result.matched })
     }
 
     /// Makes the next connection try another server first, and returns `error`.
-    fn give_up(&self, error: Error) -> Error {
+    fn fail_over(&self, error: Error) -> Error {
         self.directory.preferred.store(self.server + 1, Ordering::Relaxed);
         error
     }
@@ -199,13 +200,13 @@ impl Drop for Connection {
 
 /// Returns whether a bind with this password proves anything. A bind without a password succeeds anonymously (RFC 4513
 /// §5.1.2), and a server written in C may cut the password at a NUL.
-fn can_prove(password: &str) -> bool {
+fn is_usable_password(password: &str) -> bool {
     !password.is_empty() && !password.contains('\0') && password.len() <= PASSWORD_BYTES_MAX
 }
 
 /// Awaits an `ldap3` call with a timeout, and catches its panics. Every call goes through here. `transport` checks the
 /// form of each response, but the library also panics if a response is of another kind than its request.
-async fn answer<T>(time_max: Duration, request: impl Future<Output = ldap3::result::Result<T>>) -> Result<T> {
+async fn guarded_call<T>(time_max: Duration, request: impl Future<Output = ldap3::result::Result<T>>) -> Result<T> {
     let why = match timeout(time_max, AssertUnwindSafe(request).catch_unwind()).await {
         Ok(Ok(Ok(answer))) => return Ok(answer),
         Ok(Ok(Err(LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream))) => {

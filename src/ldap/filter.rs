@@ -4,13 +4,13 @@
 use ldap3::ldap_escape;
 
 /// Returns the filter with `%s` replaced by the escaped name and `%d` by the escaped DN.
-pub fn filled(template: &str, name: &str, dn: &str) -> String {
-    replaced(template, &ldap_escape(name), &ldap_escape(dn))
+pub fn fill_template(template: &str, name: &str, dn: &str) -> String {
+    substitute(template, &ldap_escape(name), &ldap_escape(dn))
 }
 
 /// Returns the filter that matches everybody whom the template finds under any name.
-pub fn anybody(template: &str) -> String {
-    replaced(template, "*", "*")
+pub fn with_wildcards(template: &str) -> String {
+    substitute(template, "*", "*")
 }
 
 pub fn equal(attribute: &str, value: &[u8]) -> String {
@@ -19,7 +19,7 @@ pub fn equal(attribute: &str, value: &[u8]) -> String {
 }
 
 /// Substitutes the placeholders. A `%s` or `%d` inside a substituted value stays as it is.
-fn replaced(template: &str, name: &str, dn: &str) -> String {
+fn substitute(template: &str, name: &str, dn: &str) -> String {
     let parts: Vec<String> = template.trim().split("%s").map(|part| part.replace("%d", dn)).collect();
     let filter = parts.join(name);
     if filter.starts_with('(') { filter } else { format!("({filter})") }
@@ -31,9 +31,12 @@ mod tests {
 
     #[test]
     fn values_stay_values() {
-        assert_eq!(filled("uid=%s", "*)(uid=\0\\", ""), r"(uid=\2a\29\28uid=\00\5c)");
-        assert_eq!(filled("(|(a=%s)(b=%d))", "%d", r"cn=Kim\, %s (서울)"), r"(|(a=%d)(b=cn=Kim\5c, %s \28서울\29))");
-        assert_eq!(anybody("(&(uid=%s)(o=a))"), "(&(uid=*)(o=a))");
+        assert_eq!(fill_template("uid=%s", "*)(uid=\0\\", ""), r"(uid=\2a\29\28uid=\00\5c)");
+        assert_eq!(
+            fill_template("(|(a=%s)(b=%d))", "%d", r"cn=Kim\, %s (서울)"),
+            r"(|(a=%d)(b=cn=Kim\5c, %s \28서울\29))"
+        );
+        assert_eq!(with_wildcards("(&(uid=%s)(o=a))"), "(&(uid=*)(o=a))");
         assert_eq!(equal("objectguid", b"\0*\xff"), r"(objectguid=\00\2a\ff)");
     }
 }

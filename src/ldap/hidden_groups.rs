@@ -85,7 +85,7 @@ impl Connection {
         // Elsewhere, `memberOf` is stored, and may be stale.
         if person.primary_group.is_some() {
             let bases = [config.user_bases(), config.group_bases()].concat();
-            return self.finds(bases, filter::equal("memberOf", group.dn.as_bytes())).await;
+            return self.has_match(bases, filter::equal("memberOf", group.dn.as_bytes())).await;
         }
         match self.look_up(&group.dn, ANY_ENTRY, CLASS).await?.entry {
             Some(entry) => {

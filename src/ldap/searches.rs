@@ -35,7 +35,7 @@ impl Connection {
     /// Finds a person by the name as people type it.
     pub fn by_name<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let Some(wanted) = named_person(self.directory.config(), name) else { return Ok(None) };
+            let Some(wanted) = person_filter(self.directory.config(), name) else { return Ok(None) };
             self.only_person(wanted).await
         })
     }
@@ -43,7 +43,7 @@ impl Connection {
     /// Finds a person by id, but only as long as the user filter matches them.
     pub fn by_id<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let anybody = filter::anybody(self.directory.config().filter_of_users());
+            let anybody = filter::with_wildcards(self.directory.config().filter_of_users());
             self.with_id(id, anybody).await
         })
     }
@@ -53,7 +53,7 @@ impl Connection {
     /// namesake's password would otherwise lock them out.
     pub fn by_name_of_user<'a>(&'a mut self, name: &'a str, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            if let Some(wanted) = named_person(self.directory.config(), name) {
+            if let Some(wanted) = person_filter(self.directory.config(), name) {
                 if let Some(person) = self.with_id(id, wanted.clone()).await? {
                     return Ok(Some(person));
                 }
@@ -66,7 +66,7 @@ impl Connection {
     }
 
     async fn with_id(&mut self, id: &str, condition: String) -> Result<Option<Person>> {
-        let (attribute, value) = parts_of(id)?;
+        let (attribute, value) = split_id(id)?;
         let found = self.only_person(format!("(&{}{condition})", filter::equal(attribute, &value))).await?;
         // Keep the id that was asked for, because the settings may prefer another attribute by now.
         Ok(found.map(|mut person| {
@@ -97,13 +97,13 @@ impl Connection {
         Box::pin(async move {
             let Some(template) = config.filter_of_groups() else { return Ok(Groups::new()) };
             let mut waiting: Vec<String> =
-                person.names.iter().map(|name| filter::filled(template, name, &person.dn)).collect();
+                person.names.iter().map(|name| filter::fill_template(template, name, &person.dn)).collect();
             if let Some(sid) = &person.primary_group {
                 waiting.push(filter::equal("objectSid", sid));
             }
             // Use the group's DN as its name too. With its real name, a group would get the groups of a person who has
             // the same name.
-            let containing = |dn: &str| config.nested_groups.then(|| filter::filled(template, dn, dn));
+            let containing = |dn: &str| config.nested_groups.then(|| filter::fill_template(template, dn, dn));
             waiting.extend(assumed.values().filter_map(|group| containing(&group.dn)));
             let mut groups = assumed;
             while !waiting.is_empty() {
@@ -135,7 +135,7 @@ impl Connection {
             let config = directory.config();
             let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
             let members = with_members(template);
-            let names: Vec<String> = config.team_groups.iter().map(|name| named_group(name)).collect();
+            let names: Vec<String> = config.team_groups.iter().map(|name| group_name_filter(name)).collect();
             let wanted = format!("(&(|{}){members})", names.concat());
             let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], LISTED_MAX).await?;
             Ok(found.iter().flat_map(|group| group.texts(GROUP_NAME)).map(String::from).collect())
@@ -147,14 +147,14 @@ impl Connection {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
-            let anybody = filter::anybody(config.filter_of_users());
+            let anybody = filter::with_wildcards(config.filter_of_users());
             let found = self.search(config.user_bases(), anybody, vec![NO_ATTRIBUTES.into()], 1).await?;
             let Some(somebody) = found.first() else {
                 let why = "nobody is found: check `ldap.base`, `ldap.user_filter` and what `ldap.bind_dn` may read";
                 return Err(Error::Unusable(why.into()));
             };
             if let Some(template) = config.filter_of_groups() {
-                let wanted = filter::filled(template, &somebody.dn, &somebody.dn);
+                let wanted = filter::fill_template(template, &somebody.dn, &somebody.dn);
                 self.search(config.group_bases(), wanted, vec![NO_ATTRIBUTES.into()], 1).await?;
             }
             Ok(())
@@ -169,31 +169,31 @@ pub fn names(groups: &Groups) -> Vec<String> {
 }
 
 /// Returns the filter for the person with this name, or `None` if nobody can have the name.
-fn named_person(config: &LdapConfig, name: &str) -> Option<String> {
+fn person_filter(config: &LdapConfig, name: &str) -> Option<String> {
     let name = name.trim();
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
         return None;
     }
-    Some(filter::filled(config.filter_of_users(), name, ""))
+    Some(filter::fill_template(config.filter_of_users(), name, ""))
 }
 
 /// Returns the filter for the groups in which the template finds any member.
 pub fn with_members(template: &str) -> String {
-    let members = filter::anybody(template);
+    let members = filter::with_wildcards(template);
     // A matching rule, like Active Directory's for nested groups, takes no `*`.
     if parse_filter(&members).is_ok() { members } else { "(member=*)".to_owned() }
 }
 
 /// Returns the filter for a group name from the settings. A name that ends in `*` is a prefix.
-pub fn named_group(name: &str) -> String {
+pub fn group_name_filter(name: &str) -> String {
     match name.strip_suffix('*') {
-        Some(beginning) => filter::filled(&format!("({GROUP_NAME}=%s*)"), beginning, ""),
+        Some(beginning) => filter::fill_template(&format!("({GROUP_NAME}=%s*)"), beginning, ""),
         None => filter::equal(GROUP_NAME, name.as_bytes()),
     }
 }
 
 /// Returns the attribute and the value of a person's id.
-pub fn parts_of(id: &str) -> Result<(&str, Vec<u8>)> {
+pub fn split_id(id: &str) -> Result<(&str, Vec<u8>)> {
     let (attribute, digits) = id.split_once(':').unwrap_or_default();
     let value = hex::decode(digits).map_err(|_| Error::Unusable(format!("`{id}` is not an id")))?;
     Ok((attribute, value))

@@ -80,17 +80,17 @@ async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> 
     let (mut from_library, to_library) = library.split();
     tokio::select! {
         sent = tokio::io::copy(&mut from_library, &mut to_server) => sent.map(drop),
-        passed = pass_answers(BufReader::new(from_server), to_library) => passed,
+        passed = relay_responses(BufReader::new(from_server), to_library) => passed,
     }
 }
 
-async fn pass_answers(mut server: impl AsyncRead + Unpin, mut library: impl AsyncWrite + Unpin) -> io::Result<()> {
+async fn relay_responses(mut server: impl AsyncRead + Unpin, mut library: impl AsyncWrite + Unpin) -> io::Result<()> {
     loop {
         let (id, answer) = read_message(&mut server).await?;
         let answer = match answer.id {
             SEARCH_ENTRY => answer,
             SEARCH_REFERENCE => continue,
-            BIND_RESPONSE | SEARCH_DONE => repaired(answer).ok_or_else(malformed)?,
+            BIND_RESPONSE | SEARCH_DONE => sanitize_result(answer).ok_or_else(malformed)?,
             // This includes the notice with which a server ends the connection.
             _ => return Err(malformed()),
         };
@@ -129,7 +129,7 @@ fn parse_message(bytes: &[u8]) -> Option<(Vec<u8>, StructureTag)> {
 }
 
 /// Rebuilds a result from its code, its matched DN and its message, with both texts made valid UTF-8.
-fn repaired(result: StructureTag) -> Option<StructureTag> {
+fn sanitize_result(result: StructureTag) -> Option<StructureTag> {
     let id = result.id;
     let [code, matched, text] = result_fields(result)?;
     let in_utf8 =

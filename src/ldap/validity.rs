@@ -8,7 +8,7 @@ use time::{Date, Month};
 use crate::entry::Entry;
 
 /// The attributes that disable an account, each with the value that means disabled.
-const SWITCHES: [(&str, &str); 4] = [
+const DISABLE_ATTRIBUTES: [(&str, &str); 4] = [
     // 389 Directory Server and FreeIPA.
     ("nsAccountLock", "true"),
     // Active Directory Lightweight Directory Services.
@@ -21,10 +21,10 @@ const SWITCHES: [(&str, &str); 4] = [
 
 /// The attributes with a Generalized Time at which an account ends: of the password policy, of MIT Kerberos and FreeIPA,
 /// of Heimdal, of OpenDJ and of eDirectory.
-const ENDS: [&str; 5] =
+const EXPIRY_ATTRIBUTES: [&str; 5] =
     ["pwdEndTime", "krbPrincipalExpiration", "krb5ValidEnd", "ds-pwp-account-expiration-time", "loginExpirationTime"];
 
-const OTHERS: [&str; 11] = [
+const OTHER_ATTRIBUTES: [&str; 11] = [
     "userAccountControl",
     "accountExpires",
     "pwdStartTime",
@@ -58,7 +58,7 @@ pub struct Validity {
 
 /// Returns the attributes that `Validity` reads. Most are operational, so a server sends them only if they are named.
 pub fn attributes() -> impl Iterator<Item = &'static str> {
-    SWITCHES.into_iter().map(|(attribute, _)| attribute).chain(ENDS).chain(OTHERS)
+    DISABLE_ATTRIBUTES.into_iter().map(|(attribute, _)| attribute).chain(EXPIRY_ATTRIBUTES).chain(OTHER_ATTRIBUTES)
 }
 
 impl Validity {
@@ -77,15 +77,15 @@ impl Validity {
 fn is_disabled(entry: &Entry) -> bool {
     let is_set =
         |&(attribute, value): &(&str, &str)| entry.texts(attribute).any(|text| text.trim().eq_ignore_ascii_case(value));
-    SWITCHES.iter().any(is_set)
+    DISABLE_ATTRIBUTES.iter().any(is_set)
         || entry.numbers("userAccountControl").any(|flags| flags & DISABLED != 0)
         || entry.texts("sambaAcctFlags").any(|flags| flags.contains('D'))
-        || entry.texts("pwdAccountLockedTime").any(|time| is_locked_by_hand(entry, time))
+        || entry.texts("pwdAccountLockedTime").any(|time| is_locked_by_admin(entry, time))
 }
 
 /// Returns whether an administrator set the lock at `time`. A lockout after wrong passwords instead has the time of the
 /// last wrong password.
-fn is_locked_by_hand(entry: &Entry, time: &str) -> bool {
+fn is_locked_by_admin(entry: &Entry, time: &str) -> bool {
     let locked_ms = generalized_time_ms(time).unwrap_or(0);
     let is_lockout = times(entry, "pwdFailureTime").any(|failed_ms| failed_ms >= locked_ms - MINUTE_MS);
     time.starts_with(LOCKED_FOR_GOOD) || !is_lockout
@@ -97,7 +97,7 @@ fn ends_ms(entry: &Entry) -> Option<i64> {
     let of_domain = positive("accountExpires").map(|ticks| ticks / TICKS_PER_MS - FROM_1601_TO_1970_MS);
     let of_samba = positive("sambaKickoffTime").map(|seconds| seconds.saturating_mul(1000));
     let of_unix = positive("shadowExpire").chain(inactive_from_day(entry)).map(|day| day.saturating_mul(DAY_MS));
-    let of_others = ENDS.into_iter().flat_map(|attribute| times(entry, attribute));
+    let of_others = EXPIRY_ATTRIBUTES.into_iter().flat_map(|attribute| times(entry, attribute));
     of_domain.chain(of_samba).chain(of_unix).chain(of_others).min()
 }
 

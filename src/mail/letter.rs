@@ -31,12 +31,12 @@ pub enum Note {
 }
 
 /// The subject and the plain-text body of a mail.
-pub struct Letter {
+pub struct MailContent {
     pub subject: String,
     pub body: String,
 }
 
-pub struct Reader<'a> {
+pub struct MailComposer<'a> {
     pub user: &'a str,
     pub language: MailLanguage,
     /// The origin at which the recipient's browser reaches the web page.
@@ -44,7 +44,7 @@ pub struct Reader<'a> {
 }
 
 /// Returns the text as one line of `chars_max` characters at most, without the characters that reorder text.
-pub fn line(text: &str, chars_max: usize) -> String {
+pub fn sanitize_line(text: &str, chars_max: usize) -> String {
     let harmless = |character: char| match character {
         '\u{2028}' | '\u{2029}' => ' ',
         '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => '\u{fffd}',
@@ -55,19 +55,19 @@ pub fn line(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max - usize::from(is_cut)).map(harmless).chain(is_cut.then_some('…')).collect()
 }
 
-impl Reader<'_> {
+impl MailComposer<'_> {
     /// Composes the mail for these notes. `unlisted` is the kind and number of further events, which are only counted.
-    pub fn letter(&self, notes: &[Note], unlisted: Option<(MailKind, u64)>) -> Letter {
+    pub fn compose(&self, notes: &[Note], unlisted: Option<(MailKind, u64)>) -> MailContent {
         let origin = self.origin;
         let mut paragraphs: Vec<Vec<String>> = notes.iter().map(|note| self.paragraph(note)).collect();
-        paragraphs.extend(unlisted.map(|(kind, count)| self.count(kind, count)));
+        paragraphs.extend(unlisted.map(|(kind, count)| self.count_paragraph(kind, count)));
         let more = unlisted.map_or(0, |(_, count)| count);
         let heading = paragraphs.first().and_then(|lines| lines.first());
         // Mail programs would decode an encoded word (RFC 2047) that a name contains.
-        let mut subject = line(&heading.map_or("", String::as_str).replace("=?", "= ?"), SUBJECT_CHARS_MAX);
+        let mut subject = sanitize_line(&heading.map_or("", String::as_str).replace("=?", "= ?"), SUBJECT_CHARS_MAX);
         let others = if notes.is_empty() { 0 } else { notes.len() as u64 - 1 + more };
         if others > 0 {
-            subject += &self.either(format!(" (and {others} more)"), format!(" 외 {others}건"));
+            subject += &self.localized(format!(" (and {others} more)"), format!(" 외 {others}건"));
         }
         let is_asked_for = matches!(
             notes.first(),
@@ -77,13 +77,15 @@ impl Reader<'_> {
         );
         if !is_asked_for {
             let (english, korean) = ("Choose which mail you get:", "받을 메일을 선택할 수 있습니다:");
-            paragraphs.push(vec![self.either(english, korean), format!("{origin}/devices")]);
+            paragraphs.push(vec![self.localized(english, korean), format!("{origin}/devices")]);
         }
-        let text = |lines: &Vec<String>| lines.iter().map(|text| line(text, LINE_CHARS_MAX) + "\n").collect::<String>();
-        Letter { subject, body: paragraphs.iter().map(text).collect::<Vec<_>>().join("\n") }
+        let text = |lines: &Vec<String>| {
+            lines.iter().map(|text| sanitize_line(text, LINE_CHARS_MAX) + "\n").collect::<String>()
+        };
+        MailContent { subject, body: paragraphs.iter().map(text).collect::<Vec<_>>().join("\n") }
     }
 
-    fn either(&self, english: impl Into<String>, korean: impl Into<String>) -> String {
+    fn localized(&self, english: impl Into<String>, korean: impl Into<String>) -> String {
         match self.language {
             MailLanguage::English => english.into(),
             MailLanguage::Korean => korean.into(),
@@ -92,7 +94,7 @@ impl Reader<'_> {
 
     /// Returns the paragraph about events that are only counted. A mail may contain nothing else, so it names their
     /// kind and links to a page that shows them.
-    fn count(&self, kind: MailKind, count: u64) -> Vec<String> {
+    fn count_paragraph(&self, kind: MailKind, count: u64) -> Vec<String> {
         let (english, korean, page) = match kind {
             MailKind::Shares => ("shares", "공유", "/with-me"),
             MailKind::Uploads => ("uploads", "업로드", "/recent"),
@@ -101,7 +103,7 @@ impl Reader<'_> {
             _ => ("events", "알림", "/"),
         };
         vec![
-            self.either(format!("More {english}: {count}"), format!("그 밖의 {korean}: {count}건")),
+            self.localized(format!("More {english}: {count}"), format!("그 밖의 {korean}: {count}건")),
             format!("{}{page}", self.origin),
         ]
     }
@@ -110,19 +112,19 @@ impl Reader<'_> {
     fn paragraph(&self, note: &Note) -> Vec<String> {
         let (user, origin) = (self.user, self.origin);
         let unasked =
-            || self.either("If you did not ask for this, do nothing.", "요청한 적이 없다면 이 메일을 무시하세요.");
+            || self.localized("If you did not ask for this, do nothing.", "요청한 적이 없다면 이 메일을 무시하세요.");
         match note {
             Note::Invitation { link } => vec![
-                self.either("You are invited to Onggi", "Onggi에 초대되었습니다"),
-                self.either(
+                self.localized("You are invited to Onggi", "Onggi에 초대되었습니다"),
+                self.localized(
                     format!("Your user name is {user}. Choose your password within seven days:"),
                     format!("사용자 이름은 {user}입니다. 7일 안에 비밀번호를 정하세요:"),
                 ),
                 format!("{origin}{link}"),
             ],
             Note::Password { link } => vec![
-                self.either("Choose a new password", "새 비밀번호를 정하세요"),
-                self.either(
+                self.localized("Choose a new password", "새 비밀번호를 정하세요"),
+                self.localized(
                     format!("This link sets the password of {user}. It works once, within an hour:"),
                     format!("{user} 계정의 비밀번호를 정하는 링크입니다. 한 시간 안에 한 번만 쓸 수 있습니다:"),
                 ),
@@ -130,8 +132,8 @@ impl Reader<'_> {
                 unasked(),
             ],
             Note::Address { link } => vec![
-                self.either("Confirm your address", "메일 주소를 확인하세요"),
-                self.either(
+                self.localized("Confirm your address", "메일 주소를 확인하세요"),
+                self.localized(
                     format!("To get the mail of the user {user} at this address, open this link within a day:"),
                     format!("{user} 계정의 메일을 이 주소로 받으려면 하루 안에 링크를 여세요:"),
                 ),
@@ -139,33 +141,33 @@ impl Reader<'_> {
                 unasked(),
             ],
             Note::PasswordSet => vec![
-                self.either("Your password was changed", "비밀번호가 변경되었습니다"),
-                self.either(
+                self.localized("Your password was changed", "비밀번호가 변경되었습니다"),
+                self.localized(
                     format!("A mailed link has set the password of {user}. If that was not you, tell your admin."),
                     format!("메일로 보낸 링크로 {user} 계정의 비밀번호가 변경되었습니다. 본인이 아니라면 관리자에게 알리세요."),
                 ),
             ],
             Note::Share { by, file } => vec![
-                self.either(
+                self.localized(
                     format!("{by} shared “{file}” with you"),
                     format!("{by} 님이 “{file}” 항목을 공유했습니다"),
                 ),
                 format!("{origin}/with-me"),
             ],
             Note::Space { name } => vec![
-                self.either(
+                self.localized(
                     format!("You were added to the space “{name}”"),
                     format!("“{name}” 팀 공간의 구성원이 되었습니다"),
                 ),
                 format!("{origin}/with-me"),
             ],
             Note::Upload { folder, file, link } => vec![
-                self.either(format!("New upload in “{folder}”"), format!("“{folder}” 폴더에 파일이 올라왔습니다")),
+                self.localized(format!("New upload in “{folder}”"), format!("“{folder}” 폴더에 파일이 올라왔습니다")),
                 format!("> {file}"),
                 format!("{origin}{link}"),
             ],
             Note::Mention { by, file, text, link } => vec![
-                self.either(
+                self.localized(
                     format!("{by} mentioned you on “{file}”"),
                     format!("{by} 님이 “{file}”에서 나를 언급했습니다"),
                 ),
@@ -173,7 +175,7 @@ impl Reader<'_> {
                 format!("{origin}{link}"),
             ],
             Note::AlarmRaised { host, name, text, time } => {
-                let heading = self.either(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}"));
+                let heading = self.localized(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}"));
                 let advice = alarm_advice::korean(name).filter(|_| self.language == MailLanguage::Korean);
                 let mut lines = vec![heading];
                 lines.extend(advice.map(str::to_owned));
@@ -181,12 +183,12 @@ impl Reader<'_> {
                 lines
             }
             Note::AlarmOver { host, name, time } => vec![
-                self.either(format!("Alarm over on host {host}: {name}"), format!("장비 {host} 경보 해제: {name}")),
+                self.localized(format!("Alarm over on host {host}: {name}"), format!("장비 {host} 경보 해제: {name}")),
                 time.clone(),
             ],
             Note::Test => vec![
-                self.either("A test from Onggi", "Onggi 테스트 메일"),
-                self.either("Mail works. Its links lead here:", "메일이 전송됩니다. 링크는 이 주소로 연결됩니다:"),
+                self.localized("A test from Onggi", "Onggi 테스트 메일"),
+                self.localized("Mail works. Its links lead here:", "메일이 전송됩니다. 링크는 이 주소로 연결됩니다:"),
                 format!("{origin}/"),
             ],
         }
@@ -197,9 +199,10 @@ impl Reader<'_> {
 mod tests {
     use onggi_metadata::mail::{MailKind, MailLanguage};
 
-    use crate::letter::{Note, Reader, SUBJECT_CHARS_MAX};
+    use crate::letter::{MailComposer, Note, SUBJECT_CHARS_MAX};
 
-    const ANN: Reader<'static> = Reader { user: "ann", language: MailLanguage::English, origin: "https://a.example" };
+    const ANN: MailComposer<'static> =
+        MailComposer { user: "ann", language: MailLanguage::English, origin: "https://a.example" };
 
     fn mention(file: &str, text: &str) -> Note {
         Note::Mention { by: "ben".into(), file: file.into(), text: text.into(), link: "/drive".into() }
@@ -207,7 +210,7 @@ mod tests {
 
     #[test]
     fn names_stay_text() {
-        let letter = ANN.letter(
+        let letter = ANN.compose(
             &[mention("a\r\nBcc: \u{202e}=?utf-8?q?x?=", "see\nhttps://b.example")],
             Some((MailKind::Mentions, 2)),
         );
@@ -220,15 +223,15 @@ mod tests {
     fn a_korean_alarm_has_advice_before_its_details() {
         let name = "OnggiDriveFull, the disk of node 2".to_owned();
         let notes = [Note::AlarmRaised { host: 1, name, text: "it is full".into(), time: "noon".into() }];
-        let korean = Reader { language: MailLanguage::Korean, ..ANN }.letter(&notes, None);
+        let korean = MailComposer { language: MailLanguage::Korean, ..ANN }.compose(&notes, None);
         let lines: Vec<&str> = korean.body.lines().skip(1).take(2).collect();
         assert_eq!(lines, ["디스크가 가득 찼습니다. 디스크를 추가하거나 데이터를 삭제하세요.", "noon it is full"]);
-        assert_eq!(ANN.letter(&notes, None).body.lines().nth(1), Some("noon it is full"));
+        assert_eq!(ANN.compose(&notes, None).body.lines().nth(1), Some("noon it is full"));
     }
 
     #[test]
     fn every_mail_has_a_short_subject() {
-        assert_eq!(ANN.letter(&[mention(&"옹".repeat(255), "")], None).subject.chars().count(), SUBJECT_CHARS_MAX);
-        assert_eq!(ANN.letter(&[], Some((MailKind::Shares, 5))).subject, "More shares: 5");
+        assert_eq!(ANN.compose(&[mention(&"옹".repeat(255), "")], None).subject.chars().count(), SUBJECT_CHARS_MAX);
+        assert_eq!(ANN.compose(&[], Some((MailKind::Shares, 5))).subject, "More shares: 5");
     }
 }

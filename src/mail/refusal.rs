@@ -3,7 +3,7 @@
 //! or the sender only in their answer to the recipient or to the content, and each in words of its own.
 
 /// Phrases by which servers blame this client or its sender, whatever status code they choose.
-const ABOUT_US: [&str; 25] = [
+const CLIENT_PHRASES: [&str; 25] = [
     "relaying",
     "relay not permitted",
     "relay access",
@@ -32,7 +32,7 @@ const ABOUT_US: [&str; 25] = [
     "outbound",
 ];
 
-const ABOUT_RECIPIENT: [&str; 10] = [
+const RECIPIENT_PHRASES: [&str; 10] = [
     "recipient",
     "mailbox",
     "no such",
@@ -45,14 +45,14 @@ const ABOUT_RECIPIENT: [&str; 10] = [
     "invalid address",
 ];
 
-const ABOUT_CONTENT: [&str; 7] = ["spam", "virus", "content", "too large", "too big", "size", "malware"];
+const CONTENT_PHRASES: [&str; 7] = ["spam", "virus", "content", "too large", "too big", "size", "malware"];
 
 /// Enhanced status codes (RFC 3463) for a bad address of the sender.
-const OF_SENDER: [&str; 4] = ["4.1.7", "4.1.8", "5.1.7", "5.1.8"];
+const SENDER_STATUSES: [&str; 4] = ["4.1.7", "4.1.8", "5.1.7", "5.1.8"];
 /// Enhanced status codes (RFC 3463, RFC 7505) for a bad address or mailbox of the recipient.
-const OF_RECIPIENT: [&str; 8] = ["5.1.1", "5.1.2", "5.1.3", "5.1.4", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
+const RECIPIENT_STATUSES: [&str; 8] = ["5.1.1", "5.1.2", "5.1.3", "5.1.4", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
 /// Enhanced status codes for a message that is too large. All codes in 5.6 also concern the content.
-const OF_SIZE: [&str; 2] = ["5.2.3", "5.3.4"];
+const SIZE_STATUSES: [&str; 2] = ["5.2.3", "5.3.4"];
 
 /// The SMTP step that the server has replied to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,16 +85,16 @@ impl Refusal<'_> {
         let text = self.text.to_lowercase().replace(&recipient.to_lowercase(), "");
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         let status = text.split(|c: char| !c.is_ascii_digit() && c != '.').find(|word| is_status(word)).unwrap_or("");
-        let is_about_us = self.code == 530 || says(&ABOUT_US) || text.contains(&sender.to_lowercase());
-        if is_about_us || OF_SENDER.contains(&status) {
+        let is_about_us = self.code == 530 || says(&CLIENT_PHRASES) || text.contains(&sender.to_lowercase());
+        if is_about_us || SENDER_STATUSES.contains(&status) {
             return Cause::Settings;
         }
         if self.code < 500 {
             return Cause::Transient;
         }
         let blames_recipient =
-            OF_RECIPIENT.contains(&status) || (!status.starts_with("5.7.") && says(&ABOUT_RECIPIENT));
-        let blames_content = OF_SIZE.contains(&status) || status.starts_with("5.6.") || says(&ABOUT_CONTENT);
+            RECIPIENT_STATUSES.contains(&status) || (!status.starts_with("5.7.") && says(&RECIPIENT_PHRASES));
+        let blames_content = SIZE_STATUSES.contains(&status) || status.starts_with("5.6.") || says(&CONTENT_PHRASES);
         match self.stage {
             Stage::Recipient if blames_recipient => Cause::Permanent,
             Stage::Content if blames_recipient || blames_content => Cause::Permanent,

@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::MailAddress;
-use crate::letter::{LINK_PAGE, Letter};
+use crate::letter::{LINK_PAGE, MailContent};
 use crate::refusal::{Cause, Refusal, Stage};
 
 // The library has a time limit only for connecting.
@@ -69,13 +69,21 @@ impl Smtp {
         let (Some(server), Some(origin)) = (&config.server, &config.web_origin) else { return Ok(None) };
         let from = config.from.parse::<Mailbox>().ok().filter(|from| from.email.to_string().is_ascii());
         let from = from.ok_or("`mail.from` must be like `onggi@example.com` or `Onggi <onggi@example.com>`")?;
-        let security = config.security.towards(server);
+        let security = config.security.resolve_for(server);
         let host = server.host().trim_matches(['[', ']']);
         let tls = (security != Security::Plain).then(|| tls_parameters(host, config)).transpose()?;
         let login = config.password_file.clone().map(|file| (config.user.clone(), file));
         let starts_plain = security != Security::Tls;
         let open_time = Mutex::new(OPEN_TIME_FIRST);
-        Ok(Some(Self { server: server.0.clone(), tls, starts_plain, login, from, hello: hello(&origin.0), open_time }))
+        Ok(Some(Self {
+            server: server.0.clone(),
+            tls,
+            starts_plain,
+            login,
+            from,
+            hello: ehlo_name(&origin.0),
+            open_time,
+        }))
     }
 
     pub fn server(&self) -> &str {
@@ -84,21 +92,22 @@ impl Smtp {
 
     /// Sends one mail. `id` must be the same for each attempt with the same content, so that mail programs show a
     /// duplicate only once.
-    pub async fn send(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<(), Failure> {
+    pub async fn send(&self, to: &MailAddress, letter: MailContent, id: &str) -> Result<(), Failure> {
         let message = self.message(to, letter, id).map_err(Failure::Refused)?;
-        let mut connection = self.open_in_time().await.map_err(|why| Failure::Server(about(&self.server, &why)))?;
+        let mut connection =
+            self.open_with_timeout().await.map_err(|why| Failure::Server(describe_failure(&self.server, &why)))?;
         let sent = timeout(TRANSFER_TIME_MAX, transfer(&mut connection, to, &message)).await;
         let _closed = timeout(QUIT_TIME_MAX, connection.abort()).await;
         let (stage, error) = match sent {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(failed)) => failed,
-            Err(_) => return Err(Failure::Deferred(about(&to.text(), &silent(TRANSFER_TIME_MAX)))),
+            Err(_) => return Err(Failure::Deferred(describe_failure(&to.text(), &timeout_message(TRANSFER_TIME_MAX)))),
         };
         // Any reply from here on may concern only this mail, which must not hold up the others.
         let text = error.to_string();
         let refusal = error.status().map(|code| Refusal { stage, code: u16::from(code), text: &text });
         let cause = refusal.map(|refusal| refusal.cause(self.from.email.as_ref(), &to.text()));
-        let why = about(&to.text(), &text);
+        let why = describe_failure(&to.text(), &text);
         Err(match cause {
             Some(Cause::Permanent) => Failure::Refused(why),
             Some(Cause::Settings) => Failure::Held(why),
@@ -106,7 +115,7 @@ impl Smtp {
         })
     }
 
-    fn message(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<Vec<u8>, String> {
+    fn message(&self, to: &MailAddress, letter: MailContent, id: &str) -> Result<Vec<u8>, String> {
         // RFC 3834: no automatic replies.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         let message = Message::builder()
@@ -117,14 +126,14 @@ impl Smtp {
             .raw_header(automatic)
             .header(ContentType::TEXT_PLAIN)
             .body(letter.body);
-        message.map(|message| message.formatted()).map_err(|error| about(&to.text(), &error.to_string()))
+        message.map(|message| message.formatted()).map_err(|error| describe_failure(&to.text(), &error.to_string()))
     }
 
-    async fn open_in_time(&self) -> Result<AsyncSmtpConnection, String> {
+    async fn open_with_timeout(&self) -> Result<AsyncSmtpConnection, String> {
         let time_max = *self.open_time.lock().await;
         let Ok(opened) = timeout(time_max, self.open()).await else {
             *self.open_time.lock().await = OPEN_TIME_MAX;
-            return Err(silent(time_max));
+            return Err(timeout_message(time_max));
         };
         opened
     }
@@ -175,7 +184,7 @@ fn tls_parameters(host: &str, config: &MailConfig) -> Result<TlsParameters, Stri
 
 /// Returns the name for `EHLO`, which is the host of the web page. Relays refuse `localhost` and the host names of
 /// containers.
-fn hello(origin: &str) -> ClientId {
+fn ehlo_name(origin: &str) -> ClientId {
     let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
     let host = match authority.strip_prefix('[') {
         Some(rest) => rest.split(']').next(),
@@ -193,13 +202,13 @@ fn reason(error: Error) -> String {
     error.to_string()
 }
 
-fn silent(time: Duration) -> String {
+fn timeout_message(time: Duration) -> String {
     format!("no response within {} s", time.as_secs())
 }
 
 /// Formats an error about a server or a recipient. It removes mailed links, which are secrets and which a spam filter
 /// may quote in its reply.
-fn about(whom: &str, why: &str) -> String {
+fn describe_failure(whom: &str, why: &str) -> String {
     let words: Vec<&str> = why.split_whitespace().filter(|word| !word.contains(LINK_PAGE)).collect();
     format!("{whom}: {}", quoted(&words.join(" ")))
 }
@@ -250,7 +259,7 @@ mod tests {
         let first_time = Duration::from_millis(10);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let smtp = client(&listener, first_time);
-        assert!(smtp.open_in_time().await.is_err());
+        assert!(smtp.open_with_timeout().await.is_err());
         // It greets every connection, because the first attempt may not have come as far as making one.
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
@@ -261,6 +270,6 @@ mod tests {
                 }
             }
         });
-        assert_eq!(smtp.open_in_time().await.err(), None);
+        assert_eq!(smtp.open_with_timeout().await.err(), None);
     }
 }

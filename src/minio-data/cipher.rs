@@ -31,7 +31,7 @@ impl std::fmt::Debug for Key {
 }
 
 impl Key {
-    pub fn of(bytes: &[u8]) -> Result<Self> {
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
         bytes.try_into().map(Self).map_err(|_| anyhow!("a key does not have 32 bytes"))
     }
 

@@ -52,7 +52,7 @@ impl Layout {
         let (mut warnings, mut deployments) = (Vec::new(), BTreeSet::new());
         let mut pools: BTreeMap<_, BTreeMap<String, &DiskPath>> = BTreeMap::new();
         for directory in directories {
-            match format_of(directory) {
+            match read_format(directory) {
                 Ok(Format::Plain) => {
                     ensure!(directories.len() == 1, "{} has plain files: import it alone", directory.display());
                     let disks = vec![Disk { root: directory.clone(), is_healing: false }];
@@ -79,7 +79,7 @@ impl Layout {
             if set.missing() > 0 {
                 warnings.push(format!("an erasure set lacks {} of its {} disks", set.missing(), set.width));
             }
-            ensure!(set.can_do_without(0), "{}; name all of MinIO's directories", warnings.join("; "));
+            ensure!(set.tolerates(0), "{}; name all of MinIO's directories", warnings.join("; "));
             sets.push(set);
         }
         Self::with_buckets(false, pools.len(), sets, warnings)
@@ -107,7 +107,7 @@ impl Set {
 
     /// Returns whether the set can be read if `failed` more disks fail. Every acknowledged write has reached more than
     /// half of the disks, so one of the remaining disks then knows of it.
-    pub fn can_do_without(&self, failed: usize) -> bool {
+    pub fn tolerates(&self, failed: usize) -> bool {
         self.missing() + failed <= self.width / 2
     }
 
@@ -118,7 +118,7 @@ impl Set {
         for disk in &self.disks {
             match folders_in(&disk.root) {
                 Ok(names) => names.into_iter().for_each(|name| *holders.entry(name).or_default() += 1),
-                Err(_) if self.can_do_without(failed + 1) => failed += 1,
+                Err(_) if self.tolerates(failed + 1) => failed += 1,
                 Err(error) => return Err(error.context(format!("cannot list {}", disk.root.display()))),
             }
         }
@@ -140,7 +140,7 @@ fn folders_in(root: &DiskPath) -> Result<Vec<String>> {
     Ok(names)
 }
 
-fn format_of(directory: &DiskPath) -> Result<Format> {
+fn read_format(directory: &DiskPath) -> Result<Format> {
     let format = read_json(&directory.join(SYSTEM).join("format.json"))?.context("it has no .minio.sys/format.json")?;
     let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
     match format["format"].as_str() {

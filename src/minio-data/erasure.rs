@@ -33,7 +33,7 @@ pub struct Code {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Place {
+pub enum ShardLocation {
     /// The shard is at this offset of an `xl.meta`.
     Inline(DiskPath, u64),
     /// The shards are in a folder with a file for each part.
@@ -53,7 +53,7 @@ pub enum Algorithm {
 pub struct Shards {
     code: Code,
     /// The shards' locations, sorted by shard number, so that data shards are tried first.
-    places: Vec<(u8, Place)>,
+    places: Vec<(u8, ShardLocation)>,
 }
 
 impl Code {
@@ -67,7 +67,7 @@ impl Code {
 }
 
 impl Shards {
-    pub fn new(code: Code, mut places: Vec<(u8, Place)>) -> Self {
+    pub fn new(code: Code, mut places: Vec<(u8, ShardLocation)>) -> Self {
         places.sort_by_key(|(number, _)| *number);
         Self { code, places }
     }
@@ -111,17 +111,17 @@ impl Shards {
 /// `step` is the size of a full block's shard. `is_intact` caches whether a file with a single checksum has been
 /// verified.
 fn read_shard(
-    place: &Place,
+    place: &ShardLocation,
     part: u64,
     (block, step): (u64, u64),
     bytes: usize,
     is_intact: &mut Option<bool>,
 ) -> Option<Vec<u8>> {
-    if let Place::Legacy(folder, checksums) = place
+    if let ShardLocation::Legacy(folder, checksums) = place
         && let Some((algorithm, expected)) = checksums.get(&part)
     {
         let (path, mut read) = (folder.join(format!("part.{part}")), vec![0; bytes]);
-        let verify = || checksum_of(&path, *algorithm).is_ok_and(|checksum| checksum == *expected);
+        let verify = || file_checksum(&path, *algorithm).is_ok_and(|checksum| checksum == *expected);
         if !*is_intact.get_or_insert_with(verify) {
             return None;
         }
@@ -130,8 +130,8 @@ fn read_shard(
     }
     let offset = block.checked_mul(step + CHECKSUM_BYTES as u64)?;
     let (file, start) = match place {
-        Place::Inline(path, start) => (path.clone(), *start),
-        Place::Parts(folder) | Place::Legacy(folder, _) => (folder.join(format!("part.{part}")), 0),
+        ShardLocation::Inline(path, start) => (path.clone(), *start),
+        ShardLocation::Parts(folder) | ShardLocation::Legacy(folder, _) => (folder.join(format!("part.{part}")), 0),
     };
     let mut read = vec![0; CHECKSUM_BYTES + bytes];
     file.read_exact_at(&mut read, start.checked_add(offset)?).ok()?;
@@ -140,7 +140,7 @@ fn read_shard(
     is_intact.then_some(read)
 }
 
-fn checksum_of(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {
+fn file_checksum(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {
     let mut file = BufReader::with_capacity(256 << 10, path.open()?);
     let (mut blake, mut highway, mut sha) =
         (Blake2b512::new(), HighwayHasher::new(CHECKSUM_KEY), Context::new(&SHA256));
@@ -176,8 +176,9 @@ fn join(shards: &[(u8, Vec<u8>)]) -> Vec<u8> {
         }
         for (number, shard) in shards {
             let others = shards.iter().map(|(other, _)| other).filter(|other| *other != number);
-            let weight = others.fold(1, |weight, other| times(weight, times(wanted ^ other, inverse(number ^ other))));
-            let products: [u8; 256] = std::array::from_fn(|byte| times(weight, byte as u8));
+            let weight = others
+                .fold(1, |weight, other| gf_multiply(weight, gf_multiply(wanted ^ other, gf_inverse(number ^ other))));
+            let products: [u8; 256] = std::array::from_fn(|byte| gf_multiply(weight, byte as u8));
             into.iter_mut().zip(shard).for_each(|(sum, byte)| *sum ^= products[usize::from(*byte)]);
         }
     }
@@ -185,12 +186,12 @@ fn join(shards: &[(u8, Vec<u8>)]) -> Vec<u8> {
 }
 
 /// Multiplies in GF(2⁸), modulo x⁸ + x⁴ + x³ + x² + 1.
-fn times(a: u8, b: u8) -> u8 {
+fn gf_multiply(a: u8, b: u8) -> u8 {
     (0..8).rev().fold(0, |sum: u8, bit| (sum << 1) ^ ((sum >> 7) * 0x1d) ^ (((b >> bit) & 1) * a))
 }
 
 /// Returns the inverse in GF(2⁸), which is `a` to the power of 254.
-fn inverse(a: u8) -> u8 {
-    let to_127 = (0..6).fold(a, |power, _| times(times(power, power), a));
-    times(to_127, to_127)
+fn gf_inverse(a: u8) -> u8 {
+    let to_127 = (0..6).fold(a, |power, _| gf_multiply(gf_multiply(power, power), a));
+    gf_multiply(to_127, to_127)
 }

@@ -88,7 +88,7 @@ impl DiskPath {
     pub fn kind(&self) -> io::Result<FileKind> {
         match &self.remote {
             Some(remote) => remote.kind(&self.path),
-            None => Ok(FileKind::of(fs::metadata(&self.path)?.file_type())),
+            None => Ok(FileKind::from_file_type(fs::metadata(&self.path)?.file_type())),
         }
     }
 
@@ -113,7 +113,7 @@ impl DiskPath {
     /// Returns the entries of a folder, in the order of the file system.
     pub fn entries(&self) -> io::Result<Entries> {
         let Some(remote) = self.remote.clone() else {
-            return Ok(Box::new(fs::read_dir(&self.path)?.map(|entry| Entry::of(&entry?))));
+            return Ok(Box::new(fs::read_dir(&self.path)?.map(|entry| Entry::from_dir_entry(&entry?))));
         };
         let (first, mut has_more) = remote.list(&self.path, 0)?;
         let (path, mut skipped, mut page) = (self.path.clone(), first.len(), first.into_iter());
@@ -145,7 +145,7 @@ impl PartialEq for DiskPath {
 }
 
 impl FileKind {
-    fn of(kind: fs::FileType) -> Self {
+    fn from_file_type(kind: fs::FileType) -> Self {
         match (kind.is_file(), kind.is_dir()) {
             (true, _) => Self::File,
             (_, true) => Self::Folder,
@@ -155,9 +155,13 @@ impl FileKind {
 }
 
 impl Entry {
-    fn of(entry: &DirEntry) -> io::Result<Self> {
+    fn from_dir_entry(entry: &DirEntry) -> io::Result<Self> {
         let (name, kind) = (entry.file_name(), entry.file_type()?);
-        let kind = if kind.is_symlink() && entry.path().is_dir() { FileKind::LinkToFolder } else { FileKind::of(kind) };
+        let kind = if kind.is_symlink() && entry.path().is_dir() {
+            FileKind::LinkToFolder
+        } else {
+            FileKind::from_file_type(kind)
+        };
         Ok(Self { name: name.to_string_lossy().into_owned(), is_text: name.to_str().is_some(), kind })
     }
 }

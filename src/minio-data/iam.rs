@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::Value;
 
-use crate::Data;
+use crate::MinioData;
 use crate::disks::SYSTEM;
 use crate::policy::{BUILT_IN, built_in};
 use crate::walk::{Found, Walk};
@@ -47,7 +47,7 @@ pub struct ServiceAccount {
     pub expiration: Option<String>,
 }
 
-impl Data {
+impl MinioData {
     pub fn iam(&self) -> Result<Iam> {
         let (mut iam, mut bytes) = (Iam::default(), 0);
         // The built-in policies have no file in MinIO.

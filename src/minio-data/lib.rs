@@ -56,7 +56,7 @@ const DOCUMENT_BYTES_MAX: u64 = 32 << 20;
 
 /// The data on all disks of one MinIO deployment.
 #[derive(Clone)]
-pub struct Data {
+pub struct MinioData {
     layout: Arc<Layout>,
     secrets: Arc<Secrets>,
 }
@@ -70,7 +70,7 @@ pub struct Key {
 
 /// An iterator over the keys of a bucket, in the order of S3. If it returns an error, some keys are missing.
 pub struct Keys {
-    data: Data,
+    data: MinioData,
     bucket: String,
     walk: Walk,
 }
@@ -94,16 +94,16 @@ pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
     if !directories.iter().any(|directory| holds_data(directory)) {
         return Ok(None);
     }
-    Ok(Some(Data::open(directories, Secrets::default())?.size()))
+    Ok(Some(MinioData::open(directories, Secrets::default())?.size()))
 }
 
-impl Data {
+impl MinioData {
     /// Opens MinIO's data in local directories, which may be given in any order.
     pub fn open(directories: &[PathBuf], secrets: Secrets) -> Result<Self> {
-        Self::of_disks(&directories.iter().map(DiskPath::local).collect::<Vec<_>>(), secrets)
+        Self::from_disks(&directories.iter().map(DiskPath::local).collect::<Vec<_>>(), secrets)
     }
 
-    pub fn of_disks(disks: &[DiskPath], secrets: Secrets) -> Result<Self> {
+    pub fn from_disks(disks: &[DiskPath], secrets: Secrets) -> Result<Self> {
         let data = Self { layout: Arc::new(Layout::open(disks)?), secrets: Arc::new(secrets) };
         // `pool.bin` is only a cross-check, so damage in it is ignored.
         let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));

@@ -11,7 +11,7 @@ use crate::disks::{SYSTEM, read_json, unless_absent};
 use crate::files::DiskPath;
 use crate::version::{Fields, Location, NULL, Part, Stored, Verdict, stored_bytes};
 
-const ETAG_OF_NOTHING: &str = "d41d8cd98f00b204e9800998ecf8427e";
+const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
 pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     let (path, is_folder) = (root.join(bucket).join(key), key.ends_with('/'));
@@ -40,7 +40,7 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     let guessed = mime_guess::from_path(key).first_raw().filter(|_| !is_folder).unwrap_or("application/octet-stream");
     fields.entry("content-type".into()).or_insert_with(|| guessed.into());
     if is_folder {
-        fields.insert("etag".into(), ETAG_OF_NOTHING.into());
+        fields.insert("etag".into(), EMPTY_ETAG.into());
     }
     let part = |part: &Value| {
         Some(Part {

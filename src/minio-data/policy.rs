@@ -9,7 +9,7 @@ pub const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "rea
 const ADDED: &str = "AddedByOnggi";
 
 /// Pairs of actions. For a request about versions, MinIO requires the first action, and S3 the second.
-const OF_VERSIONS: [(Action, Action); 5] = [
+const VERSION_ACTIONS: [(Action, Action); 5] = [
     (Action::ListBucket, Action::ListBucketVersions),
     (Action::GetObject, Action::GetObjectVersion),
     (Action::GetObjectTagging, Action::GetObjectVersionTagging),
@@ -38,7 +38,7 @@ pub fn built_in(name: &str) -> Option<Value> {
 }
 
 /// Translates a MinIO policy to the document to store. Returns `None` if the policy has no statement.
-pub fn stored(policy: &Value) -> Option<String> {
+pub fn to_stored(policy: &Value) -> Option<String> {
     let mut statements: Vec<Value> = list(&policy["Statement"]).cloned().collect();
     if statements.is_empty() {
         return None;
@@ -68,13 +68,13 @@ pub fn stored(policy: &Value) -> Option<String> {
             }
         }
         if let Some(excepted) = statement.get_mut("NotResource") {
-            let buckets = buckets_of(excepted, !is_deny);
+            let buckets = implied_buckets(excepted, !is_deny);
             if !buckets.is_empty() {
                 *excepted = list(excepted).cloned().chain(buckets.into_iter().map(Value::String)).collect::<Value>();
             }
         }
         let more = implied(&actions, if is_deny { &DENIED_TOO[..] } else { &[] });
-        let buckets = buckets_of(statement.get("Resource").unwrap_or(&Value::Null), is_deny);
+        let buckets = implied_buckets(statement.get("Resource").unwrap_or(&Value::Null), is_deny);
         let mut copy = statement.clone();
         copy.insert("Sid".to_owned(), json!(ADDED));
         if !more.is_empty() {
@@ -107,14 +107,14 @@ fn named(patterns: &Value) -> Vec<Action> {
 /// Returns the actions that the patterns imply in MinIO but do not name.
 pub(crate) fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
     let named = named(patterns);
-    let pairs = OF_VERSIONS.iter().chain(besides_versions);
+    let pairs = VERSION_ACTIONS.iter().chain(besides_versions);
     let missing = pairs.filter(|(first, second)| named.contains(first) && !named.contains(second));
     missing.map(|(_, second)| Value::String(format!("s3:{}", second.name()))).collect()
 }
 
 /// Returns the buckets that `resources` cover in MinIO without naming them, because there `BUCKET/*` also covers the
 /// bucket itself. `is_withheld` says that the resources belong to a Deny, or are the exceptions of an Allow.
-fn buckets_of(resources: &Value, is_withheld: bool) -> Vec<String> {
+fn implied_buckets(resources: &Value, is_withheld: bool) -> Vec<String> {
     let all: Vec<&str> = list(resources).filter_map(Value::as_str).collect();
     // With a wildcard before its end, the pattern would also match other objects.
     let is_safe = |bucket: &str| is_withheld || !bucket.trim_end_matches('*').contains(['*', '?']);
@@ -124,7 +124,7 @@ fn buckets_of(resources: &Value, is_withheld: bool) -> Vec<String> {
 }
 
 /// Returns a stored document without the statements that `stored` has added.
-pub fn shown(stored: &str) -> Value {
+pub fn to_original(stored: &str) -> Value {
     let policy: Value = serde_json::from_str(stored).unwrap_or_default();
     let statements: Vec<_> = list(&policy["Statement"]).filter(|statement| statement["Sid"] != ADDED).collect();
     json!({"Version": "2012-10-17", "Statement": statements})
@@ -142,10 +142,10 @@ pub fn list(value: &Value) -> impl Iterator<Item = &Value> {
 #[cfg(test)]
 mod tests {
     use onggi_services::ObjectKey;
-    use onggi_services::access::policy::{Access, Action, AskTarget, Policy, Requester};
+    use onggi_services::access::policy::{Access, AccessTarget, Action, Policy, Requester};
     use serde_json::{Value, json};
 
-    use super::{BUILT_IN, built_in, shown, stored};
+    use super::{BUILT_IN, built_in, to_original, to_stored};
 
     fn policy(statements: Value) -> Value {
         json!({"Version": "2012-10-17", "Statement": statements})
@@ -154,24 +154,24 @@ mod tests {
     #[test]
     fn built_in_policies_are_understood_and_read_back() {
         for policy in BUILT_IN.map(|name| built_in(name).unwrap()) {
-            let stored = stored(&policy).unwrap();
-            Policy::parse_of_identity(&stored).unwrap();
-            assert_eq!(shown(&stored), policy);
+            let stored = to_stored(&policy).unwrap();
+            Policy::parse_identity_policy(&stored).unwrap();
+            assert_eq!(to_original(&stored), policy);
         }
     }
 
     #[test]
     fn versions_cannot_be_deleted_past_a_deny_nor_by_an_allow() {
-        let of = |effect| stored(&policy(json!({"Effect": effect, "Action": "s3:DeleteObject", "Resource": "*"})));
+        let of = |effect| to_stored(&policy(json!({"Effect": effect, "Action": "s3:DeleteObject", "Resource": "*"})));
         assert!(of("Deny").unwrap().contains("s3:DeleteObjectVersion"));
         assert!(!of("Allow").unwrap().contains("s3:DeleteObjectVersion"));
     }
 
     /// Without a key, it asks about the bucket.
     fn may(statements: &Value, action: Action, bucket: &str, key: &str) -> bool {
-        let policy = Policy::parse_of_identity(&stored(&policy(statements.clone())).unwrap()).unwrap();
-        let target = ObjectKey::parse(key).map_or(AskTarget::BUCKET, AskTarget::Object);
-        policy.allows(Requester { bucket, ..Requester::of(None) }, &Access::new(action, target))
+        let policy = Policy::parse_identity_policy(&to_stored(&policy(statements.clone())).unwrap()).unwrap();
+        let target = ObjectKey::parse(key).map_or(AccessTarget::BUCKET, AccessTarget::Object);
+        policy.allows(Requester { bucket, ..Requester::for_user(None) }, &Access::new(action, target))
     }
 
     #[test]

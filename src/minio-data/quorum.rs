@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use crate::disks::Set;
-use crate::erasure::{Place, Shards};
+use crate::erasure::{ShardLocation, Shards};
 use crate::version::{Fields, Location, Stored, Verdict};
 use crate::walk::SLASH;
 use crate::xl_meta::{self, Kind, Record, Write};
@@ -16,7 +16,7 @@ use crate::xl_meta::{self, Kind, Record, Write};
 #[derive(Default)]
 struct Votes {
     fields: BTreeMap<Fields, usize>,
-    shards: Vec<(u8, Place)>,
+    shards: Vec<(u8, ShardLocation)>,
 }
 
 pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
@@ -32,7 +32,7 @@ pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
                 }
             }
             Ok(None) => unknown += usize::from(disk.is_healing),
-            Err(_) if set.can_do_without(failed + 1) => failed += 1,
+            Err(_) if set.tolerates(failed + 1) => failed += 1,
             Err(error) => return Err(error),
         }
     }

@@ -32,7 +32,7 @@ impl Secrets {
     pub fn new(root_user: &str, root_password: &str, kms_key: Option<&str>) -> Result<Self> {
         let parse = |text: &str| {
             let parsed = text.split_once(':').and_then(|(name, key)| Some((name, STANDARD.decode(key).ok()?)));
-            let parsed = parsed.and_then(|(name, key)| Some((name.to_owned(), Key::of(&key).ok()?)));
+            let parsed = parsed.and_then(|(name, key)| Some((name.to_owned(), Key::from_bytes(&key).ok()?)));
             parsed.context("MINIO_KMS_SECRET_KEY must be a name, a colon, and 32 bytes in Base64")
         };
         let kms_key = kms_key.map(parse).transpose()?;
@@ -68,8 +68,8 @@ impl Secrets {
             Cipher::Aes => master.derive(&[&iv]),
             Cipher::ChaCha => Key(chacha20::hchacha::<chacha20::R20>(&master.0.into(), &iv.into()).into()),
         };
-        let opened = key.open(cipher, &nonce, as_go_writes(context)?.as_bytes(), bytes);
-        Key::of(&opened.context("MINIO_KMS_SECRET_KEY does not open it")?)
+        let opened = key.open(cipher, &nonce, to_go_json(context)?.as_bytes(), bytes);
+        Key::from_bytes(&opened.context("MINIO_KMS_SECRET_KEY does not open it")?)
     }
 
     pub(crate) fn lacks_key_for(&self, file: &[u8]) -> bool {
@@ -113,7 +113,7 @@ fn base64_in(value: &Value) -> Result<Vec<u8>> {
 
 /// Serializes the context as Go's JSON encoder does. The context is authenticated as text, so every escape must be the
 /// same as MinIO's.
-fn as_go_writes(context: &BTreeMap<String, String>) -> Result<String> {
+fn to_go_json(context: &BTreeMap<String, String>) -> Result<String> {
     let (json, mut text) = (serde_json::to_string(context)?, String::new());
     let mut characters = json.chars();
     while let Some(character) = characters.next() {

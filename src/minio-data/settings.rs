@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use rmpv::Value;
 
-use crate::{Data, xl_meta};
+use crate::{MinioData, xl_meta};
 
 /// The name of a setting in S3, its field in `.metadata.bin`, and the file that it had before 2020.
 const DOCUMENTS: [(&str, &str, &str); 8] = [
@@ -21,7 +21,7 @@ const DOCUMENTS: [(&str, &str, &str); 8] = [
 ];
 const CONFIG: &str = "config/config.json";
 /// The settings that the flag `LockEnabled` of older releases implies.
-const OF_LOCKS: [(&str, &str); 2] = [
+const LOCK_ENABLED_DOCUMENTS: [(&str, &str); 2] = [
     (
         "object-lock",
         "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
@@ -36,7 +36,7 @@ pub struct Settings {
     pub quota_bytes: Option<u64>,
 }
 
-impl Data {
+impl MinioData {
     /// Returns what `mc admin config` shows: subsystems, their targets, and a list of `key` and `value` for each.
     pub fn config(&self) -> Result<serde_json::Value> {
         let json = self.document(CONFIG)?.map(|file| self.secrets.open_json(CONFIG, &file));
@@ -73,7 +73,9 @@ impl Data {
             *rules = format!("{before}{after}");
         }
         let all = all.unwrap_or(Value::Nil);
-        for (name, document) in OF_LOCKS.into_iter().filter(|_| all["LockEnabled"].as_bool() == Some(true)) {
+        for (name, document) in
+            LOCK_ENABLED_DOCUMENTS.into_iter().filter(|_| all["LockEnabled"].as_bool() == Some(true))
+        {
             documents.entry(name).or_insert_with(|| document.to_owned());
         }
         let quota: serde_json::Value =

@@ -14,7 +14,7 @@ const ALL: [&str; 4] = ["d1", "d2", "d3", "d4"];
 struct Disks(TempDir);
 
 impl Disks {
-    fn of(zip: &[u8]) -> Self {
+    fn from_zip(zip: &[u8]) -> Self {
         let (disks, archive) = (Self(TempDir::new().unwrap()), rawzip::ZipArchive::from_slice(zip).unwrap());
         let mut entries = archive.entries();
         while let Some(entry) = entries.next_entry().unwrap() {
@@ -44,9 +44,9 @@ impl Disks {
         names.iter().map(|name| self.path(name)).collect()
     }
 
-    fn open(&self, names: &[&str]) -> Data {
+    fn open(&self, names: &[&str]) -> MinioData {
         let key = format!("kiln:{}=", "A".repeat(43));
-        Data::open(&self.paths(names), Secrets::new("minio", "minio-secret", Some(&key)).unwrap()).unwrap()
+        MinioData::open(&self.paths(names), Secrets::new("minio", "minio-secret", Some(&key)).unwrap()).unwrap()
     }
 
     fn served(&self) -> String {
@@ -66,7 +66,7 @@ fn flip(path: &Path, at: usize) {
     fs::write(path, bytes).unwrap();
 }
 
-fn latest(data: &Data, key: &str) -> Version {
+fn latest(data: &MinioData, key: &str) -> Version {
     data.versions("jars", key).unwrap().pop().unwrap()
 }
 
@@ -76,12 +76,12 @@ fn bytes_of(version: &Version) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn why_not(data: &Data, key: &str) -> String {
+fn why_not(data: &MinioData, key: &str) -> String {
     format!("{:#}", bytes_of(&latest(data, key)).unwrap_err())
 }
 
 /// In the form of the file `served`.
-fn contents(data: &Data) -> String {
+fn contents(data: &MinioData) -> String {
     let mut text = String::new();
     for bucket in data.buckets() {
         for Key { name, versions } in data.keys(bucket).map(Result::unwrap) {
@@ -103,14 +103,14 @@ fn contents(data: &Data) -> String {
 
 #[test]
 fn it_reads_what_minio_served_from_half_of_the_disks() {
-    for disks in RELEASES.map(Disks::of) {
+    for disks in RELEASES.map(Disks::from_zip) {
         assert_eq!(contents(&disks.open(&["d4", "lost", "d1"])), disks.served());
     }
 }
 
 #[test]
 fn it_reads_the_layout_of_before_2020() {
-    let disks = Disks::of(include_bytes!("fixtures/legacy.zip"));
+    let disks = Disks::from_zip(include_bytes!("fixtures/legacy.zip"));
     fs::rename(disks.path("d1/jars/streaming/xl.json"), disks.path("d1/jars/streaming/xl.meta")).unwrap();
     // Some releases move the parts when they take a version over.
     fs::create_dir(disks.path("d1/jars/under-large/legacy")).unwrap();
@@ -128,7 +128,7 @@ fn it_reads_the_layout_of_before_2020() {
 
 #[test]
 fn any_two_shards_give_the_object_and_its_ranges() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     let expected: Vec<u8> = (1_048_000..1_049_000_u32).map(|at| (at % 251) as u8).collect();
     for (at, first) in ALL.iter().enumerate() {
         for second in &ALL[..at] {
@@ -145,7 +145,7 @@ fn any_two_shards_give_the_object_and_its_ranges() {
 
 #[test]
 fn a_disk_that_missed_changes_is_outvoted() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     let data = disks.open(&["stale", "d2", "d3", "d4"]);
     assert_eq!(contents(&data), disks.served());
     assert_eq!(data.buckets(), ["history", "jars"]);
@@ -158,7 +158,7 @@ fn a_disk_that_missed_changes_is_outvoted() {
 
 #[test]
 fn damage_is_repaired_block_by_block_or_else_named() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     let (data, second_block) = (disks.open(&ALL), (1 << 19) + 100);
     let intact = bytes_of(&latest(&data, "blocks")).unwrap();
     for (disk, at) in ALL.into_iter().zip([100, 100, second_block, second_block]) {
@@ -177,7 +177,7 @@ fn damage_is_repaired_block_by_block_or_else_named() {
 
 #[test]
 fn metadata_that_is_wrong_despite_its_checksum_does_not_panic() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     let (data, intact) = (disks.open(&ALL[..2]), fs::read(disks.path("d1/jars/sse-kms <&>é/xl.meta")).unwrap());
     let end = 13 + u32::from_be_bytes(intact[9..13].try_into().unwrap()) as usize;
     for (at, byte) in (0..intact.len()).flat_map(|at| [(at, 0), (at, 0xdd)]) {
@@ -193,7 +193,7 @@ fn metadata_that_is_wrong_despite_its_checksum_does_not_panic() {
 /// No release of 2021 is at hand, so a newer file is rewritten: the versions are one list, without summaries.
 #[test]
 fn the_older_form_of_xl_meta_is_read() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     for name in ALL.map(|disk| format!("{disk}/history/k/xl.meta")) {
         let file = fs::read(disks.path(&name)).unwrap();
         let end = 13 + u32::from_be_bytes(file[9..13].try_into().unwrap()) as usize;
@@ -212,8 +212,8 @@ fn the_older_form_of_xl_meta_is_read() {
 
 #[test]
 fn what_cannot_be_read_is_named() {
-    let disks = Disks::of(RELEASES[0]);
-    let data = Data::open(&disks.paths(&ALL), Secrets::default()).unwrap();
+    let disks = Disks::from_zip(RELEASES[0]);
+    let data = MinioData::open(&disks.paths(&ALL), Secrets::default()).unwrap();
     for (key, why) in [("sse-c", "SSE-C"), ("tiered", "tier COLD"), ("sse-s3.log", "KMS key `kiln`")] {
         assert!(why_not(&data, key).contains(why), "{key}");
     }
@@ -221,16 +221,16 @@ fn what_cannot_be_read_is_named() {
     ALL.iter().for_each(|disk| disks.write(&format!("{disk}/jars/old/xl.json"), "{}"));
     assert!(data.keys("jars").flatten().any(|key| key.name == "old" && key.versions.is_err()));
 
-    let refusal = |paths: &[PathBuf]| Data::open(paths, Secrets::default()).err().unwrap().to_string();
+    let refusal = |paths: &[PathBuf]| MinioData::open(paths, Secrets::default()).err().unwrap().to_string();
     assert!(refusal(&disks.paths(&["d1"])).contains("lacks 3 of its 4 disks"));
     assert!(refusal(&disks.paths(&["d1", "stale"])).contains("the same disk"));
-    let other = Disks::of(RELEASES[1]);
+    let other = Disks::from_zip(RELEASES[1]);
     assert!(refusal(&[disks.paths(&ALL), other.paths(&ALL)].concat()).contains("different MinIOs"));
 }
 
 #[test]
 fn files_without_metadata_are_named() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     let left_out = || {
         let is_left_out = |key: &Key| matches!(key.versions.as_ref().unwrap()[0].state, State::Leftover(_));
         disks.open(&ALL).keys("jars").map(Result::unwrap).filter(is_left_out).map(|key| key.name).collect::<Vec<_>>()
@@ -259,7 +259,7 @@ fn links_lead_neither_outside_nor_in_circles() {
 
 #[test]
 fn the_survey_counts_bytes_as_clients_read_them() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     assert_eq!(survey(&disks.paths(&["lost"])).unwrap(), None);
     let size = survey(&disks.paths(&ALL)).unwrap().unwrap();
     assert_eq!((size.buckets, size.versions, size.bytes >> 20), (2, disks.served().lines().count() as u64, 6));
@@ -267,7 +267,7 @@ fn the_survey_counts_bytes_as_clients_read_them() {
 
 #[test]
 fn a_large_folder_is_read_in_batches() {
-    let disks = Disks::of(RELEASES[0]);
+    let disks = Disks::from_zip(RELEASES[0]);
     let names = |batch_max| {
         let mut walk = Walk::new(disks.open(&ALL).layout, "jars");
         walk.batch_max = batch_max;
@@ -280,7 +280,7 @@ fn a_large_folder_is_read_in_batches() {
 
 #[test]
 fn settings_and_users_are_read() {
-    for disks in RELEASES.map(Disks::of) {
+    for disks in RELEASES.map(Disks::from_zip) {
         let data = disks.open(&ALL);
         let (jars, history) = (data.settings("jars").unwrap(), data.settings("history").unwrap());
         assert_eq!((jars.quota_bytes, history.quota_bytes), (Some(1 << 30), None));

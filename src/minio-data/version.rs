@@ -274,5 +274,5 @@ fn unseal(fields: &Fields, (bucket, key): (&str, &str), secrets: &Secrets) -> Re
     context.entry(bucket.to_owned()).or_insert_with(|| path.clone());
     let data_key = secrets.unseal(name.trim_start_matches("arn:aws:kms:"), &bytes("s3-kms-sealed-key")?, &context)?;
     let sealing = data_key.derive(&[&bytes("iv")?, domain.as_bytes(), SEALING.as_bytes(), path.as_bytes()]);
-    Ok(Some((encryption, Key::of(&sealing.open_short_dare(sealed).context("its sealed key")?)?)))
+    Ok(Some((encryption, Key::from_bytes(&sealing.open_short_dare(sealed).context("its sealed key")?)?)))
 }

@@ -94,7 +94,7 @@ impl Walk {
             for disk in &set.disks {
                 if let Err(error) = self.add(&disk.root.join(&self.top).join(&folder.prefix), folder) {
                     failed += 1;
-                    if !set.can_do_without(failed) {
+                    if !set.tolerates(failed) {
                         return Err(anyhow!("{}: {error}", disk.root.display()));
                     }
                 }

@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::disks::read_json;
-use crate::erasure::{Algorithm, Code, Place};
+use crate::erasure::{Algorithm, Code, ShardLocation};
 use crate::files::DiskPath;
 use crate::version::{Fields, NULL, Part, stored_bytes};
 use crate::xl_meta::{Kind, Record, Write};
@@ -42,16 +42,16 @@ struct Legacy {
 pub fn read(path: &DiskPath, folder: &DiskPath) -> Result<Record> {
     let json = read_json(path)?.context("it is empty")?;
     ensure!(json["erasure"]["algorithm"] == CODE, "its erasure code is unknown");
-    of_json(&json).context("it has an unknown form")?.record(folder)
+    parse_json(&json).context("it has an unknown form")?.record(folder)
 }
 
 /// Reads an `xl.json` that MinIO has converted to MessagePack. `object` is its entry in an `xl.meta`.
-pub fn taken_over(object: &rmpv::Value, folder: &DiskPath) -> Result<Record> {
+pub fn read_converted(object: &rmpv::Value, folder: &DiskPath) -> Result<Record> {
     ensure!(object["Erasure"]["Algorithm"].as_str() == Some(CODE), "its erasure code is unknown");
-    of_message_pack(object).context("a version of before 2020 has an unknown form")?.record(folder)
+    parse_message_pack(object).context("a version of before 2020 has an unknown form")?.record(folder)
 }
 
-fn of_json(json: &serde_json::Value) -> Option<Legacy> {
+fn parse_json(json: &serde_json::Value) -> Option<Legacy> {
     use serde_json::Value;
     let erasure = &json["erasure"];
     let modified = OffsetDateTime::parse(json["stat"]["modTime"].as_str()?, &Rfc3339).ok()?;
@@ -73,7 +73,7 @@ fn of_json(json: &serde_json::Value) -> Option<Legacy> {
     })
 }
 
-fn of_message_pack(object: &rmpv::Value) -> Option<Legacy> {
+fn parse_message_pack(object: &rmpv::Value) -> Option<Legacy> {
     use rmpv::Value;
     let erasure = &object["Erasure"];
     // The time has the seconds in 8 bytes, and the nanoseconds in 4.
@@ -117,7 +117,8 @@ impl Legacy {
         }
         let of_files = known.into_iter().filter_map(|(part, (kind, sum))| Some((part, (kind?, sum)))).collect();
         let has_stayed = parts.iter().any(|part| folder.join(format!("part.{}", part.number)).is_file());
-        let place = Place::Legacy(if has_stayed { folder.clone() } else { folder.join(MOVED) }, Arc::new(of_files));
+        let place =
+            ShardLocation::Legacy(if has_stayed { folder.clone() } else { folder.join(MOVED) }, Arc::new(of_files));
         let kind = Kind::Object { folder: MOVED.to_owned(), code, parts };
         Ok(Record { write: Write { modified_ns, id: NULL.to_owned(), kind }, fields, shard: Some((shard, place)) })
     }

@@ -9,7 +9,7 @@ use rmp::decode::{read_bin_len, read_int, read_map_len, read_str_len};
 use rmpv::Value;
 
 use crate::disks::unless_absent;
-use crate::erasure::{Code, Place};
+use crate::erasure::{Code, ShardLocation};
 use crate::files::{DiskFile, DiskPath, FileKind};
 use crate::version::{Fields, NULL, Part, stored_bytes};
 use crate::xl_json;
@@ -37,7 +37,7 @@ pub struct Record {
     /// The version's metadata, in which tags and locks can change after the write.
     pub fields: Fields,
     /// The number of this disk's shard, counted from 0, and its location.
-    pub shard: Option<(u8, Place)>,
+    pub shard: Option<(u8, ShardLocation)>,
 }
 
 /// Reads the metadata file in the folder of a key. Returns `None` if there is none.
@@ -79,8 +79,8 @@ fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> 
     let mut inline = BTreeMap::new();
     let _ = find_inline(file, &mut inline);
     let place = |id: &str, data: &str| match inline.get(id).or_else(|| inline.get(data)) {
-        Some(offset) => Place::Inline(path.clone(), *offset),
-        None => Place::Parts(folder.join(data)),
+        Some(offset) => ShardLocation::Inline(path.clone(), *offset),
+        None => ShardLocation::Parts(folder.join(data)),
     };
     let rest = &mut bytes.as_slice();
     if minor < 3 {
@@ -124,11 +124,11 @@ pub fn value(bytes: &mut &[u8]) -> Result<Value> {
     Ok(rmpv::decode::read_value_with_max_depth(bytes, DEPTH_MAX)?)
 }
 
-fn record(version: &Value, folder: &DiskPath, place: impl Fn(&str, &str) -> Place) -> Result<Record> {
+fn record(version: &Value, folder: &DiskPath, place: impl Fn(&str, &str) -> ShardLocation) -> Result<Record> {
     let (of, is_object) = match version["Type"].as_u64() {
         Some(1) => (&version["V2Obj"], true),
         Some(2) => (&version["DelObj"], false),
-        Some(3) => return xl_json::taken_over(&version["V1Obj"], folder),
+        Some(3) => return xl_json::read_converted(&version["V1Obj"], folder),
         _ => bail!("a version is of an unknown kind"),
     };
     let number = |name: &str| of[name].as_u64().with_context(|| format!("a version has no {name}"));

@@ -20,19 +20,19 @@ use onggi_base::observability::access;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights, ListIdentities};
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_gateway::extension::Inside;
+use onggi_gateway::extension::ExtensionContext;
 use onggi_gateway::unread_body::RequestBody;
-use onggi_s3::auth::{SignedRequest, secret_of, session_token};
+use onggi_s3::auth::{SignedRequest, look_up_secret, session_token};
 use onggi_s3::error::{ErrorCode, S3Error};
 use onggi_s3::reply::{self, Reply, ReplyBody};
-use onggi_s3::request_body::{self, DocumentProof};
+use onggi_s3::request_body::{self, DocumentChecksum};
 use onggi_s3::router::{Query, Target};
 use onggi_services::accounts::identity::{IdentityService, NewIamUser};
 use onggi_services::{Error, KeyPair, Principal, Secret, Services};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::fault::{Fault, Result};
+use crate::fault::{MinioError, Result};
 use crate::policy::AdminRights;
 use crate::{Endpoints, sealed};
 
@@ -44,7 +44,7 @@ const PAGE: usize = 1000;
 /// One request, from an authenticated caller.
 struct Call<'a> {
     endpoints: &'a Endpoints,
-    inside: Inside<'a>,
+    inside: ExtensionContext<'a>,
     identity: &'a IdentityService,
     caller: Caller,
     account: UserId,
@@ -53,7 +53,11 @@ struct Call<'a> {
     body: Bytes,
 }
 
-pub async fn answer(endpoints: &Endpoints, request: Request<RequestBody>, inside: Inside<'_>) -> Result<Reply> {
+pub async fn answer(
+    endpoints: &Endpoints,
+    request: Request<RequestBody>,
+    inside: ExtensionContext<'_>,
+) -> Result<Reply> {
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or(""))?;
     let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
@@ -63,20 +67,21 @@ pub async fn answer(endpoints: &Endpoints, request: Request<RequestBody>, inside
     let (mut principal, mut secret, token) = (None, None, session_token(headers, &query));
     let (found, kept) = (&mut principal, &mut secret);
     let look_up = |access_key| async move {
-        *kept = secret_of(inside.services, access_key, token, found).await?;
+        *kept = look_up_secret(inside.services, access_key, token, found).await?;
         Ok(kept.clone())
     };
     let proven = endpoints.authenticator.authenticate(signed, look_up).await?;
-    let (principal, secret) = principal.zip(secret).ok_or_else(Fault::denied)?;
-    access::is_asked_by(&principal.name);
+    let (principal, secret) = principal.zip(secret).ok_or_else(MinioError::denied)?;
+    access::note_user(&principal.name);
     // Presigned requests are refused, because a presigned URL for an object in a bucket named `minio` can have the path
     // of a call. Other accounts are refused, because only administrators may choose the names of keys, or create keys
     // of an account's owner without the owner's password.
     if proven.presigned || !is_operator(&principal) {
-        return Err(Fault::denied());
+        return Err(MinioError::denied());
     }
-    let (account, caller) = (principal.user, Caller::of(inside.services, principal).await?);
-    let body = request_body::RequestBody::new(body, proven.body).into_document(headers, DocumentProof::IfSent).await?;
+    let (account, caller) = (principal.user, Caller::from_principal(inside.services, principal).await?);
+    let body =
+        request_body::RequestBody::new(body, proven.body).into_document(headers, DocumentChecksum::IfSent).await?;
     let call = Call { endpoints, inside, identity: &inside.services.identity, caller, account, secret, query, body };
     let name = uri.path().strip_prefix("/minio/admin/v3/").unwrap_or(uri.path());
     let reply = call.run(method.as_str(), name).await?;
@@ -120,13 +125,13 @@ impl Call<'_> {
             ("GET", "info-service-account" | "info-access-key") => self.key_info().await,
             ("GET", "list-service-accounts") => self.list_keys().await,
             ("GET", "list-access-keys-bulk") => self.list_keys_of_users().await,
-            _ => Err(Fault::not_implemented(&format!("The call `{name}` of MinIO's admin API"))),
+            _ => Err(MinioError::not_implemented(&format!("The call `{name}` of MinIO's admin API"))),
         }
     }
 
     fn parameter(&self, name: &str) -> Result<&str> {
         let value = self.query.get(name).filter(|value| !value.is_empty());
-        value.ok_or_else(|| Fault::invalid(format!("The parameter {name} is missing")))
+        value.ok_or_else(|| MinioError::invalid(format!("The parameter {name} is missing")))
     }
 
     fn parameters(&self, name: &str) -> Vec<String> {
@@ -137,19 +142,19 @@ impl Call<'_> {
         match status {
             "enabled" | "on" => Ok(true),
             "disabled" | "off" => Ok(false),
-            _ => Err(Fault::invalid("The status must be enabled or disabled")),
+            _ => Err(MinioError::invalid("The status must be enabled or disabled")),
         }
     }
 
     /// Decrypts and parses a body that carries secrets.
-    async fn opened<T: DeserializeOwned>(&self) -> Result<T> {
+    async fn decrypt_body<T: DeserializeOwned>(&self) -> Result<T> {
         let text = sealed::open(&self.secret, &self.body).await;
-        let text = text.ok_or_else(|| Fault::invalid("The body is not encrypted with the caller's secret key"))?;
+        let text = text.ok_or_else(|| MinioError::invalid("The body is not encrypted with the caller's secret key"))?;
         // minio-py writes `null` for the fields that it leaves out.
         let given = |fields: Map<String, Value>| fields.into_iter().filter(|(_, value)| !value.is_null()).collect();
         let parsed = serde_json::from_slice(&text).map(given).and_then(serde_json::from_value);
         // The parser's error is dropped, because it could quote a secret.
-        parsed.map_err(|_| Fault::invalid("The body does not have the expected fields"))
+        parsed.map_err(|_| MinioError::invalid("The body does not have the expected fields"))
     }
 
     async fn sealed_reply(&self, value: &Value) -> Result<Reply> {
@@ -189,7 +194,7 @@ impl Call<'_> {
     }
 
     /// Returns all identities whose stored names have this prefix, without their policies.
-    async fn all(&self, kind: &'static str) -> Result<Vec<IamUserRecord>> {
+    async fn list_identities(&self, kind: &'static str) -> Result<Vec<IamUserRecord>> {
         let (mut all, mut next) = (Vec::new(), Some(String::new()));
         while let Some(after) = next {
             let list = ListIdentities { kind, path_prefix: String::new(), after, limit: PAGE };
@@ -219,29 +224,29 @@ pub struct Caller {
 }
 
 impl Caller {
-    pub async fn of(services: &Services, principal: Principal) -> Result<Self> {
+    pub async fn from_principal(services: &Services, principal: Principal) -> Result<Self> {
         let Some(limits) = &principal.limits else { return Ok(Self { principal, rights: None }) };
         // Sessions and service accounts may have further limits, which they must not escape.
         let is_own_key = |name: &&str| *name == principal.access_key && limits.session_token.is_none();
         let name = limits.identity.as_ref().map(|identity| identity.name.as_str()).filter(is_own_key);
-        let name = name.ok_or_else(Fault::denied)?;
+        let name = name.ok_or_else(MinioError::denied)?;
         // The key's rights are checked too, because a user can be renamed to the name of its service account.
         if services.identity.access_key(name).await?.rights != Some(KeyRights::IamUser(name.to_owned())) {
-            return Err(Fault::denied());
+            return Err(MinioError::denied());
         }
         let user = services.identity.iam_identity(principal.user, name).await?;
-        let rights = Some(AdminRights::of(user.policies.iter().map(|policy| policy.document.as_str())));
+        let rights = Some(AdminRights::from_documents(user.policies.iter().map(|policy| policy.document.as_str())));
         Ok(Self { principal, rights })
     }
 
     /// Checks the permission for a call about the caller's account. `action` has no `admin:` prefix.
     fn require(&self, action: &str) -> Result<()> {
-        if self.rights.as_ref().is_none_or(|rights| rights.allow(action)) { Ok(()) } else { Err(Fault::denied()) }
+        if self.rights.as_ref().is_none_or(|rights| rights.allow(action)) { Ok(()) } else { Err(MinioError::denied()) }
     }
 
     /// Checks the permission for a call about the whole cluster.
     pub fn require_operator(&self, action: &str) -> Result<()> {
-        if is_operator(&self.principal) { self.require(action) } else { Err(Fault::denied()) }
+        if is_operator(&self.principal) { self.require(action) } else { Err(MinioError::denied()) }
     }
 
     /// Checks the permission for a call about `user`. That user needs no Allow for it, but a Deny applies.
@@ -271,12 +276,12 @@ pub fn key_pair(access_key: String, secret: String, names: [&str; 2]) -> Result<
     if !(8..=128).contains(&secret.chars().count()) || secret.chars().any(char::is_control) {
         return Err(format!("{} must have at least 8 characters, at most 128, and no control characters", names[1]));
     }
-    let checked = KeyPair::chosen(access_key, "x".repeat(8)).map_err(|part| part.problem(names[0], names[1]))?;
+    let checked = KeyPair::validated(access_key, "x".repeat(8)).map_err(|part| part.problem(names[0], names[1]))?;
     Ok(KeyPair { secret: Secret::new(secret), ..checked })
 }
 
-fn chosen(access_key: String, secret: String) -> Result<KeyPair> {
-    key_pair(access_key, secret, ["The access key", "The secret key"]).map_err(Fault::invalid)
+fn validate_key_pair(access_key: String, secret: String) -> Result<KeyPair> {
+    key_pair(access_key, secret, ["The access key", "The secret key"]).map_err(MinioError::invalid)
 }
 
 /// Checks the name of a user, group or policy. It cannot have the slash that separates kinds in stored names.
@@ -284,17 +289,17 @@ fn check_name(name: &str) -> Result<&str> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=.@_-".contains(&byte);
     match (1..=110).contains(&name.len()) && name.bytes().all(is_allowed) {
         true => Ok(name),
-        false => Err(Fault::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-")),
+        false => Err(MinioError::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-")),
     }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     let text =
-        onggi_base::text::read(body).map_err(|cause| Fault::refused("XMinioMalformedJSON", cause.to_string()))?;
-    serde_json::from_str(&text).map_err(|error| Fault::refused("XMinioMalformedJSON", error.to_string()))
+        onggi_base::text::read(body).map_err(|cause| MinioError::refused("XMinioMalformedJSON", cause.to_string()))?;
+    serde_json::from_str(&text).map_err(|error| MinioError::refused("XMinioMalformedJSON", error.to_string()))
 }
 
-fn done() -> Result<Reply> {
+fn empty_reply() -> Result<Reply> {
     Ok(reply::empty(StatusCode::OK))
 }
 

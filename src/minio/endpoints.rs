@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, LocalBoxFuture};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use onggi_admin::router::System;
-use onggi_gateway::extension::{Extension, Inside, Invitation, Lasting, Private};
+use onggi_gateway::extension::{Extension, ExtensionContext, ImportContext, Invitation, StreamingContext};
 use onggi_gateway::front::OperationName;
 use onggi_gateway::unread_body::RequestBody;
 use onggi_s3::S3Api;
@@ -17,7 +17,7 @@ use onggi_s3::reply::{self, Reply};
 use onggi_services::Services;
 
 use crate::setup::Setup;
-use crate::survey::Surveys;
+use crate::survey::SurveyCache;
 use crate::{admin, hosts, metrics, watch};
 
 const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/prometheus/metrics"];
@@ -25,14 +25,14 @@ const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/p
 pub struct Endpoints {
     pub(crate) setup: Setup,
     pub(crate) authenticator: Authenticator,
-    pub(crate) surveys: Surveys,
+    pub(crate) surveys: SurveyCache,
 }
 
 impl Endpoints {
     pub(crate) fn new(setup: Setup) -> Self {
         // MinIO's admin clients sign for S3, and for no region.
         let authenticator = Authenticator::new(AuthOptions { sigv2_presigned: false, ..AuthOptions::default() });
-        Self { setup, authenticator, surveys: Surveys::default() }
+        Self { setup, authenticator, surveys: SurveyCache::default() }
     }
 }
 
@@ -53,7 +53,7 @@ impl Extension for Endpoints {
         self.setup.takeover.as_ref()?.progress()
     }
 
-    fn import<'a>(&'a self, node: Private<'a>) -> LocalBoxFuture<'a, Result<()>> {
+    fn import<'a>(&'a self, node: ImportContext<'a>) -> LocalBoxFuture<'a, Result<()>> {
         Box::pin(async move {
             match &self.setup.takeover {
                 Some(takeover) => takeover.run(&node, &self.setup.root).await,
@@ -62,7 +62,7 @@ impl Extension for Endpoints {
         })
     }
 
-    fn is_of_import(&self, headers: &HeaderMap) -> bool {
+    fn is_import_request(&self, headers: &HeaderMap) -> bool {
         let signed_by_root = format!("AWS4-HMAC-SHA256 Credential={}/", self.setup.root.access_key);
         headers.get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(signed_by_root.as_bytes()))
     }
@@ -77,7 +77,7 @@ impl Extension for Endpoints {
 
     fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply> {
         if request.uri().path() == hosts::PATH {
-            return Some(named("hosts", self.setup.hosts.as_ref()?.answer_if_new(request.headers())?));
+            return Some(with_operation_name("hosts", self.setup.hosts.as_ref()?.answer_if_new(request.headers())?));
         }
         let is_ready = || self.setup.is_formed() && system.problems().is_empty();
         let is_healthy = match request.uri().path().strip_prefix("/minio/health/")? {
@@ -86,7 +86,7 @@ impl Extension for Endpoints {
             // This query asks whether this machine may be stopped.
             "cluster" if request.uri().query() == Some("maintenance=true") => {
                 if is_ready() && system.status().safety.hosts_may_fail == 0 {
-                    return Some(named("health", reply::empty(StatusCode::PRECONDITION_FAILED)));
+                    return Some(with_operation_name("health", reply::empty(StatusCode::PRECONDITION_FAILED)));
                 }
                 is_ready()
             }
@@ -97,48 +97,48 @@ impl Extension for Endpoints {
         if !is_ready() {
             reply.headers_mut().insert("x-minio-server-status", HeaderValue::from_static("offline"));
         }
-        Some(named("health", reply))
+        Some(with_operation_name("health", reply))
     }
 
     fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool {
-        watch::is_asked(request, s3)
+        watch::is_watch_request(request, s3)
     }
 
-    fn stream<'a>(&'a self, request: Request<RequestBody>, node: Lasting<'a>) -> BoxFuture<'a, Reply> {
-        Box::pin(async move { named("ListenBucketNotification", watch::answer(request, node).await) })
+    fn stream<'a>(&'a self, request: Request<RequestBody>, node: StreamingContext<'a>) -> BoxFuture<'a, Reply> {
+        Box::pin(async move { with_operation_name("ListenBucketNotification", watch::answer(request, node).await) })
     }
 
     fn owns(&self, path: &str) -> bool {
-        is_of_minio(path) || !self.setup.is_formed() || (path == hosts::PATH && self.setup.hosts.is_some())
+        is_minio_path(path) || !self.setup.is_formed() || (path == hosts::PATH && self.setup.hosts.is_some())
     }
 
-    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: Inside<'a>) -> BoxFuture<'a, Reply> {
+    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: ExtensionContext<'a>) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let path = request.uri().path().to_owned();
-            if let Some(list) = self.setup.hosts.as_ref().filter(|_| !is_of_minio(&path)) {
+            if let Some(list) = self.setup.hosts.as_ref().filter(|_| !is_minio_path(&path)) {
                 let (head, _) = request.into_parts();
                 return match path == hosts::PATH {
-                    true => named(
+                    true => with_operation_name(
                         "hosts",
                         list.answer(&head.headers, &self.setup.root, self.setup.takeover.as_ref(), inside).await,
                     ),
-                    false => named("hosts", hosts::not_formed()),
+                    false => with_operation_name("hosts", hosts::not_formed()),
                 };
             }
             let (name, answered) = match path.starts_with(admin::PATH_PREFIX) {
                 true => ("admin", admin::answer(self, request, inside).await),
                 false => ("metrics", metrics::answer(self, &request.into_parts().0, inside).await),
             };
-            named(name, answered.unwrap_or_else(|fault| fault.into_reply(&path)))
+            with_operation_name(name, answered.unwrap_or_else(|fault| fault.into_reply(&path)))
         })
     }
 }
 
-fn is_of_minio(path: &str) -> bool {
+fn is_minio_path(path: &str) -> bool {
     path.starts_with(admin::PATH_PREFIX) || METRICS.iter().any(|beginning| path.starts_with(beginning))
 }
 
-fn named(operation: &'static str, mut reply: Reply) -> Reply {
+fn with_operation_name(operation: &'static str, mut reply: Reply) -> Reply {
     reply.extensions_mut().insert(OperationName(operation));
     reply
 }

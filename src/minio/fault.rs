@@ -10,16 +10,16 @@ use serde_json::json;
 
 use crate::admin::json_reply;
 
-pub type Result<T, E = Fault> = std::result::Result<T, E>;
+pub type Result<T, E = MinioError> = std::result::Result<T, E>;
 
 #[derive(Debug)]
-pub struct Fault {
+pub struct MinioError {
     status: StatusCode,
     code: &'static str,
     message: String,
 }
 
-impl Fault {
+impl MinioError {
     /// Creates an error with status 400 and one of MinIO's error codes.
     pub fn refused(code: &'static str, message: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_REQUEST, code, message: message.into() }
@@ -43,20 +43,20 @@ impl Fault {
     }
 
     pub fn into_reply(self, path: &str) -> Reply {
-        access::fails_with(self.code);
+        access::note_error_code(self.code);
         let mut reply = json_reply(&json!({"Code": self.code, "Message": self.message, "Resource": path}));
         *reply.status_mut() = self.status;
         reply
     }
 }
 
-impl From<S3Error> for Fault {
+impl From<S3Error> for MinioError {
     fn from(error: S3Error) -> Self {
         Self { status: error.code.status(), code: error.code.as_str(), message: error.message.into_owned() }
     }
 }
 
-impl From<Error> for Fault {
+impl From<Error> for MinioError {
     fn from(error: Error) -> Self {
         match error {
             Error::Policy(_) => Self::refused("XMinioMalformedIAMPolicy", error.to_string()),

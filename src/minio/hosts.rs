@@ -21,7 +21,7 @@ use onggi_admin::router::System;
 use onggi_base::config::setting::HostPort;
 use onggi_base::private_file;
 use onggi_cluster::membership::JoinToken;
-use onggi_gateway::extension::{Inside, Invitation};
+use onggi_gateway::extension::{ExtensionContext, Invitation};
 use onggi_s3::reply::{self, Reply};
 use onggi_services::{KeyPair, Secret};
 use tokio::sync::Mutex;
@@ -84,7 +84,7 @@ impl Hosts {
         Ok(Self { link, hosts_may_fail, data_dirs, is_new, answered })
     }
 
-    fn own(&self) -> &str {
+    fn own_origin(&self) -> &str {
         &self.link.list.origins[self.link.list.own]
     }
 
@@ -93,7 +93,8 @@ impl Hosts {
         let (client, file) = (self.link.client()?, data_dir.join(TOKEN_FILE));
         let earlier = private_file::read(&file).with_context(|| format!("read {}", file.display()))?;
         let earlier_id = earlier.as_deref().and_then(|text| Some(JoinToken::parse(text).ok()?.token.to_string()));
-        let others: Vec<&String> = self.link.list.origins.iter().filter(|origin| *origin != self.own()).collect();
+        let others: Vec<&String> =
+            self.link.list.origins.iter().filter(|origin| *origin != self.own_origin()).collect();
         let (mut logged, mut were_all_new) = (Instant::now(), false);
         self.is_new.store(true, Ordering::SeqCst);
         loop {
@@ -156,7 +157,7 @@ impl Hosts {
 
     /// Answers another host while this host is still looking for its cluster. Returns `None` otherwise.
     pub fn answer_if_new(&self, headers: &HeaderMap) -> Option<Reply> {
-        self.is_new.load(Ordering::SeqCst).then(|| match self.link.channel.open(self.own(), headers) {
+        self.is_new.load(Ordering::SeqCst).then(|| match self.link.channel.open(self.own_origin(), headers) {
             Some((id, _)) => self.link.channel.reply(
                 &id,
                 &Answer::New { first: self.link.list.origins[0].clone(), has_takeover: self.link.is_due() },
@@ -170,20 +171,20 @@ impl Hosts {
         headers: &HeaderMap,
         root: &KeyPair,
         takeover: Option<&Takeover>,
-        inside: Inside<'_>,
+        inside: ExtensionContext<'_>,
     ) -> Reply {
-        let Some((id, question)) = self.link.channel.open(self.own(), headers) else {
+        let Some((id, question)) = self.link.channel.open(self.own_origin(), headers) else {
             return reply::empty(StatusCode::FORBIDDEN);
         };
         let answer = match question {
             Question::State => Ok(Some(Answer::Member)),
             Question::Takeover => {
-                let standing = takeover.and_then(Takeover::standing);
+                let standing = takeover.and_then(Takeover::status);
                 Ok(standing.map(|standing| Answer::Takeover(Box::new(standing))))
             }
             Question::File { path, wish } => {
                 let Some(takeover) = takeover else { return reply::empty(StatusCode::FORBIDDEN) };
-                let Some(offered) = takeover.offer(path, wish).await else {
+                let Some(offered) = takeover.serve_file(path, wish).await else {
                     return reply::empty(StatusCode::SERVICE_UNAVAILABLE);
                 };
                 Ok(Some(Answer::File(offered)))
@@ -205,7 +206,7 @@ impl Hosts {
         id: &str,
         earlier: Option<String>,
         root: &KeyPair,
-        inside: Inside<'_>,
+        inside: ExtensionContext<'_>,
     ) -> onggi_services::Result<Option<Answer>> {
         let (cluster, identity) = (&inside.services.cluster, &inside.services.identity);
         // The key is compared with the cluster's, because this host may still have a password that another host has
@@ -241,7 +242,7 @@ impl Hosts {
         while !self.is_formed() && system.status().safety.hosts_may_fail < self.hosts_may_fail {
             sleep(PAUSE).await;
         }
-        if let Err(error) = self.keep(FORMED_FILE, "") {
+        if let Err(error) = self.write_to_disks(FORMED_FILE, "") {
             tracing::warn!(error = format!("{error:#}"), "the next start may wait for all hosts again");
         }
         self.link.is_formed.store(true, Ordering::SeqCst);
@@ -263,11 +264,11 @@ impl Hosts {
             // A used token cannot admit another disk, so it is of no further use.
             let _ = private_file::remove(&data_dir.join(TOKEN_FILE));
         }
-        self.keep(ROOT_FILE, &self.link.channel.fingerprint)
+        self.write_to_disks(ROOT_FILE, &self.link.channel.fingerprint)
     }
 
     /// Writes a file to each disk. One successful write is enough, because the other disks may have failed.
-    fn keep(&self, name: &str, text: &str) -> Result<()> {
+    fn write_to_disks(&self, name: &str, text: &str) -> Result<()> {
         let disks = self.data_dirs.iter().filter(|data_dir| data_dir.join("drive.json").exists());
         let written =
             disks.map(|data_dir| private_file::replace(&data_dir.join(name), text)).reduce(|one, other| one.or(other));

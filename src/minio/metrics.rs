@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use onggi_gateway::extension::Inside;
+use onggi_gateway::extension::ExtensionContext;
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_services::{Error, Services};
 use ring::hmac;
@@ -17,10 +17,10 @@ use serde::Deserialize;
 
 use crate::Endpoints;
 use crate::admin::Caller;
-use crate::fault::{Fault, Result};
+use crate::fault::{MinioError, Result};
 use crate::survey::{Survey, used_bytes};
 
-pub async fn answer(endpoints: &Endpoints, head: &Parts, inside: Inside<'_>) -> Result<Reply> {
+pub async fn answer(endpoints: &Endpoints, head: &Parts, inside: ExtensionContext<'_>) -> Result<Reply> {
     if !endpoints.setup.has_public_metrics {
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         authenticate(inside.services, token.unwrap_or("")).await?.require_operator("Prometheus")?;
@@ -33,7 +33,7 @@ pub async fn answer(endpoints: &Endpoints, head: &Parts, inside: Inside<'_>) -> 
         }
         "/minio/v2/metrics/bucket" => page.buckets(&*endpoints.surveys.current(inside).await?),
         "/minio/v2/metrics/node" => page.node(inside),
-        path => return Err(Fault::not_implemented(path)),
+        path => return Err(MinioError::not_implemented(path)),
     }
     let mut reply = reply::with_body(StatusCode::OK, ReplyBody::Whole(page.text().into()));
     reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
@@ -55,14 +55,14 @@ async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
         Some((signed, URL_SAFE_NO_PAD.decode(signature).ok()?, claims))
     };
     let is_current = |(_, _, claims): &(_, _, Claims)| claims.exp > services.accounts.latest_time().unix_seconds();
-    let (signed, signature, claims) = parse().filter(is_current).ok_or_else(Fault::denied)?;
+    let (signed, signature, claims) = parse().filter(is_current).ok_or_else(MinioError::denied)?;
     let credentials = match services.identity.credentials(&claims.sub).await {
-        Err(Error::UnknownAccessKey | Error::Disabled) => return Err(Fault::denied()),
+        Err(Error::UnknownAccessKey | Error::Disabled) => return Err(MinioError::denied()),
         found => found?,
     };
     let key = hmac::Key::new(hmac::HMAC_SHA512, credentials.secret.expose().as_bytes());
-    hmac::verify(&key, signed.as_bytes(), &signature).map_err(|_| Fault::denied())?;
-    Caller::of(services, credentials.principal).await
+    hmac::verify(&key, signed.as_bytes(), &signature).map_err(|_| MinioError::denied())?;
+    Caller::from_principal(services, credentials.principal).await
 }
 
 /// The values of the metrics, keyed by name and type, and then by labels.
@@ -139,7 +139,7 @@ impl Page {
     }
 
     /// Adds the metrics of this process, converted from Onggi's own metrics.
-    fn node(&mut self, inside: Inside<'_>) {
+    fn node(&mut self, inside: ExtensionContext<'_>) {
         self.gauge("node_process_uptime_seconds", inside.system.status().uptime_seconds);
         for line in inside.metrics.text().lines().filter(|line| line.contains(r#"{api="s3""#)) {
             let label =

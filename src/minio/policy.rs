@@ -4,22 +4,22 @@
 //! apply refuses it.
 
 use onggi_minio_data::policy::list;
-pub use onggi_minio_data::policy::{BUILT_IN, built_in, shown};
+pub use onggi_minio_data::policy::{BUILT_IN, built_in, to_original};
 use serde_json::Value;
 
-use crate::fault::{Fault, Result};
+use crate::fault::{MinioError, Result};
 
 /// Converts a MinIO policy to the document that is stored.
 pub fn stored(policy: &Value) -> Result<String> {
-    onggi_minio_data::policy::stored(policy)
-        .ok_or_else(|| Fault::refused("XMinioMalformedIAMPolicy", "The policy has no statement"))
+    onggi_minio_data::policy::to_stored(policy)
+        .ok_or_else(|| MinioError::refused("XMinioMalformedIAMPolicy", "The policy has no statement"))
 }
 
 /// What the policies of an identity say about the admin API.
 pub struct AdminRights(Vec<Value>);
 
 impl AdminRights {
-    pub fn of<'a>(documents: impl Iterator<Item = &'a str>) -> Self {
+    pub fn from_documents<'a>(documents: impl Iterator<Item = &'a str>) -> Self {
         let policies = documents.map(|document| serde_json::from_str::<Value>(document).unwrap_or_default());
         Self(policies.flat_map(|policy| list(&policy["Statement"]).cloned().collect::<Vec<_>>()).collect())
     }
@@ -60,7 +60,7 @@ mod tests {
     fn the_admin_api_needs_a_plain_allow_and_no_deny() {
         let allows = |statements: Value| {
             let stored = stored(&policy(statements)).unwrap();
-            AdminRights::of([stored.as_str()].into_iter()).allow("CreateUser")
+            AdminRights::from_documents([stored.as_str()].into_iter()).allow("CreateUser")
         };
         let all = json!({"Effect": "Allow", "Action": ["admin:*"]});
         assert!(allows(json!([all])));

@@ -67,7 +67,7 @@ impl NewBucket {
             _ => bail!("{text}: the access must be none, download, upload or public"),
         };
         let name = BucketName::parse(name).context(name.to_owned())?;
-        ensure!(!name.is_of_drive(), "{name}: the name is reserved for a drive");
+        ensure!(!name.is_drive(), "{name}: the name is reserved for a drive");
         Ok(Self { name, public })
     }
 

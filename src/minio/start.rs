@@ -24,7 +24,7 @@ use crate::Endpoints;
 use crate::hosts::Hosts;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
 use crate::start::environment::Environment;
-use crate::start::volumes::{Several, Volumes};
+use crate::start::volumes::{MultiHost, Volumes};
 use crate::takeover::{self, Takeover, config};
 
 /// The folder in each directory that holds Onggi's files. No bucket can have this name.
@@ -36,7 +36,7 @@ const PEER_PORT_OFFSET: u16 = 10_000;
 const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
 /// The origins of settings that Onggi's own environment variables do not override, because Onggi's container image sets
 /// those variables.
-const DECISIVE: [&str; 4] = ["the directories", "--address", "--console-address", "MINIO_BROWSER"];
+const PRIORITY_ORIGINS: [&str; 4] = ["the directories", "--address", "--console-address", "MINIO_BROWSER"];
 
 #[derive(Debug, Parser)]
 #[command(name = "minio", about = "Onggi, started with MinIO's arguments", args_override_self = true)]
@@ -90,7 +90,7 @@ impl Settings {
     fn into_inputs(mut self, environment: Vec<(String, String)>) -> Inputs {
         for key in Config::keys() {
             if environment.iter().any(|(name, _)| *name == key.environment_variable()) {
-                self.0.retain(|(origin, path, _)| *path != key.path() || DECISIVE.contains(&origin.as_str()));
+                self.0.retain(|(origin, path, _)| *path != key.path() || PRIORITY_ORIGINS.contains(&origin.as_str()));
             }
         }
         Inputs { file: None, environment, flags: self.0 }
@@ -163,7 +163,7 @@ impl Start {
         let mut setup = match several {
             None => environment.translate(data_dirs.len(), &mut settings)?,
             Some(several) => {
-                let hosts_may_fail = among_hosts(&several, s3, &variables, &mut environment, &mut settings)?;
+                let hosts_may_fail = configure_host_list(&several, s3, &variables, &mut environment, &mut settings)?;
                 // The number of disks is 0 here, because the parity has already been translated for hosts.
                 let setup = environment.translate(0, &mut settings)?;
                 let data_dirs = data_dirs.iter().map(PathBuf::from).collect();
@@ -183,25 +183,25 @@ impl Start {
         outside::audit(&mut environment, &mut settings, &mut ignored)?;
         let master_key = environment.master_key(&mut setup)?;
         setup.takeover = match &setup.hosts {
-            Some(hosts) => Some(Takeover::of_host(&directories, hosts.link.clone(), environment.secrets()?)?),
+            Some(hosts) => Some(Takeover::for_host_list(&directories, hosts.link.clone(), environment.secrets()?)?),
             None => Takeover::find(&directories, environment.secrets()?)?,
         };
         if let Some(takeover) = &mut setup.takeover {
             takeover.inherited.clone_from(inherited);
         }
         setup.buckets.extend(match setup.takeover.as_ref().filter(|takeover| !takeover.is_idle()) {
-            Some(takeover) => takeover.without_minios(folders(&directories[0], &mut Vec::new())),
-            None => folders(&directories[0], &mut ignored),
+            Some(takeover) => takeover.exclude_minio_folders(buckets_from_folders(&directories[0], &mut Vec::new())),
+            None => buckets_from_folders(&directories[0], &mut ignored),
         });
         let with_key = data_dirs.iter().find(|data_dir| Path::new(data_dir).join("master-key").exists());
         if let Some(data_dir) = with_key.filter(|_| master_key.is_some()) {
-            let of_takeover = setup.takeover.as_ref().map(Takeover::with_later_key).unwrap_or_default();
+            let of_takeover = setup.takeover.as_ref().map(Takeover::late_key_advice).unwrap_or_default();
             bail!(
                 "MINIO_KMS_SECRET_KEY would not protect this store, which was first started without it, and has its \
                  master key in {data_dir}: start without the variable, and see `onggi admin master-key`{of_takeover}"
             );
         }
-        ignored.extend(environment.rest()?);
+        ignored.extend(environment.into_warnings()?);
         let endpoints = Endpoints::new(Setup { is_plain, ..setup });
         Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
     }
@@ -224,8 +224,8 @@ fn with_two_dashes(word: &OsString) -> OsString {
 }
 
 /// Sets the peer address for a list of hosts. Returns how many hosts may fail at once.
-fn among_hosts(
-    several: &Several,
+fn configure_host_list(
+    several: &MultiHost,
     s3: SocketAddr,
     variables: &[(String, String)],
     environment: &mut Environment,
@@ -260,7 +260,7 @@ fn data_dir(directory: &Path) -> Result<String> {
 }
 
 /// Returns the buckets that entry scripts have made with `mkdir`.
-fn folders(directory: &Path, ignored: &mut Vec<String>) -> Vec<NewBucket> {
+fn buckets_from_folders(directory: &Path, ignored: &mut Vec<String>) -> Vec<NewBucket> {
     let is_own = data_dir(directory).is_ok_and(|data_dir| Path::new(&data_dir) == directory);
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().filter(|_| !is_own);
     let mut buckets = Vec::new();

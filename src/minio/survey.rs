@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use onggi_admin::message::hosts::{HostAnswer, HostQuestion};
 use onggi_admin::message::{LocalDisk, Status};
 use onggi_cluster::metadata::bucket::Counters;
-use onggi_gateway::extension::Inside;
+use onggi_gateway::extension::ExtensionContext;
 use onggi_services::buckets::BucketSummary;
 use onggi_services::{Principal, Result};
 use tokio::sync::Mutex;
 
-const KEPT_FOR: Duration = Duration::from_secs(2);
+const CACHE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub struct Surveys(Mutex<Option<(Instant, Arc<Survey>)>>);
+pub struct SurveyCache(Mutex<Option<(Instant, Arc<Survey>)>>);
 
 pub struct Survey {
     pub here: Status,
@@ -30,10 +30,10 @@ pub struct Machine {
     pub status: Option<Status>,
 }
 
-impl Surveys {
-    pub async fn current(&self, inside: Inside<'_>) -> Result<Arc<Survey>> {
+impl SurveyCache {
+    pub async fn current(&self, inside: ExtensionContext<'_>) -> Result<Arc<Survey>> {
         let mut last = self.0.lock().await;
-        if let Some((_, survey)) = last.as_ref().filter(|(made, _)| made.elapsed() < KEPT_FOR) {
+        if let Some((_, survey)) = last.as_ref().filter(|(made, _)| made.elapsed() < CACHE_TIME) {
             return Ok(survey.clone());
         }
         let (mut machines, mut buckets) = (Vec::new(), Vec::new());

@@ -22,18 +22,18 @@ use http::Method;
 use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
-use onggi_client::store::{Call, Store, is_passing};
-use onggi_gateway::extension::Private;
+use onggi_client::store::{Call, Store, is_retryable};
+use onggi_gateway::extension::ImportContext;
 use onggi_import::{Counts, Observer};
-use onggi_minio_data::{Data, Secrets, Size};
+use onggi_minio_data::{MinioData, Secrets, Size};
 use onggi_services::KeyPair;
 use parking_lot::Mutex;
 
 use crate::hosts::Link;
 use crate::setup::NewBucket;
 use crate::start::OWN_FOLDER;
-use crate::takeover::among::Among;
-use crate::takeover::record::{Done, Record, Trace};
+use crate::takeover::among::HostListTakeover;
+use crate::takeover::record::{Record, TakeoverCounts, Trace};
 
 /// The folder of MinIO's own files, and below, the name that it has while it is being removed.
 const SYSTEM: &str = ".minio.sys";
@@ -56,7 +56,7 @@ const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take
     admin import --from-directory`";
 const WRONG_SECRETS: &str = "start with the root user, the password and the KMS key that MinIO had, or move \
     .minio.sys/config out of each directory to do without its users and settings";
-const THE_REST: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
+const IMPORT_REST_ADVICE: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
     copies the rest, and also brings back what was deleted here";
 const START_OVER: &str = "If no client has written to this store, remove the folder .onggi from each directory instead, \
     and the takeover begins again with the key";
@@ -66,8 +66,8 @@ pub struct Takeover {
     pub inherited: Vec<String>,
     directories: Vec<PathBuf>,
     /// MinIO's data. It is `None` if an earlier start has completed the takeover, and in a list of hosts.
-    data: Option<Data>,
-    among: Option<Among>,
+    data: Option<MinioData>,
+    among: Option<HostListTakeover>,
     /// The trace of MinIO's last run, as it was at this start.
     trace: Trace,
     state: Arc<Mutex<State>>,
@@ -76,7 +76,7 @@ pub struct Takeover {
 struct State {
     /// The record of the takeover, or `None` until the free space has been checked.
     record: Option<Record>,
-    done: Done,
+    done: TakeoverCounts,
 }
 
 /// One attempt to import what is left.
@@ -84,7 +84,7 @@ struct Run {
     directories: Vec<PathBuf>,
     state: Arc<Mutex<State>>,
     /// What earlier attempts have done.
-    before: Done,
+    before: TakeoverCounts,
     /// In a list of hosts, the link to the other hosts, and its number of outages before this attempt.
     link: Option<(Arc<Link>, u64)>,
     report: Mutex<Report>,
@@ -111,7 +111,7 @@ fn has_uploads(directory: &Path) -> bool {
 impl Takeover {
     /// Prepares the takeover of these directories, without changing them. Returns `None` if MinIO has never used them.
     pub fn find(directories: &[PathBuf], secrets: Secrets) -> Result<Option<Self>> {
-        let (record, trace) = (Record::read(directories), Trace::of(directories));
+        let (record, trace) = (Record::read(directories), Trace::read(directories));
         let is_complete = record.as_ref().is_some_and(|record| record.is_complete);
         let data = match directories.iter().find(|directory| has_files(directory)) {
             _ if is_complete => None,
@@ -127,7 +127,7 @@ impl Takeover {
                 let holds = format!("{} holds MinIO's data", directory.display());
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
                 let data =
-                    Data::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?;
+                    MinioData::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?;
                 // The secrets are checked before the store is created, because a wrong key would become its master key.
                 data.check_secrets().with_context(|| format!("{holds}: {WRONG_SECRETS}"))?;
                 Some(data)
@@ -139,7 +139,7 @@ impl Takeover {
     }
 
     /// Keeps only those `folders` of the first directory that were created for Onggi, and not by MinIO.
-    pub fn without_minios(&self, mut folders: Vec<NewBucket>) -> Vec<NewBucket> {
+    pub fn exclude_minio_folders(&self, mut folders: Vec<NewBucket>) -> Vec<NewBucket> {
         let (state, first) = (self.state.lock(), &self.directories[0]);
         let Some(record) = state.record.as_ref().filter(|record| record.is_complete) else { return Vec::new() };
         folders.retain(|folder| {
@@ -158,9 +158,9 @@ impl Takeover {
     }
 
     /// Returns further advice for a start that has a KMS key although the first start had none.
-    pub fn with_later_key(&self) -> String {
+    pub fn late_key_advice(&self) -> String {
         match self.directories.iter().any(|directory| directory.join(SYSTEM).exists()) {
-            true => format!(". What MinIO has encrypted was not taken over. {THE_REST}. {START_OVER}"),
+            true => format!(". What MinIO has encrypted was not taken over. {IMPORT_REST_ADVICE}. {START_OVER}"),
             false => String::new(),
         }
     }
@@ -170,10 +170,12 @@ impl Takeover {
         if let Some(record) = record.filter(|record| record.is_complete) {
             if record.done.failed > 0 {
                 let (failed, report) = (counted(record.done.failed, "item", "items"), record.report.display());
-                warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}. {THE_REST}"));
+                warnings.push(format!(
+                    "{failed} of MinIO's data could not be taken over: see {report}. {IMPORT_REST_ADVICE}"
+                ));
             }
             // The trace is read again, because MinIO may be running.
-            warnings.extend(Trace::of(&self.directories).is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
+            warnings.extend(Trace::read(&self.directories).is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
         }
         // If the operator has removed MinIO's files, the warnings have evidently been seen.
         warnings.retain(|_| self.directories.iter().any(|directory| has_files(directory)));
@@ -190,7 +192,7 @@ impl Takeover {
         }
     }
 
-    pub async fn run(&self, node: &Private<'_>, root: &KeyPair) -> Result<()> {
+    pub async fn run(&self, node: &ImportContext<'_>, root: &KeyPair) -> Result<()> {
         let found = match &self.among {
             Some(among) => self.lead_or_follow(among).await?,
             None => self.data.clone().map(|data| (data, self.trace.clone())),
@@ -204,17 +206,17 @@ impl Takeover {
             self.begin(node, &store, &data, trace).await?;
         }
         let mut attempts = 1;
-        let Done { versions, bytes, failed } = loop {
+        let TakeoverCounts { versions, bytes, failed } = loop {
             let outages = self.outages();
             let outcome = self.attempt(&data, &admin, &store).await;
             if let (Err(_), Some(among)) = (&outcome, &self.among) {
-                among.gather().await?;
+                among.wait_for_all_hosts().await?;
             }
             match outcome {
                 Err(error) if self.outages() > outages => {
                     tracing::warn!(error = format!("{error:#}"), "a host was away, and the takeover tries again");
                 }
-                Err(error) if is_passing(&error) && attempts < ATTEMPTS_MAX => {
+                Err(error) if is_retryable(&error) && attempts < ATTEMPTS_MAX => {
                     tracing::warn!(error = format!("{error:#}"), "the takeover tries again");
                     attempts += 1;
                     tokio::time::sleep(ATTEMPT_PAUSE).await;
@@ -246,7 +248,7 @@ impl Takeover {
     }
 
     /// Imports the buckets that are not finished yet, and the users.
-    async fn attempt(&self, data: &Data, admin: &AdminClient, store: &Store) -> Result<Done> {
+    async fn attempt(&self, data: &MinioData, admin: &AdminClient, store: &Store) -> Result<TakeoverCounts> {
         let before = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
         let report = Mutex::new(Report::open(&self.report_file())?);
         let link = self.among.as_ref().map(|among| (among.link.clone(), among.link.outages()));
@@ -254,12 +256,12 @@ impl Takeover {
         let run = Arc::new(Run { directories, state, before, link, report });
         tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
-            run.told("unfinished multipart uploads are left out", false);
+            run.on_message("unfinished multipart uploads are left out", false);
         }
         let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone()).await?;
-        ensure!(!Trace::of(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
+        ensure!(!Trace::read(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
         if let Some(among) = &self.among {
-            let has_minio_run = among.gather().await?;
+            let has_minio_run = among.wait_for_all_hosts().await?;
             ensure!(!has_minio_run, RAN_MEANWHILE);
         }
         run.save(&counts, |record| {
@@ -268,12 +270,12 @@ impl Takeover {
             record.inherited.clone_from(&self.inherited);
             record.buckets = data.buckets().iter().cloned().collect();
         })?;
-        Ok(before.with(&counts))
+        Ok(before.plus(&counts))
     }
 
     /// Checks that the store is empty and has enough space, and writes the first record, which reaches the disks before
     /// any object.
-    async fn begin(&self, node: &Private<'_>, store: &Store, data: &Data, trace: Trace) -> Result<()> {
+    async fn begin(&self, node: &ImportContext<'_>, store: &Store, data: &MinioData, trace: Trace) -> Result<()> {
         let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
         ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
         tracing::info!("found MinIO's data, and counts it before the takeover");
@@ -300,7 +302,7 @@ impl Takeover {
 
 /// Counts MinIO's data. It runs on a thread of its own, because the process would wait for a blocking task before it
 /// exits.
-async fn survey(data: Data) -> Result<Size> {
+async fn survey(data: MinioData) -> Result<Size> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("minio survey".to_owned());
     thread.spawn(move || sender.send(data.size()).is_ok())?;
@@ -339,11 +341,11 @@ impl Run {
     fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<()> {
         self.report.lock().sync().context("write the report of the takeover")?;
         let mut record = self.state.lock().record.clone().context("the takeover has not begun")?;
-        let done = self.before.with(counts);
+        let done = self.before.plus(counts);
         // A transfer that has waited for a host may have timed out.
         let was_away = self.link.as_ref().is_some_and(|(link, outages)| link.outages() > *outages);
         if was_away && done.failed > record.done.failed {
-            self.told("a host was away, so the last failures are tried again", false);
+            self.on_message("a host was away, so the last failures are tried again", false);
             anyhow::bail!("something failed while a host was away");
         }
         record.done = done;
@@ -355,16 +357,16 @@ impl Run {
 }
 
 impl Observer for Run {
-    fn counted(&self, counts: &Counts) {
+    fn on_progress(&self, counts: &Counts) {
         let (mut report, mut state) = (self.report.lock(), self.state.lock());
-        state.done = self.before.with(counts);
+        state.done = self.before.plus(counts);
         if report.progress_logged.elapsed() >= LOG_INTERVAL {
             report.progress_logged = Instant::now();
             tracing::info!("the node is not ready: {}", state.progress().unwrap_or_default());
         }
     }
 
-    fn told(&self, line: &str, is_failure: bool) {
+    fn on_message(&self, line: &str, is_failure: bool) {
         let line = format!("{}: {}", if is_failure { "not taken over" } else { "note" }, output::line(line));
         let mut report = self.report.lock();
         report.lines += 1;
@@ -381,7 +383,7 @@ impl Observer for Run {
         self.state.lock().record.as_ref().is_none_or(|record| name > record.last_bucket.as_str())
     }
 
-    fn ended_bucket(&self, name: &str, counts: &Counts) -> Result<()> {
+    fn on_bucket_done(&self, name: &str, counts: &Counts) -> Result<()> {
         self.save(counts, |record| record.last_bucket = name.to_owned())
     }
 }

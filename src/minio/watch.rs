@@ -16,18 +16,18 @@ use http::{HeaderValue, Method, Request, StatusCode};
 use onggi_admin::message::hosts::{HostAnswer, HostQuestion};
 use onggi_admin::router::System;
 use onggi_base::admission::{RequestSlot, WaitingSlot};
-use onggi_cluster::metadata::notification::{event_names, names_event};
-use onggi_gateway::extension::Lasting;
+use onggi_cluster::metadata::notification::{event_names, pattern_matches_event};
+use onggi_gateway::extension::StreamingContext;
 use onggi_gateway::unread_body::RequestBody;
 use onggi_s3::S3Api;
 use onggi_s3::api::refusal;
 use onggi_s3::authorize;
 use onggi_s3::error::{ErrorCode, Result, S3Error};
-use onggi_s3::event_message::message_of;
+use onggi_s3::event_message::build_message;
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_s3::router::{Query, Target};
 use onggi_services::access::admission::RequestSender;
-use onggi_services::access::policy::{Access, Action, AskTarget};
+use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::buckets::live_events::{
     BUCKET_CREATED, BUCKET_REMOVED, BucketEvent, EventFilter, EventPage, Watch,
 };
@@ -63,14 +63,14 @@ struct Watcher {
 }
 
 /// Returns whether this is a request to watch.
-pub fn is_asked(request: &Request<RequestBody>, s3: &S3Api) -> bool {
+pub fn is_watch_request(request: &Request<RequestBody>, s3: &S3Api) -> bool {
     let names_events = |query: &str| query.split('&').any(|pair| pair.starts_with("events="));
     request.method() == Method::GET
         && request.uri().query().is_some_and(names_events)
         && matches!(s3.target_of(request.uri(), request.headers()), Some(Target::Service | Target::Bucket { .. }))
 }
 
-pub async fn answer(request: Request<RequestBody>, node: Lasting<'_>) -> Reply {
+pub async fn answer(request: Request<RequestBody>, node: StreamingContext<'_>) -> Reply {
     let (head, body) = request.into_parts();
     let watcher = match Watcher::begin(&head, &node).await {
         Ok(watcher) => watcher,
@@ -96,10 +96,10 @@ pub async fn answer(request: Request<RequestBody>, node: Lasting<'_>) -> Reply {
 }
 
 impl Watcher {
-    async fn begin(head: &Parts, node: &Lasting<'_>) -> Result<Self> {
+    async fn begin(head: &Parts, node: &StreamingContext<'_>) -> Result<Self> {
         let query = Query::parse(head.uri.query().unwrap_or(""))?;
         let target = node.s3.target_of(&head.uri, &head.headers).ok_or(ErrorCode::InvalidURI)?;
-        let (sender, secret) = node.s3.signer_of(head, &target, &query, node.info).await?;
+        let (sender, secret) = node.s3.authenticate_signer(head, &target, &query, node.info).await?;
         let user = sender.principal.as_ref().ok_or(ErrorCode::AccessDenied)?.user;
         let bucket = target.bucket().ok().cloned();
         let admitted = authorize_watch(node.services, sender.clone(), bucket.as_ref()).await?;
@@ -199,7 +199,7 @@ impl Watcher {
     /// buckets.
     async fn remove_denied(&self, events: &mut Vec<BucketEvent>) -> Result<()> {
         let buckets: BTreeSet<String> = events.iter().map(|event| event.bucket.clone()).collect();
-        let access = Access::new(Action::ListenBucketNotification, AskTarget::BUCKET);
+        let access = Access::new(Action::ListenBucketNotification, AccessTarget::BUCKET);
         for bucket in buckets {
             let admission = self.services.policies.admit(self.sender.clone(), &BucketName::parse(&bucket)?).await?;
             if authorize::refuse_denied(admission.restricted.as_ref(), &access).is_err() {
@@ -214,9 +214,9 @@ impl Watcher {
 async fn authorize_watch(services: &Services, sender: RequestSender, bucket: Option<&BucketName>) -> Result<Principal> {
     let (admission, action) = match bucket {
         Some(bucket) => (services.policies.admit(sender, bucket).await?, Action::ListenBucketNotification),
-        None => (sender.in_own_name("")?, Action::ListenNotification),
+        None => (sender.admit_as_self("")?, Action::ListenNotification),
     };
-    authorize::require(admission.restricted.as_ref(), &Access::new(action, AskTarget::BUCKET))?;
+    authorize::require(admission.restricted.as_ref(), &Access::new(action, AccessTarget::BUCKET))?;
     Ok(admission.principal)
 }
 
@@ -231,7 +231,7 @@ fn filter(query: &Query) -> Result<EventFilter> {
     let known: Vec<&str> = of_objects.chain([BUCKET_CREATED, BUCKET_REMOVED]).collect();
     let mut events = BTreeSet::new();
     for (_, pattern) in query.iter().filter(|(name, _)| *name == "events") {
-        if !known.iter().any(|name| names_event(pattern, name)) {
+        if !known.iter().any(|name| pattern_matches_event(pattern, name)) {
             return Err(S3Error::not_implemented(&format!("Watching the event {pattern}")));
         }
         events.insert(pattern.to_owned());
@@ -248,7 +248,7 @@ fn filter(query: &Query) -> Result<EventFilter> {
 /// and the key is not encoded.
 fn lines(events: &[BucketEvent], region: &str) -> Bytes {
     let line = |event: &BucketEvent| {
-        let mut record = message_of(event, "Config", event.time_ms << 16, region)["Records"][0].take();
+        let mut record = build_message(event, "Config", event.time_ms << 16, region)["Records"][0].take();
         record["eventName"] = json!(event.name);
         record["s3"]["object"]["key"] = json!(event.key);
         format!("{}\n", json!({"Records": [record]}))

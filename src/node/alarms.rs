@@ -19,7 +19,7 @@ const DAY_SECONDS: i64 = 86_400;
 const MAIL_LATE_SECONDS_MAX: u64 = 15 * 60;
 
 /// The inputs of alarms that `Status` does not contain.
-pub struct Signs {
+pub struct AlarmInputs {
     pub clock: ClockStatus,
     pub certificate_end_seconds: i64,
     pub groups_without_majority: usize,
@@ -31,7 +31,7 @@ pub struct Signs {
 }
 
 /// Returns the alarms that are firing, the most urgent first.
-pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
+pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
     use Severity::{Page, Ticket};
     let (mut alarms, now_ms) = (Vec::new(), unix_ms(SystemTime::now()));
     let mut fire = |is_firing: bool, severity: Severity, name: &str, text: &str| {

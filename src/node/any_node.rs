@@ -16,11 +16,11 @@ use onggi_base::observability::access;
 use onggi_base::observability::metrics::Metrics;
 use onggi_gateway::access_log::RequestId;
 use onggi_gateway::connection::ConnectionInfo;
-use onggi_gateway::extension::{Inside, Lasting};
+use onggi_gateway::extension::{ExtensionContext, StreamingContext};
 use onggi_gateway::front::Api;
 use onggi_gateway::s3::info;
 use onggi_gateway::unread_body::RequestBody;
-use onggi_gateway::web::{Pages, Web, stamped};
+use onggi_gateway::web::{Pages, Web, with_request_id};
 use onggi_s3::S3Api;
 use onggi_s3::api::refusal;
 use onggi_s3::error::{ErrorCode, S3Error};
@@ -41,8 +41,8 @@ pub struct S3Port {
     pub is_private: bool,
 }
 
-fn is_of_import(system: &HostSystem, request: &Request<RequestBody>) -> bool {
-    system.extension().is_some_and(|extension| extension.is_of_import(request.headers()))
+fn is_import_request(system: &HostSystem, request: &Request<RequestBody>) -> bool {
+    system.extension().is_some_and(|extension| extension.is_import_request(request.headers()))
 }
 
 impl S3Port {
@@ -70,8 +70,8 @@ impl Api for S3Port {
         let is_of_hosts = self.system.is_importing()
             && self.system.extension().is_some_and(|extension| extension.answers_during_import(request.uri().path()));
         let may_serve = is_of_hosts
-            || (self.is_private && is_of_import(&self.system, &request))
-            || self.system.start_is_over().await;
+            || (self.is_private && is_import_request(&self.system, &request))
+            || self.system.wait_for_startup().await;
         if !may_serve && self.system.is_importing() {
             let message = format!("The node is starting: {}", self.system.waits_for().unwrap_or_default());
             let error = S3Error::with_message(ErrorCode::ServiceUnavailable, message);
@@ -83,17 +83,21 @@ impl Api for S3Port {
             return refusal(error, &request, &info(id, connection).id);
         }
         // A disk that was just reopened does not know the placement of the groups yet.
-        match self.roster.serving().filter(|node| may_serve && node.has_place()) {
+        match self.roster.serving().filter(|node| may_serve && node.is_ready()) {
             Some(node) => match self.system.extension().filter(|extension| extension.owns(request.uri().path())) {
                 Some(extension) => {
-                    let inside = Inside { services: &node.services, system: &*self.system, metrics: &self.metrics };
+                    let inside =
+                        ExtensionContext { services: &node.services, system: &*self.system, metrics: &self.metrics };
                     extension.answer(request, inside).await
                 }
                 None => match self.system.extension().filter(|extension| extension.streams(&request, &node.s3)) {
                     Some(extension) => {
                         let (system, info) = (self.system.clone(), info(id, connection));
                         extension
-                            .stream(request, Lasting { services: &node.services, system, s3: &node.s3, info: &info })
+                            .stream(
+                                request,
+                                StreamingContext { services: &node.services, system, s3: &node.s3, info: &info },
+                            )
                             .await
                     }
                     None => Api::handle(&node.s3, request, id, connection).await,
@@ -135,17 +139,17 @@ impl Api for WebPort {
     async fn handle(&self, request: Request<RequestBody>, id: RequestId, connection: ConnectionInfo) -> Response<Body> {
         let connection = ConnectionInfo { tls: connection.tls || self.is_private, ..connection };
         if self.system.is_starting() || self.roster.serving().is_none() {
-            if Pages::have(request.uri().path()) {
+            if Pages::serves_path(request.uri().path()) {
                 return self.pages.answer(request, id).await;
             }
             let is_allowed = match self.is_private {
-                true => is_of_import(&self.system, &request),
+                true => is_import_request(&self.system, &request),
                 false => !self.system.is_importing() || request.method() == Method::GET,
             };
             let may_ask =
                 is_allowed && request.uri().path().starts_with(PATH_PREFIX) && self.roster.serving().is_some();
-            if !self.system.start_is_over().await && !may_ask {
-                return self.not_yet(id);
+            if !self.system.wait_for_startup().await && !may_ask {
+                return self.starting_response(id);
             }
         }
         let (clock, is_for_operators) = (self.system.clock(), Self::is_for_operators(request.uri()));
@@ -155,9 +159,9 @@ impl Api for WebPort {
         if !is_for_operators {
             self.roster.wait_for_reopening().await;
         }
-        match self.roster.serving().filter(|node| is_for_operators || node.has_place()) {
+        match self.roster.serving().filter(|node| is_for_operators || node.is_ready()) {
             Some(node) => node.web.handle(request, id, connection).await,
-            None => self.not_yet(id),
+            None => self.starting_response(id),
         }
     }
 
@@ -166,26 +170,26 @@ impl Api for WebPort {
     }
 
     fn is_for_operators(uri: &Uri) -> bool {
-        Pages::have(uri.path()) || uri.path().starts_with(PATH_PREFIX)
+        Pages::serves_path(uri.path()) || uri.path().starts_with(PATH_PREFIX)
     }
 
     fn slow_down(&self, request: &Request<RequestBody>, id: RequestId, connection: ConnectionInfo) -> Response<Body> {
         match self.roster.serving() {
             Some(node) => node.web.slow_down(request, id, connection),
-            None => self.not_yet(id),
+            None => self.starting_response(id),
         }
     }
 }
 
 impl WebPort {
-    fn not_yet(&self, id: RequestId) -> Response<Body> {
+    fn starting_response(&self, id: RequestId) -> Response<Body> {
         let what = self.system.waits_for().unwrap_or_else(|| "try again".to_owned());
         unavailable(&format!("the node is starting: {what}"), id)
     }
 }
 
 fn unavailable(message: &str, id: RequestId) -> Response<Body> {
-    access::fails_with("Unavailable");
+    access::note_error_code("Unavailable");
     let error = json!({ "error": { "code": "Unavailable", "message": message } });
-    stamped((StatusCode::SERVICE_UNAVAILABLE, [(RETRY_AFTER, "1")], Json(error)).into_response(), id)
+    with_request_id((StatusCode::SERVICE_UNAVAILABLE, [(RETRY_AFTER, "1")], Json(error)).into_response(), id)
 }

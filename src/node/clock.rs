@@ -11,13 +11,13 @@ use crate::roster::Roster;
 
 /// The clock difference above which a warning is logged. Synchronized clocks differ by milliseconds.
 const AHEAD_MS_MAX: u64 = 10_000;
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-const SAY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Returns the status of this machine's clock. A node that is still starting has not compared its clock with the other
 /// nodes yet, so its clock counts as right.
 pub fn status(roster: &Roster) -> ClockStatus {
-    let node = roster.serving().filter(|node| node.has_place());
+    let node = roster.serving().filter(|node| node.is_ready());
     node.map_or(ClockStatus::Known { ahead_ms: 0 }, |node| node.cluster.clock().status())
 }
 
@@ -56,18 +56,22 @@ pub fn warning(status: ClockStatus) -> Option<String> {
                 true => "Deletions and the end of locks wait",
                 false => "New versions are dated by the last known time",
             };
-            let wait = if wait_ms > 0 { format!(" for {} more of running time", text(wait_ms)) } else { String::new() };
+            let wait = if wait_ms > 0 {
+                format!(" for {} more of running time", format_duration(wait_ms))
+            } else {
+                String::new()
+            };
             let advice = "If the clock is wrong, set it; if it is right, run `onggi admin clock confirm`";
             (ahead_ms, format!("the last known time. {effect}{wait}. {advice}"))
         }
         ClockStatus::Known { .. } | ClockStatus::Jumped { .. } => return None,
     };
     let which_way = if ms > 0 { "ahead of" } else { "behind" };
-    Some(format!("the clock of this machine is {} {which_way} {rest}", text(ms.unsigned_abs())))
+    Some(format!("the clock of this machine is {} {which_way} {rest}", format_duration(ms.unsigned_abs())))
 }
 
 /// Formats a duration like `2 h 5 min` or `40 s`.
-fn text(ms: u64) -> String {
+fn format_duration(ms: u64) -> String {
     let seconds = (ms + 500) / 1000;
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
         (0, 0, seconds) => format!("{seconds} s"),
@@ -80,10 +84,10 @@ fn text(ms: u64) -> String {
 /// Logs a warning repeatedly while the clock is wrong, until `stop`.
 pub async fn watch(roster: Roster, stop: CancellationToken) {
     let mut said: Option<Instant> = None;
-    while stop.run_until_cancelled(sleep(LOOK_INTERVAL)).await.is_some() {
+    while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         match warning(status(&roster)) {
             None if said.take().is_some() => tracing::info!("the clock of this machine is trusted again"),
-            Some(warning) if said.is_none_or(|said| said.elapsed() >= SAY_INTERVAL) => {
+            Some(warning) if said.is_none_or(|said| said.elapsed() >= LOG_INTERVAL) => {
                 tracing::warn!("{warning}");
                 said = Some(Instant::now());
             }

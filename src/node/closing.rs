@@ -23,7 +23,7 @@ const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How much longer than the first closed disk another disk may take to close. This limit is needed because RocksDB's
 /// flushes are not among the writes that are timed.
 const LAG_MAX: Duration = Duration::from_secs(30);
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Writes the pending access logs to their buckets. Call it before any node stops, because the writes need a majority
 /// of the disks. The future is boxed, so that it is compiled in this crate.
@@ -57,7 +57,7 @@ async fn stop(node: Arc<LocalNode>, nodes: LocalNodes, one_is_closed: &Cancellat
         one_is_closed.cancelled().await;
         let end = Instant::now() + LAG_MAX;
         while poison.write_wait() < WRITE_WAIT_MAX && Instant::now() < end {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Instant::now() >= end
     };

@@ -15,25 +15,25 @@ use tokio::time::{Instant, sleep};
 /// How long peers must refuse this node before it counts as a copy. A node that has crashed is refused too, until its
 /// old connections have been silent for some seconds.
 const REFUSED_FOR: Duration = Duration::from_secs(20);
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn check_not_marked(data_dir: &Path) -> Result<()> {
-    ensure!(!mark(data_dir).exists(), refusal(data_dir));
+    ensure!(!marker_path(data_dir).exists(), refusal(data_dir));
     Ok(())
 }
 
 /// Waits until other nodes have reported for `REFUSED_FOR` that this node is already running. Then marks the directory
 /// as a copy, and returns the error to exit with.
-pub async fn found_out(cluster: &Cluster, data_dir: &Path) -> Error {
+pub async fn wait_until_detected(cluster: &Cluster, data_dir: &Path) -> Error {
     let mut since = Instant::now();
     while since.elapsed() < REFUSED_FOR {
-        sleep(LOOK_INTERVAL).await;
-        let mut troubles = cluster.others().into_iter().filter_map(|(other, _)| cluster.trouble(other));
+        sleep(POLL_INTERVAL).await;
+        let mut troubles = cluster.peer_addresses().into_iter().filter_map(|(other, _)| cluster.last_peer_error(other));
         if !troubles.any(|trouble| trouble.is_already_running) {
             since = Instant::now();
         }
     }
-    match private_file::replace(&mark(data_dir), "") {
+    match private_file::replace(&marker_path(data_dir), "") {
         Ok(()) => anyhow!(refusal(data_dir)),
         Err(error) => anyhow!(error).context("this node is already running elsewhere, and this copy cannot be marked"),
     }
@@ -44,10 +44,10 @@ fn refusal(data_dir: &Path) -> String {
         "{} is a copy: its node was already running elsewhere. Empty it, which loses any write that only it has, and \
          join as a new node. If it is the original, stop the other one for good, and remove {}",
         data_dir.display(),
-        mark(data_dir).display()
+        marker_path(data_dir).display()
     )
 }
 
-fn mark(data_dir: &Path) -> PathBuf {
+fn marker_path(data_dir: &Path) -> PathBuf {
     data_dir.join("peer").join("is-a-copy")
 }

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 /// How long an entry is kept: long enough for an operator to check the disk, which may be about to fail.
-const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
+const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 const ENTRIES_MAX: usize = 32;
 
 #[derive(Default)]
 pub struct DamageLog(Mutex<VecDeque<(Instant, String)>>);
 
 impl DamageLog {
-    pub fn replaced(&self, path: &Path) {
+    pub fn record_replacement(&self, path: &Path) {
         tracing::warn!(path = %path.display(), "a damaged or missing file was replaced from a good copy");
         let mut entries = self.0.lock();
         if entries.len() == ENTRIES_MAX {
@@ -24,6 +24,6 @@ impl DamageLog {
     }
 
     pub fn recent(&self) -> Vec<String> {
-        self.0.lock().iter().filter(|(when, _)| when.elapsed() < KEPT).map(|(_, path)| path.clone()).collect()
+        self.0.lock().iter().filter(|(when, _)| when.elapsed() < RETENTION).map(|(_, path)| path.clone()).collect()
     }
 }

@@ -19,7 +19,7 @@ use onggi_storage_engine::log_store::LostLog;
 use onggi_storage_engine::{EngineOptions, StorageEngine, disk, rocks};
 use tokio::time::{Instant, sleep};
 
-use crate::identity::{PeerFiles, identity_of};
+use crate::identity::{PeerFiles, load_identity};
 use crate::peers;
 use crate::roster::idle;
 
@@ -32,7 +32,7 @@ const START_POLL: Duration = Duration::from_secs(1);
 
 /// Waits until the disk's lock is released, and returns false on timeout. The timeout starts again while the process
 /// has no free file descriptor to test the lock.
-pub async fn is_released(data_dir: &Path) -> bool {
+pub async fn wait_until_released(data_dir: &Path) -> bool {
     let mut end = Instant::now() + RELEASE_WAIT_MAX;
     while Instant::now() < end {
         let data_dir = data_dir.to_owned();
@@ -49,7 +49,12 @@ pub async fn is_released(data_dir: &Path) -> bool {
 
 /// Asks the other nodes whether the database may be replaced now, and returns the Raft logs that would be lost. Fails
 /// with the reason if it must not be replaced.
-pub async fn ask(data_dir: &Path, peers: &Peers, node: NodeId, others: &[NodeId]) -> Result<Vec<LostLog>> {
+pub async fn check_replaceable(
+    data_dir: &Path,
+    peers: &Peers,
+    node: NodeId,
+    others: &[NodeId],
+) -> Result<Vec<LostLog>> {
     check_not_only_voter(data_dir)?;
     Ok(lost_logs(peers, node, others).await?)
 }
@@ -59,13 +64,13 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let data_dir = options.data_dir.clone();
     // The lock is held while the other nodes are asked, so that this node cannot be running in another process.
     let lock = disk::lock(&data_dir)?;
-    let (identity, entries) = (identity_of(&data_dir)?, PeerFiles::new(&data_dir).nodes()?);
+    let (identity, entries) = (load_identity(&data_dir)?, PeerFiles::new(&data_dir).nodes()?);
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
     let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default())?;
     let connections = Jobs::default();
     connections.spawn("peer connections", mesh.clone(), Mesh::run);
     let peers: Peers = Arc::new(Neighbours::new(mesh, nodes.clone()));
-    let lost = ask(&data_dir, &peers, identity.node, &others).await;
+    let lost = check_replaceable(&data_dir, &peers, identity.node, &others).await;
     drop((peers, lock));
     connections.stop().await;
     let lost = lost?;
@@ -73,7 +78,8 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
         let environment = Environment::real();
         StorageEngine::replace_database(&options, &environment, &lost)?;
         // The old database is only a last resort, so it is deleted if the new database needs its space.
-        let (old, free) = (rocks::has_replaced(&data_dir).unwrap_or(0), environment.fs.free_bytes(&data_dir)?);
+        let (old, free) =
+            (rocks::replaced_database_bytes(&data_dir).unwrap_or(0), environment.fs.free_bytes(&data_dir)?);
         if free < old.saturating_mul(2).saturating_add(options.reserve.store_bytes) {
             rocks::remove_replaced(&data_dir)?;
         }
@@ -88,7 +94,7 @@ pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> R
     let data_dir = &options.data_dir;
     let has_others = PeerFiles::new(data_dir).nodes().is_ok_and(|nodes| nodes.len() > 1);
     let is_damaged = idle::fault_of(&error) == Some(DiskFault::DamagedDatabase);
-    if !is_damaged || !has_others || check_not_only_voter(data_dir).is_err() || !is_released(data_dir).await {
+    if !is_damaged || !has_others || check_not_only_voter(data_dir).is_err() || !wait_until_released(data_dir).await {
         return Err(error);
     }
     tracing::error!(error = format!("{error:#}"), "the database is damaged; the other nodes are asked for a new one");

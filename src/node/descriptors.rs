@@ -9,9 +9,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The highest limit to ask for. More is never needed, and Linux refuses more by default (`fs.nr_open`).
 const LIMIT_MAX: u64 = 1 << 20;
 /// Descriptors reserved for the listeners, the runtime, logs and thumbnails.
-const OF_PROCESS: usize = 48;
+const RESERVED_FOR_PROCESS: usize = 48;
 /// Descriptors reserved per disk for locks, RocksDB's logs, flushes and compactions, the open extents, and snapshots.
-const OF_DISK: usize = 32;
+const RESERVED_PER_DISK: usize = 32;
 /// The most RocksDB table files, and below the most extents, that a disk keeps open for reads.
 const TABLES_MAX: usize = 1024;
 const EXTENTS_MAX: usize = 256;
@@ -31,7 +31,7 @@ pub struct Budget {
 impl Budget {
     /// Raises the soft limit to the hard limit, and divides it. `wanted` is the desired number of connections for each
     /// listener.
-    pub fn of_process(disks: usize, wanted: NonZeroUsize) -> Result<Self> {
+    pub fn for_process(disks: usize, wanted: NonZeroUsize) -> Result<Self> {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let (soft, hard) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX).min(LIMIT_MAX));
         let is_raised = soft < hard && setrlimit(Resource::Nofile, Rlimit { current: Some(hard), maximum }).is_ok();
@@ -53,7 +53,7 @@ impl Budget {
     fn divide(limit: usize, disks: usize, wanted: NonZeroUsize) -> Result<Self> {
         // An eighth is reserved for short-lived descriptors: direct reads, and connections to other nodes and services.
         let usable = limit - limit / 8;
-        let needed = OF_PROCESS + disks * (OF_DISK + TABLES_MIN + EXTENTS_MIN) + CONNECTIONS_MIN;
+        let needed = RESERVED_FOR_PROCESS + disks * (RESERVED_PER_DISK + TABLES_MIN + EXTENTS_MIN) + CONNECTIONS_MIN;
         ensure!(
             usable >= needed,
             "the process may open {limit} files, and needs {} at least: raise the hard limit (`ulimit -Hn`, \
@@ -82,7 +82,7 @@ mod tests {
         let wanted = NonZeroUsize::new(4096).unwrap();
         for (limit, disks) in [(256, 1), (1024, 1), (1024, 6), (1024, 12), (4096, 36), (65_536, 90)] {
             let budget = Budget::divide(limit, disks, wanted).unwrap();
-            let of_store = OF_PROCESS + disks * (OF_DISK + budget.tables + budget.extents);
+            let of_store = RESERVED_FOR_PROCESS + disks * (RESERVED_PER_DISK + budget.tables + budget.extents);
             assert!(of_store + budget.s3_connections.get() + budget.web_connections.get() <= limit - limit / 8);
         }
         let whole = Budget { tables: 1024, extents: 256, s3_connections: wanted, web_connections: wanted };

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use onggi_base::config::Config;
 use onggi_cluster::Device;
 use onggi_cluster::metadata::membership::disk_kind::DiskKind;
-use onggi_storage_engine::disk::rotates;
+use onggi_storage_engine::disk::is_rotational;
 use rustix::fs::{major, minor};
 
 /// The most layers of block devices to follow. A logical volume on encryption on a partition has three layers.
@@ -28,16 +28,16 @@ struct Mount<'a> {
 /// function blocks.
 pub fn device_of(directory: &Path) -> Option<Device> {
     let mounts = String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").ok()?).into_owned();
-    let mount = mount_of(&mounts, &directory.canonicalize().ok()?)?;
+    let mount = find_mount(&mounts, &directory.canonicalize().ok()?)?;
     if mount.kind == "zfs" {
-        let pool = number_for(mount.source.split('/').next());
+        let pool = hash_name(mount.source.split('/').next());
         return Some(Device { disk: pool, file_system: pool });
     }
     let source = mount.source.starts_with("/dev/").then(|| std::fs::metadata(mount.source).ok()).flatten();
     let block = source.filter(|source| source.file_type().is_block_device()).map(|source| source.rdev());
     let block = block.map_or(mount.number.to_owned(), |number| format!("{}:{}", major(number), minor(number)));
     let disk = whole_disk(&Path::new("/sys/dev/block").join(block));
-    Some(Device { disk: number_for(disk), file_system: number_for(mount.number) })
+    Some(Device { disk: hash_name(disk), file_system: hash_name(mount.number) })
 }
 
 /// Returns the configured or detected kind of a directory's disk. A directory that does not exist yet has the kind of
@@ -46,7 +46,7 @@ pub fn kind_of(config: &Config, directory: &Path) -> DiskKind {
     if let Some(kind) = config.storage.kind_of(directory) {
         return kind;
     }
-    let detect = || rotates(directory.ancestors().find(|path| path.exists())?);
+    let detect = || is_rotational(directory.ancestors().find(|path| path.exists())?);
     match config.storage.detect_devices.then(detect).flatten() {
         Some(true) => DiskKind::Hdd,
         Some(false) => DiskKind::Ssd,
@@ -67,7 +67,7 @@ pub fn warnings<'a>(directories: impl Iterator<Item = (&'a Path, Option<Device>)
 }
 
 /// Finds the mount that contains `path`. Of several mounts at the same mount point, the last one hides the others.
-fn mount_of<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
+fn find_mount<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
         let (of_mount, of_file_system) = line.split_once(" - ")?;
         let (mut of_mount, mut of_file_system) = (of_mount.split(' '), of_file_system.split(' '));
@@ -95,7 +95,7 @@ fn whole_disk(block: &Path) -> PathBuf {
     device
 }
 
-fn number_for(name: impl Hash) -> u64 {
+fn hash_name(name: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     hasher.finish()
@@ -113,7 +113,7 @@ mod tests {
                       30 21 8:17 / /srv/my\\040disk rw - xfs /dev/sdb1 rw\n\
                       31 21 0:40 / /srv/a rw - tmpfs tmpfs rw\n\
                       32 31 0:41 / /srv/a rw master:2 - zfs tank/a rw\n";
-        let source = |path| mount_of(mounts, Path::new(path)).map(|mount| (mount.number, mount.source));
+        let source = |path| find_mount(mounts, Path::new(path)).map(|mount| (mount.number, mount.source));
         assert_eq!(source("/srv/my disk/data"), Some(("8:17", "/dev/sdb1")));
         assert_eq!(source("/srv/a/data"), Some(("0:41", "tank/a")));
         assert_eq!(source("/srv/ab"), Some(("8:1", "/dev/sda1")));

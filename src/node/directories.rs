@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::PeerFiles;
 use crate::mounts::Mounts;
-use crate::roster::idle::Idle;
+use crate::roster::idle::IdleReason;
 use crate::spare_copies;
 
 #[derive(Debug, Default, PartialEq)]
@@ -30,7 +30,7 @@ pub struct Directories {
     /// one.
     pub new: Vec<PathBuf>,
     /// Directories that cannot be used, each with the reason. At least one directory is always usable.
-    pub failed: Vec<(PathBuf, Idle)>,
+    pub failed: Vec<(PathBuf, IdleReason)>,
     /// The directories in `failed` that are empty, each with the node that it used to hold. The cluster may have
     /// removed these nodes since.
     pub emptied: Vec<(PathBuf, NodeId)>,
@@ -72,7 +72,7 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
         match inspect(&path) {
             Ok(Kind::Member(member)) => members.push((path, member)),
             Ok(kind) => others.push((path, kind)),
-            Err(error) => found.failed.push((path, Idle::from(&error))),
+            Err(error) => found.failed.push((path, IdleReason::from(&error))),
         }
     }
     refuse_mixed_clusters(&members)?;
@@ -92,7 +92,7 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
         match known.get(&path) {
             Some(disk) if replaced.contains(&path) => drop(found.declared_lost.insert(NodeId(disk.node))),
             Some(disk) => {
-                found.failed.push((path.clone(), Idle::new(missing(&path, disk))));
+                found.failed.push((path.clone(), IdleReason::new(missing_disk_message(&path, disk))));
                 if matches!(kind, Kind::Empty) {
                     found.emptied.push((path, NodeId(disk.node)));
                 }
@@ -142,7 +142,7 @@ impl Directories {
                 path.display()
             );
             ensure!(!self.members.is_empty(), "{}: {why}", path.display());
-            self.failed.push((path, Idle::new(why)));
+            self.failed.push((path, IdleReason::new(why)));
         }
         Ok(())
     }
@@ -233,7 +233,7 @@ fn inspect(data_dir: &Path) -> Result<Kind> {
     if let Some(stored) = files.load()? {
         let identity = stored.identity;
         let file = HostFile::load(data_dir)?;
-        let host = file.as_ref().map_or(HostId::begun_by(identity.node), HostFile::host);
+        let host = file.as_ref().map_or(HostId::from_first_node(identity.node), HostFile::host);
         let (known, declared_lost) = file.map(|file| (file.disks, file.declared_lost)).unwrap_or_default();
         let (node, disk, cluster) = (identity.node, identity.disk, identity.cluster);
         return Ok(Kind::Member(Member { node, disk, cluster, host, known, declared_lost }));
@@ -314,7 +314,7 @@ fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
 
 /// Returns the message for a known disk whose directory is empty. A disk that is not mounted looks like an empty, new
 /// disk.
-fn missing(path: &Path, disk: &KnownDisk) -> String {
+fn missing_disk_message(path: &Path, disk: &KnownDisk) -> String {
     format!(
         "it was the disk of node {} and is empty: is the disk mounted? If it is lost for good, start with \
          `--replace-drive {}` to use what is there as a new disk. That LOSES any write that only the old disk has",
@@ -367,7 +367,7 @@ impl HostFile {
         Ok(Some(file))
     }
 
-    pub fn keep(&self, data_dir: &Path) -> Result<()> {
+    pub fn save(&self, data_dir: &Path) -> Result<()> {
         let path = path(data_dir);
         let text = serde_json::to_string_pretty(self)? + "\n";
         spare_copies::write(data_dir, "peer/host.json", &text).with_context(|| format!("write {}", path.display()))

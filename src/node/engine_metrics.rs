@@ -69,7 +69,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
     let chunks = engine.chunk_store().status();
     let cluster = node.cluster.status();
     let replication = cluster.replication;
-    let around = ClusterView::of(&node.cluster);
+    let around = ClusterView::new(&node.cluster);
     let rocks = engine.rocks_status();
     let disk = engine.disk().health().status();
     let safety = node.cluster.safety();
@@ -116,7 +116,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("repairs_given_up", "Repairs postponed to the next pass after many attempts", replication.repair.given_up),
         ("chunks_unrepairable", "Repair attempts that found no good copy on any node", replication.repair.unrepairable),
     ];
-    let operations: Vec<u64> = node.cluster.work().iter().map(|work| work.operations).collect();
+    let operations: Vec<u64> = node.cluster.group_loads().iter().map(|work| work.operations).collect();
     let led = cluster.groups.iter().filter(|group| group.leader == Some(cluster.node)).count();
     let gauges = [
         ("chunk_extents", "Extents on the disk", chunks.extents),
@@ -219,7 +219,7 @@ struct ClusterView {
 }
 
 impl ClusterView {
-    fn of(cluster: &Cluster) -> Self {
+    fn new(cluster: &Cluster) -> Self {
         let placement = cluster.placement();
         let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
         let has_majority = |record: &GroupRecord| {

@@ -41,7 +41,7 @@ pub async fn prepare(
             if let Some(extension) = extension {
                 extension.prepare(services, cluster_name).await?;
             }
-            attempt(services, cluster_name, data_dirs).await
+            try_prepare(services, cluster_name, data_dirs).await
         };
         match prepared.await {
             Err(error) if is_transient(&error) => {
@@ -62,14 +62,14 @@ fn is_transient(error: &anyhow::Error) -> bool {
     of_services.is_some_and(|error| is_temporary.contains(&error.kind()))
 }
 
-async fn attempt(services: &Services, cluster_name: &str, data_dirs: &[PathBuf]) -> Result<RootKey> {
+async fn try_prepare(services: &Services, cluster_name: &str, data_dirs: &[PathBuf]) -> Result<RootKey> {
     let (identity, data_dir) = (&services.identity, data_dirs.first().context("no disk is in use")?);
     for left_in in data_dirs {
-        let Some(credentials) = root_credentials::to_recover(left_in)? else { continue };
+        let Some(credentials) = root_credentials::pending_recovery(left_in)? else { continue };
         if identity.initialize(cluster_name, &credentials).await.context("create user root")? == Initialized::Before {
             identity.recover_root(&credentials).await.context("give the root user a new key and password")?;
         }
-        root_credentials::recovered(data_dirs, left_in, &credentials)?;
+        root_credentials::finish_recovery(data_dirs, left_in, &credentials)?;
         tracing::warn!(access_key = credentials.access_key, "the root user has a new access key and a new password");
         return Ok(RootKey { credentials: Some(credentials), created: false });
     }
@@ -103,7 +103,9 @@ async fn stored_credentials(identity: &IdentityService, data_dirs: &[PathBuf]) -
     }
     match root_credentials::stored(data_dirs.first().context("no disk is in use")?) {
         // The server needs the file only to create root.
-        Err(error) if !is_refused(&error) && !identity.users().await.context("read the users")?.is_empty() => {
+        Err(error)
+            if !is_permission_denied(&error) && !identity.users().await.context("read the users")?.is_empty() =>
+        {
             tracing::warn!(
                 error = format!("{error:#}"),
                 "the root credentials are damaged, and no disk has a good copy"
@@ -114,14 +116,14 @@ async fn stored_credentials(identity: &IdentityService, data_dirs: &[PathBuf]) -
     }
 }
 
-fn is_refused(error: &anyhow::Error) -> bool {
+fn is_permission_denied(error: &anyhow::Error) -> bool {
     error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
 async fn good_credentials(identity: &IdentityService, data_dirs: &[PathBuf]) -> Option<KeyPair> {
     for data_dir in data_dirs {
         if let Ok(Some(credentials)) = root_credentials::stored(data_dir)
-            && are_roots(identity, &credentials).await
+            && belong_to_root(identity, &credentials).await
         {
             return Some(credentials);
         }
@@ -145,7 +147,8 @@ pub async fn scrub_root_credentials(
     // A good copy is looked for first, so that no file counts as damaged merely because the cluster does not answer.
     let Some(good) = good_credentials(identity, data_dirs).await else { return Ok(None) };
     if let Some(here) = here
-        && ((&here.access_key, &here.secret) == (&good.access_key, &good.secret) || are_roots(identity, &here).await)
+        && ((&here.access_key, &here.secret) == (&good.access_key, &good.secret)
+            || belong_to_root(identity, &here).await)
     {
         return Ok(None);
     }
@@ -153,7 +156,7 @@ pub async fn scrub_root_credentials(
     Ok(Some(path))
 }
 
-async fn are_roots(identity: &IdentityService, given: &KeyPair) -> bool {
+async fn belong_to_root(identity: &IdentityService, given: &KeyPair) -> bool {
     let known = identity.credentials(&given.access_key).await;
     known.is_ok_and(|known| known.secret == given.secret && known.principal.user == UserId::ROOT)
 }
@@ -161,7 +164,7 @@ async fn are_roots(identity: &IdentityService, given: &KeyPair) -> bool {
 /// Returns whether the given credentials are root's, and warns if not. Given credentials only take effect at the first
 /// start, so without the warning, requests with different ones would be refused with no explanation.
 async fn is_known(identity: &IdentityService, given: &KeyPair) -> bool {
-    let known = are_roots(identity, given).await;
+    let known = belong_to_root(identity, given).await;
     if !known {
         tracing::warn!(
             access_key = given.access_key,
@@ -182,7 +185,7 @@ pub const VARIABLE: &str = "ONGGI_MASTER_KEY";
 /// hold secrets which only the existing key decrypts, so a missing key is an error.
 pub fn load_or_create<'a>(data_dirs: impl Iterator<Item = &'a Path> + Clone, has_secrets: bool) -> Result<MasterKey> {
     for data_dir in data_dirs.clone() {
-        if let Some(key) = find(data_dir)? {
+        if let Some(key) = find_master_key(data_dir)? {
             return Ok(key);
         }
     }
@@ -197,12 +200,12 @@ pub fn load_or_create<'a>(data_dirs: impl Iterator<Item = &'a Path> + Clone, has
         );
     }
     let key = MasterKey(rand::random());
-    keep(data_dir, &key)?;
+    save_master_key(data_dir, &key)?;
     Ok(key)
 }
 
 /// Returns the key from the environment, or else from the disk.
-pub fn find(data_dir: &Path) -> Result<Option<MasterKey>> {
+pub fn find_master_key(data_dir: &Path) -> Result<Option<MasterKey>> {
     if let Ok(text) = std::env::var(VARIABLE) {
         return parse(&text).context(VARIABLE).map(Some);
     }
@@ -211,7 +214,7 @@ pub fn find(data_dir: &Path) -> Result<Option<MasterKey>> {
     text.map(|text| parse(&text).with_context(|| path.display().to_string())).transpose()
 }
 
-pub fn keep(data_dir: &Path, key: &MasterKey) -> Result<()> {
+pub fn save_master_key(data_dir: &Path, key: &MasterKey) -> Result<()> {
     let path = path(data_dir);
     private_file::create(&path, &format!("{}\n", hex::encode(key.0)))
         .with_context(|| format!("write {}", path.display()))

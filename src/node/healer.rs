@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::metadata::membership::NodeState;
-use onggi_cluster::recovery::Obstacle;
+use onggi_cluster::recovery::ReplacementBlocker;
 use onggi_storage_engine::env::spawn_blocking;
 use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::rocks;
@@ -26,10 +26,10 @@ use tokio_util::sync::CancellationToken;
 use crate::healer::flapping::{EVENTS_MAX, Hangs, RecentEvents};
 use crate::host::Host;
 use crate::local_node::LocalNode;
-use crate::roster::idle::Idle;
+use crate::roster::idle::IdleReason;
 use crate::{database, small_files};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause between attempts starts at `PAUSE_MIN` and doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -88,16 +88,16 @@ impl Healer {
     async fn run(mut self) {
         loop {
             let goes_on = match self.host.roster().find(&self.data_dir) {
-                Some(node) if node.has_only_hung() => self.await_return(node).await,
-                Some(node) if node.is_in_use() => self.look_after(node).await,
+                Some(node) if node.has_only_hung() => self.recover_from_hang(node).await,
+                Some(node) if node.is_in_use() => self.monitor(node).await,
                 Some(given_up) => {
                     // The disk was given up. If it had hung, the pending call has finally failed.
-                    if given_up.cluster.engine().disk().poison().hangs() {
-                        self.host.go_on_without(given_up.number());
+                    if given_up.cluster.engine().disk().poison().is_hung() {
+                        self.host.take_over_from(given_up.number());
                     }
                     false
                 }
-                None => self.bring_back().await,
+                None => self.try_reopen().await,
             };
             if !goes_on {
                 return;
@@ -107,9 +107,9 @@ impl Healer {
 
     /// Reopens a disk that failed because it hung, once all its pending calls have ended without an error. If that is
     /// not possible, the other disks take over where necessary. Returns false if the healer should stop.
-    async fn await_return(&mut self, node: Arc<LocalNode>) -> bool {
+    async fn recover_from_hang(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
         let (number, parts) = (node.number(), self.host.parts());
         // A takeover relies on this disk staying closed.
         let is_restarting = || parts.system.restart().is_cancelled();
@@ -123,33 +123,34 @@ impl Healer {
         if !self.hangs.try_return(Instant::now()) {
             let why =
                 "it hangs often, and stays out for an hour unless another disk fails: check the disk and its cable";
-            self.report_once(Idle::new(why));
+            self.report_once(IdleReason::new(why));
             return true;
         }
         self.host.roster().remove(&node);
-        self.host.report_idle(&self.data_dir, Idle::new("it answers after a hang, and is being opened again"));
+        self.host.report_idle(&self.data_dir, IdleReason::new("it answers after a hang, and is being opened again"));
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);
         // A request that began on this node keeps its disk open, and a download may do so for any length of time.
-        while !is_restarting() && timeout(CLOSING_MAX, database::is_released(&self.data_dir)).await != Ok(true) {
-            self.host.go_on_without(number);
+        while !is_restarting() && timeout(CLOSING_MAX, database::wait_until_released(&self.data_dir)).await != Ok(true)
+        {
+            self.host.take_over_from(number);
         }
         if is_restarting() {
             return false;
         }
         if !poison.has_only_hung() {
-            self.host.report_idle(&self.data_dir, Idle::new("a write or sync has failed"));
-            self.host.go_on_without(number);
+            self.host.report_idle(&self.data_dir, IdleReason::new("a write or sync has failed"));
+            self.host.take_over_from(number);
             return false;
         }
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
-                let idle = Idle::from(&error);
+                let idle = IdleReason::from(&error);
                 self.number = Some(number);
                 if !idle.is_recoverable() {
-                    self.go_on_without_it();
+                    self.trigger_takeover();
                 }
                 self.host.report_idle(&self.data_dir, idle);
             }
@@ -165,31 +166,31 @@ impl Healer {
         let Some(first) = others.first() else { return true };
         let works = |other: &Arc<LocalNode>| {
             let is_stalled = other.cluster.engine().disk().poison().write_wait() >= STALLED_AFTER;
-            other.failure().is_none() && !is_stalled && other.cluster.lacks().is_empty()
+            other.failure().is_none() && !is_stalled && other.cluster.groups_without_quorum().is_empty()
         };
         let placement = first.cluster.placement();
         let mut members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
         !others.iter().all(works) || members.any(|record| record.node != number && !first.cluster.is_up(record.node))
     }
 
-    fn report_once(&self, idle: Idle) {
-        if self.host.roster().why_idle(&self.data_dir).as_ref() != Some(&idle) {
+    fn report_once(&self, idle: IdleReason) {
+        if self.host.roster().idle_reason(&self.data_dir).as_ref() != Some(&idle) {
             self.host.report_idle(&self.data_dir, idle);
         }
     }
 
-    async fn look_after(&mut self, node: Arc<LocalNode>) -> bool {
+    async fn monitor(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
-        if !poison.is_curable() {
+        if !poison.is_recoverable() {
             return poison.has_only_hung();
         }
         if poison.cause().is_none() {
-            self.keep_files(&node).await;
-            let _ = timeout(LOOK_INTERVAL, poison.wait()).await;
+            self.maintain_files(&node).await;
+            let _ = timeout(POLL_INTERVAL, poison.wait()).await;
         }
         let Some(idle) = self.reason_to_close(&node).await else {
             if poison.cause().is_some() {
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
             return true;
         };
@@ -201,24 +202,25 @@ impl Healer {
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);
-        let is_released = !poison.hangs() && database::is_released(&self.data_dir).await;
-        if !poison.is_curable() {
-            self.host.report_idle(&self.data_dir, Idle::new("a write or sync has failed"));
-            self.go_on_without_it();
+        let is_released = !poison.is_hung() && database::wait_until_released(&self.data_dir).await;
+        if !poison.is_recoverable() {
+            self.host.report_idle(&self.data_dir, IdleReason::new("a write or sync has failed"));
+            self.trigger_takeover();
         } else if !is_released {
             tracing::warn!(node = number.0, "the process starts again, because a disk could not be closed");
-            parts.system.want_restart();
+            parts.system.request_restart();
         }
-        poison.is_curable() && is_released
+        poison.is_recoverable() && is_released
     }
 
-    async fn reason_to_close(&mut self, node: &Arc<LocalNode>) -> Option<Idle> {
+    async fn reason_to_close(&mut self, node: &Arc<LocalNode>) -> Option<IdleReason> {
         let poison = node.cluster.engine().disk().poison();
-        if !poison.is_curable() {
+        if !poison.is_recoverable() {
             return None;
         }
-        let reopen =
-            |why: String, fault| Some(Idle { why: format!("it is being opened again: {why}"), fault: Some(fault) });
+        let reopen = |why: String, fault| {
+            Some(IdleReason { why: format!("it is being opened again: {why}"), fault: Some(fault) })
+        };
         match poison.cause().zip(poison.fault()) {
             Some((cause, DiskFault::Shortage)) => return reopen(cause.to_string(), DiskFault::Shortage),
             // While it stays open, it serves the reads that no other disk can.
@@ -230,49 +232,50 @@ impl Healer {
             if Instant::now() < self.next_attempt || !has_space_to_open(node).await {
                 return None;
             }
-            node.cluster.hand_over(HAND_OVER_MAX).await;
+            node.cluster.transfer_leadership(HAND_OVER_MAX).await;
             return reopen("it has free space now".to_owned(), DiskFault::NoSpace);
         }
         let damage = poison.damage()?;
         if self.replacements.are_too_many(Instant::now()) {
-            node.set_unreplaced(format!("that was done {EVENTS_MAX} times within a day: replace the disk"));
+            node.set_replacement_obstacle(format!("that was done {EVENTS_MAX} times within a day: replace the disk"));
             return None;
         }
         if Instant::now() < self.next_attempt {
             return None;
         }
-        let others: Vec<NodeId> = node.cluster.others().into_iter().map(|(other, _)| other).collect();
+        let others: Vec<NodeId> = node.cluster.peer_addresses().into_iter().map(|(other, _)| other).collect();
         let _turn = self.host.parts().healing.clone().lock_owned().await;
-        let Err(obstacle) = database::ask(&self.data_dir, &node.peers, node.number(), &others).await else {
-            node.cluster.hand_over(HAND_OVER_MAX).await;
+        let Err(obstacle) = database::check_replaceable(&self.data_dir, &node.peers, node.number(), &others).await
+        else {
+            node.cluster.transfer_leadership(HAND_OVER_MAX).await;
             // From now on this node does not answer, so other damaged disks of this process cannot rely on it, and stay
             // open.
             self.host.parts().nodes.close(node.number());
-            return Some(Idle {
+            return Some(IdleReason {
                 why: format!("it gets a new database: {damage}"),
                 fault: Some(DiskFault::DamagedDatabase),
             });
         };
         self.back_off(PAUSE_MAX);
-        node.set_unreplaced(format!("{obstacle:#}"));
+        node.set_replacement_obstacle(format!("{obstacle:#}"));
         // A replica that is behind needs a snapshot, which this node may be unable to read.
-        if matches!(obstacle.downcast_ref(), Some(Obstacle::Behind(..))) {
-            node.cluster.hand_over(HAND_OVER_MAX).await;
+        if matches!(obstacle.downcast_ref(), Some(ReplacementBlocker::Behind(..))) {
+            node.cluster.transfer_leadership(HAND_OVER_MAX).await;
         }
         None
     }
 
     /// Makes one attempt to reopen the disk, if it is out of use for a recoverable reason. Returns whether the healer
     /// should continue.
-    async fn bring_back(&mut self) -> bool {
+    async fn try_reopen(&mut self) -> bool {
         let is_due = Instant::now() >= self.next_attempt;
-        let Some(idle) = self.host.roster().why_idle(&self.data_dir).filter(|idle| is_due && idle.is_recoverable())
+        let Some(idle) = self.host.roster().idle_reason(&self.data_dir).filter(|idle| is_due && idle.is_recoverable())
         else {
             sleep(PAUSE_MIN).await;
             return true;
         };
         let is_damaged = idle.fault == Some(DiskFault::DamagedDatabase);
-        if !database::is_released(&self.data_dir).await {
+        if !database::wait_until_released(&self.data_dir).await {
             return true;
         }
         let mut obstacle = None;
@@ -280,7 +283,7 @@ impl Healer {
             let parts = self.host.parts();
             match database::replace(parts.engine_options(&self.data_dir), &parts.nodes).await {
                 Ok(()) => {
-                    parts.system.damage_log().replaced(&self.data_dir.join("rocks"));
+                    parts.system.damage_log().record_replacement(&self.data_dir.join("rocks"));
                     self.replacements.note(Instant::now());
                     self.pause = PAUSE_MIN;
                 }
@@ -293,12 +296,12 @@ impl Healer {
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
-                let mut idle = Idle::from(&error);
+                let mut idle = IdleReason::from(&error);
                 idle.why += &obstacle.unwrap_or_default();
                 let may_pass = matches!(idle.fault, Some(DiskFault::Shortage | DiskFault::NoSpace));
                 self.report_once(idle);
                 if !may_pass {
-                    self.go_on_without_it();
+                    self.trigger_takeover();
                 }
             }
         }
@@ -307,9 +310,9 @@ impl Healer {
 
     /// Lets the other disks take over, but only if this disk was in use in this process. Otherwise it may have
     /// continued alone, and have writes that the others lack.
-    fn go_on_without_it(&mut self) {
+    fn trigger_takeover(&mut self) {
         if let Some(number) = self.number.take() {
-            self.host.go_on_without(number);
+            self.host.take_over_from(number);
         }
     }
 
@@ -321,7 +324,7 @@ impl Healer {
         self.pause *= 2;
     }
 
-    async fn keep_files(&mut self, node: &Arc<LocalNode>) {
+    async fn maintain_files(&mut self, node: &Arc<LocalNode>) {
         let (has_all_groups, is_only_voter) = (node.has_all_groups(), node.cluster.is_only_voter());
         // The marker is only removed once all groups are open, because a group that is not open yet may need it.
         if self.is_only_voter != Some(is_only_voter) && (is_only_voter || has_all_groups) {
@@ -329,7 +332,7 @@ impl Healer {
             let marked = spawn_blocking(move || database::mark_only_voter(&data_dir, is_only_voter)).await;
             self.is_only_voter = marked.is_ok_and(|marked| marked.is_ok()).then_some(is_only_voter);
         }
-        if !node.has_place() {
+        if !node.is_ready() {
             return;
         }
         if node.is_catching_up() && node.cluster.has_caught_up().await {

@@ -41,7 +41,7 @@ use crate::late_disks::{self, LateDisk};
 use crate::local_node::{LocalNode, OpenDisk, StartingNode};
 use crate::options::{Bound, SharedMemory};
 use crate::roster::Roster;
-use crate::roster::idle::{self, Idle};
+use crate::roster::idle::{self, IdleReason};
 use crate::system::HostSystem;
 use crate::takeover::Outdated;
 use crate::witness::Witness;
@@ -148,7 +148,7 @@ impl Host {
         for disk in late.iter() {
             answering.retain(|data_dir| *data_dir != disk.data_dir);
             if failures.iter().all(|(data_dir, _)| *data_dir != disk.data_dir) {
-                host.report_idle(&disk.data_dir, Idle::new(late_disks::WHY));
+                host.report_idle(&disk.data_dir, IdleReason::new(late_disks::IDLE_REASON));
             }
         }
         let key = master_key::load(&answering, &opened)?;
@@ -157,14 +157,14 @@ impl Host {
         let reason = |(data_dir, error): (PathBuf, anyhow::Error)| match idle::fault_of(&error) {
             // Without a majority, the other disks take over rather than wait for free space, so this disk must stay
             // closed.
-            Some(DiskFault::NoSpace) if !is_majority => (data_dir, Idle::new(format!("{error:#}"))),
-            _ => (data_dir, Idle::from(&error)),
+            Some(DiskFault::NoSpace) if !is_majority => (data_dir, IdleReason::new(format!("{error:#}"))),
+            _ => (data_dir, IdleReason::from(&error)),
         };
-        let failures: Vec<(PathBuf, Idle)> = failures.into_iter().map(reason).collect();
+        let failures: Vec<(PathBuf, IdleReason)> = failures.into_iter().map(reason).collect();
         let closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
         for disk in opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| closed.contains(&node))) {
             let why = "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
-            host.leave_out(&disk.data_dir, Idle::new(why));
+            host.leave_out(&disk.data_dir, IdleReason::new(why));
         }
         let open = |disk: OpenDisk| {
             let (parts, data_dir) = (host.parts.clone(), disk.data_dir.clone());
@@ -175,7 +175,7 @@ impl Host {
             match node {
                 Ok(node) => arriving.push(node),
                 Err(error) => {
-                    host.leave_out(&data_dir, Idle::from(&error));
+                    host.leave_out(&data_dir, IdleReason::from(&error));
                     last_error = Some(error);
                 }
             }
@@ -198,7 +198,7 @@ impl Host {
     async fn take_over(
         &self,
         opened: &[OpenDisk],
-        failures: &[(PathBuf, Idle)],
+        failures: &[(PathBuf, IdleReason)],
         has_late_disks: bool,
     ) -> Result<BTreeSet<NodeId>> {
         let Directories { host, disks, declared_lost, .. } = &*self.directories;
@@ -207,21 +207,21 @@ impl Host {
             return Ok(BTreeSet::new());
         };
         let (witness, reports) =
-            (Witness::of(first.engine.disk().identity().cluster, host), takeover::reports(opened).await);
+            (Witness::new(first.engine.disk().identity().cluster, host), takeover::reports(opened).await);
         split_brain::check(opened, &reports).await?;
         self.compare_logs(reports.clone());
         // A locked disk counts as one that may return, because the process that holds it might use it for a takeover of
         // its own.
-        let may_return = |idle: &Idle| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
+        let may_return = |idle: &IdleReason| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
         if !has_late_disks && !failures.iter().any(|(_, idle)| may_return(idle)) {
             let here: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
             let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !here.contains(node));
             let missing: BTreeSet<NodeId> = missing.collect();
             if !missing.is_subset(declared_lost) {
-                takeover::note_missing(opened, &reports, &missing, disks, &witness)?;
+                takeover::record_missing(opened, &reports, &missing, disks, &witness)?;
             }
         }
-        takeover::carry_out(opened, reports, declared_lost, &witness).await
+        takeover::execute(opened, reports, declared_lost, &witness).await
     }
 
     /// Finds the disks that have missed a takeover, so that they do not begin a takeover before they have caught up.
@@ -231,11 +231,11 @@ impl Host {
 
     /// Waits until one node can serve requests, and the other nodes either can too or have taken too long. The nodes
     /// start concurrently, because each may wait for the others.
-    pub async fn take_places(&self, arriving: Vec<StartingNode>) -> Result<()> {
+    pub async fn wait_until_ready(&self, arriving: Vec<StartingNode>) -> Result<()> {
         let mut arrivals = JoinSet::new();
         for node in arriving {
             let host = self.clone();
-            arrivals.spawn(async move { host.take_place(node).await });
+            arrivals.spawn(async move { host.make_ready(node).await });
         }
         let (mut last_error, mut placed) = (None, false);
         loop {
@@ -257,11 +257,11 @@ impl Host {
         }
     }
 
-    async fn take_place(&self, arriving: StartingNode) -> Result<()> {
+    async fn make_ready(&self, arriving: StartingNode) -> Result<()> {
         let node = arriving.node.clone();
-        arriving.take_place(&self.parts.nodes).await.inspect_err(|error| {
+        arriving.become_ready(&self.parts.nodes).await.inspect_err(|error| {
             if self.parts.roster.remove(&node) {
-                self.report_idle(&node.data_dir, Idle::from(error));
+                self.report_idle(&node.data_dir, IdleReason::from(error));
             }
         })
     }
@@ -271,15 +271,15 @@ impl Host {
         // Opening an empty directory would create a new cluster.
         ensure!(join::is_member(data_dir)?, "it is empty: is the disk mounted?");
         let disk = OpenDisk::open(&self.parts, data_dir).await?;
-        self.take_in(disk).await
+        self.start_node(disk).await
     }
 
     /// Starts the node of a member's disk. The node becomes ready in the background, as it does at startup.
-    pub async fn take_in(&self, disk: OpenDisk) -> Result<()> {
+    pub async fn start_node(&self, disk: OpenDisk) -> Result<()> {
         let (host, arriving) = (self.clone(), LocalNode::open(&self.parts, disk).await?);
         self.parts.this_host.note_returned(arriving.node.number());
         self.parts.roster.add(arriving.node.clone());
-        spawn(async move { host.take_place(arriving).await });
+        spawn(async move { host.make_ready(arriving).await });
         Ok(())
     }
 
@@ -302,11 +302,11 @@ impl Host {
     }
 
     /// Returns whether only one of several disks is still in use.
-    pub fn goes_on_alone(&self) -> bool {
+    pub fn has_one_disk_left(&self) -> bool {
         self.parts.roster.in_use().len() == 1 && self.directories.disks.len() > 1
     }
 
-    pub fn home(&self) -> Result<PathBuf> {
+    pub fn primary_data_dir(&self) -> Result<PathBuf> {
         Ok(self.data_dirs()?.swap_remove(0))
     }
 
@@ -319,10 +319,13 @@ impl Host {
     pub async fn add_disks(self, stop: CancellationToken) {
         let known = usize::from(self.directories.members.is_empty());
         for data_dir in self.directories.new.iter().skip(known).chain(self.in_place_of_removed()) {
-            self.report_idle(data_dir, Idle::new("it is being added to the cluster"));
+            self.report_idle(data_dir, IdleReason::new("it is being added to the cluster"));
             while let Some(added) = stop.run_until_cancelled(self.add_disk(data_dir)).await {
                 let Err(error) = added else { break };
-                self.report_idle(data_dir, Idle::new(format!("it could not be added to the cluster yet: {error:#}")));
+                self.report_idle(
+                    data_dir,
+                    IdleReason::new(format!("it could not be added to the cluster yet: {error:#}")),
+                );
                 if stop.run_until_cancelled(sleep(ADD_RETRY)).await.is_none() {
                     return;
                 }
@@ -380,10 +383,10 @@ impl Host {
             let beside = self.parts.roster.serving().context("no node of this process is running")?;
             let membership = beside.cluster.membership().context("the node is not a member of a cluster")?;
             let (config, bound) = (&self.parts.config, self.parts.bound);
-            if let Some(file) = self.file() {
+            if let Some(file) = self.host_file() {
                 // The next start must know that the disk belongs to this host, even if the process ends before every
                 // host file lists it.
-                file.keep(data_dir)?;
+                file.save(data_dir)?;
             }
             let node =
                 member::add_disk(config, data_dir, bound, &beside.identity, membership, &self.parts.this_host).await?;
@@ -392,7 +395,7 @@ impl Host {
         let disk = OpenDisk::open(&self.parts, data_dir).await?;
         let arriving = LocalNode::open(&self.parts, disk).await?;
         let node = arriving.node.clone();
-        arriving.take_place(&self.parts.nodes).await?;
+        arriving.become_ready(&self.parts.nodes).await?;
         self.parts.roster.add(node);
         Ok(())
     }
@@ -406,12 +409,12 @@ impl Host {
             let working: Vec<&LocalNode> =
                 in_use.iter().map(Arc::as_ref).filter(|node| node.failure().is_none()).collect();
             self.mark_failed_disks();
-            let file = self.file();
+            let file = self.host_file();
             // Written in a separate task, because access to a lost disk may block.
             if file != kept && writing.as_ref().is_none_or(Task::is_finished) {
                 let (data_dirs, authority) = (self.data_dirs_in_use(), self.parts.authority.clone());
                 kept = file.clone();
-                writing = Some(spawn_blocking(move || keep_everywhere(file, authority, &data_dirs)));
+                writing = Some(spawn_blocking(move || save_on_all_disks(file, authority, &data_dirs)));
             }
             let pause = if in_use.len() == 1 { WATCH_ALONE_INTERVAL } else { WATCH_INTERVAL };
             // Until a disk is marked failed, uploads are sent to it, and clients use up their retries.
@@ -425,7 +428,7 @@ impl Host {
         let in_use = self.parts.roster.in_use();
         let works = in_use.iter().any(|node| node.failure().is_none());
         for node in in_use.into_iter().filter(|_| works) {
-            let Some(why) = node.failure().filter(|_| !node.is_being_cured()) else { continue };
+            let Some(why) = node.failure().filter(|_| !node.is_recovering()) else { continue };
             let (number, disk) = (node.number().0, node.data_dir.display().to_string());
             tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
             node.mark_failed(&self.parts.nodes, why);
@@ -433,23 +436,23 @@ impl Host {
             // After a hang, the process must not restart yet: the kernel does not let it while one of its threads waits
             // for a disk, and meanwhile it would answer nothing. So `healer` decides once the pending calls have ended.
             if !node.has_only_hung() {
-                self.go_on_without(lost);
+                self.take_over_from(lost);
             }
             spawn(async move { node.stop(&nodes).await });
         }
     }
 
     /// Restarts the process if the remaining disks have to take over from the `failed` node.
-    pub fn go_on_without(&self, failed: NodeId) {
+    pub fn take_over_from(&self, failed: NodeId) {
         let survivors = self.up_to_date();
         let Some(lost) = takeover::lost_half(&survivors, failed) else { return };
-        match takeover::note(survivors.iter().map(|node| node.data_dir.as_path()), &lost) {
+        match takeover::record_loss(survivors.iter().map(|node| node.data_dir.as_path()), &lost) {
             Ok(()) => {
                 tracing::warn!(
                     disks = survivors.len(),
                     "the process starts again, to go on with the disks that are left"
                 );
-                self.parts.system.want_restart();
+                self.parts.system.request_restart();
             }
             Err(error) => tracing::error!(error = format!("{error:#}"), "cannot go on with the disks that are left"),
         }
@@ -464,16 +467,16 @@ impl Host {
     }
 
     /// Keeps the witness up to date while the host has two to four disks, until `stop`.
-    pub async fn keep_witness(self, stop: CancellationToken) {
+    pub async fn maintain_witness(self, stop: CancellationToken) {
         let mut kept = BTreeSet::new();
         while stop.run_until_cancelled(sleep(WATCH_INTERVAL)).await.is_some() {
             // A node only becomes ready with the help of a majority, so a ready node is current.
-            let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.has_place()).collect();
+            let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.is_ready()).collect();
             let current: BTreeSet<NodeId> = nodes.iter().map(|node| node.number()).collect();
             let Some(first) = nodes.first().filter(|_| current != kept) else { continue };
             kept = current.clone();
-            let Some(file) = self.file().filter(|file| (2..=4).contains(&file.disks.len())) else { continue };
-            let witness = Witness::of(first.identity.cluster, file.host());
+            let Some(file) = self.host_file().filter(|file| (2..=4).contains(&file.disks.len())) else { continue };
+            let witness = Witness::new(first.identity.cluster, file.host());
             if let Ok(Err(error)) = spawn_blocking(move || witness.record(&current)).await {
                 let effect =
                     "if half of the disks are lost while the process is stopped, its start needs `--replace-drive`";
@@ -497,7 +500,7 @@ impl Host {
 
     /// Returns the host file, which is the same on every disk. It includes disks that could not be opened, but not
     /// those whose node was removed.
-    fn file(&self) -> Option<HostFile> {
+    fn host_file(&self) -> Option<HostFile> {
         let nodes = self.parts.roster.all();
         let first = nodes.iter().find(|node| node.is_in_use())?;
         let here = nodes.iter().map(|node| KnownDisk::new(node.number(), node.identity.disk, &node.data_dir));
@@ -510,7 +513,7 @@ impl Host {
         disks.retain(|disk| !is_removed(first, NodeId(disk.node)));
         let declared_lost = self.directories.declared_lost.iter().copied().filter(|node| !is_removed(first, *node));
         let recorded = nodes.iter().find_map(|node| node.host());
-        let host = self.directories.host.or(recorded).unwrap_or(HostId::begun_by(first.number()));
+        let host = self.directories.host.or(recorded).unwrap_or(HostId::from_first_node(first.number()));
         Some(HostFile::new(host, disks, declared_lost))
     }
 
@@ -520,7 +523,7 @@ impl Host {
 
     /// Reports a disk that cannot be opened. Unless `healer` can bring it back, it is marked failed until the next
     /// start, so that nothing waits for it.
-    pub fn leave_out(&self, data_dir: &Path, idle: Idle) {
+    pub fn leave_out(&self, data_dir: &Path, idle: IdleReason) {
         if !idle.is_recoverable() {
             let known = self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir);
             known.for_each(|disk| self.parts.this_host.note_failed(NodeId(disk.node)));
@@ -528,7 +531,7 @@ impl Host {
         self.report_idle(data_dir, idle);
     }
 
-    pub fn report_idle(&self, data_dir: &Path, idle: Idle) {
+    pub fn report_idle(&self, data_dir: &Path, idle: IdleReason) {
         tracing::warn!(disk = %data_dir.display(), why = idle.why, "a disk is not in use");
         self.parts.roster.set_idle(data_dir, idle);
     }
@@ -546,13 +549,13 @@ fn is_removed(seen_by: &LocalNode, node: NodeId) -> bool {
 }
 
 /// Stores the host's files on each disk, so that any disk may be lost.
-fn keep_everywhere(file: Option<HostFile>, authority: Option<AuthorityFiles>, data_dirs: &[PathBuf]) {
+fn save_on_all_disks(file: Option<HostFile>, authority: Option<AuthorityFiles>, data_dirs: &[PathBuf]) {
     let Some(file) = file else { return };
     for data_dir in data_dirs {
         let kept = [
-            ("the local certificate authority", authority.as_ref().map_or(Ok(()), |files| files.keep(data_dir))),
+            ("the local certificate authority", authority.as_ref().map_or(Ok(()), |files| files.ensure_on(data_dir))),
             ("the root credentials", root_credentials::copy_if_missing(data_dirs, data_dir)),
-            ("the list of this host's disks", file.keep(data_dir)),
+            ("the list of this host's disks", file.save(data_dir)),
         ];
         for (what, error) in kept.into_iter().filter_map(|(what, kept)| Some((what, kept.err()?))) {
             tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot save {what}");

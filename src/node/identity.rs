@@ -49,7 +49,7 @@ pub struct OpenDisk<'a> {
 }
 
 /// Returns the identity of the node that a data directory belongs to, whether it runs or not. Fails if there is none.
-pub fn identity_of(data_dir: &Path) -> Result<NodeIdentity> {
+pub fn load_identity(data_dir: &Path) -> Result<NodeIdentity> {
     let stored = PeerFiles::new(data_dir).load()?;
     let stored =
         stored.with_context(|| format!("{} is not the data directory of a member of a cluster", data_dir.display()))?;
@@ -68,8 +68,8 @@ pub fn establish(data_dir: &Path, disk: &OpenDisk<'_>) -> Result<EstablishedIden
         let sealed = disk.recorded.authority.as_ref().or(founding.as_ref());
         let opens = |authority| Authority::open(disk.identity.cluster, authority, &SecretBox::new(disk.master_key));
         let has_cluster_key = sealed.is_none_or(|authority| opens(authority).is_ok());
-        let identity = renewed(&files, stored.identity, stored.issued_ms, disk);
-        let mut peers: BTreeMap<_, _> = peers_of(&disk.recorded.nodes).collect();
+        let identity = renew_if_due(&files, stored.identity, stored.issued_ms, disk);
+        let mut peers: BTreeMap<_, _> = peer_entries(&disk.recorded.nodes).collect();
         // The file is written at every change, while records may not have been flushed when the node was killed.
         peers.extend(files.nodes()?);
         return Ok(EstablishedIdentity { identity, founding, has_cluster_key, peers, recorded_address });
@@ -83,7 +83,7 @@ pub fn establish(data_dir: &Path, disk: &OpenDisk<'_>) -> Result<EstablishedIden
                 identity,
                 founding,
                 has_cluster_key: true,
-                peers: peers_of(&disk.recorded.nodes).collect(),
+                peers: peer_entries(&disk.recorded.nodes).collect(),
                 recorded_address,
             })
         }
@@ -97,19 +97,19 @@ pub fn establish(data_dir: &Path, disk: &OpenDisk<'_>) -> Result<EstablishedIden
              data directory",
             data_dir.display()
         ),
-        _ => found(&files, disk),
+        _ => found_cluster(&files, disk),
     }
 }
 
 /// Founds a cluster. If this is interrupted, the next start continues it: nothing is valid before the last file is
 /// written.
-fn found(files: &PeerFiles, disk: &OpenDisk<'_>) -> Result<EstablishedIdentity> {
+fn found_cluster(files: &PeerFiles, disk: &OpenDisk<'_>) -> Result<EstablishedIdentity> {
     let cluster = disk.identity.cluster;
     let authority = match files.authority()? {
         Some(authority) => authority,
         None => {
             let made = Authority::create(cluster, disk.now_ms)?.seal(&SecretBox::new(disk.master_key))?;
-            files.keep_authority(&made)?;
+            files.save_authority(&made)?;
             made
         }
     };
@@ -132,12 +132,12 @@ fn issue(files: &PeerFiles, node: NodeId, authority: &AuthorityRecord, disk: &Op
     let certificate = opened.issue_node(node, &key.public_key()?, disk.now_ms)?;
     let credentials = PeerCredentials { certificate, key, authority: authority.certificate.clone() };
     let identity = NodeIdentity { node, cluster, disk: disk.identity.disk, credentials };
-    files.keep(&NewIdentity { identity: &identity, issued_ms: disk.now_ms })?;
+    files.save(&NewIdentity { identity: &identity, issued_ms: disk.now_ms })?;
     Ok(identity)
 }
 
 /// Renews the certificate if two thirds of its lifetime have passed.
-fn renewed(files: &PeerFiles, identity: NodeIdentity, issued_ms: u64, disk: &OpenDisk<'_>) -> NodeIdentity {
+fn renew_if_due(files: &PeerFiles, identity: NodeIdentity, issued_ms: u64, disk: &OpenDisk<'_>) -> NodeIdentity {
     let is_due = is_renewal_due(issued_ms, disk.now_ms);
     match &disk.recorded.authority {
         Some(authority) if is_due => match issue(files, identity.node, authority, disk) {
@@ -158,7 +158,7 @@ pub fn is_renewal_due(issued_ms: u64, now_ms: u64) -> bool {
 }
 
 /// Returns the members, which may connect to this node and be connected to.
-pub fn peers_of(nodes: &[NodeRecord]) -> impl Iterator<Item = (NodeId, PeerEntry)> {
+pub fn peer_entries(nodes: &[NodeRecord]) -> impl Iterator<Item = (NodeId, PeerEntry)> {
     let members = nodes.iter().filter(|record| record.state != NodeState::Removed);
     members.map(|record| (record.node, PeerEntry { address: record.peer_address.clone(), disk: record.disk }))
 }

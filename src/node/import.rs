@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use onggi_base::admission::{Admission, Shares};
 use onggi_base::memory::MemoryPlan;
 use onggi_gateway::access_log::Observers;
-use onggi_gateway::extension::Private;
+use onggi_gateway::extension::ImportContext;
 use onggi_gateway::front::{Api, Front};
 use onggi_gateway::listener::Listener;
 use onggi_gateway::web::Pages;
@@ -41,7 +41,7 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
     let admin = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: true };
     let admin = listen(admin, host.parts(), &shares, &listeners).await?;
     let safety = || roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
-    let private = Private { s3, admin, region: &config.s3.region, system: &**system, safety: &safety };
+    let private = ImportContext { s3, admin, region: &config.s3.region, system: &**system, safety: &safety };
     tokio::select! {
         imported = extension.import(private) => imported?,
         failure = listeners.vital_failure() => bail!(failure),
@@ -56,9 +56,9 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
 }
 
 async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, jobs: &Jobs) -> Result<SocketAddr> {
-    let (gateway, plan) = (&parts.config.gateway, MemoryPlan::of_process(&parts.config));
+    let (gateway, plan) = (&parts.config.gateway, MemoryPlan::from_config(&parts.config));
     let listener = Listener::bind("import", SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), gateway).await;
-    let listener = listener.context("listen on loopback")?.admitting(plan.s3_connections).with_memory(&plan);
+    let listener = listener.context("listen on loopback")?.with_connections_max(plan.s3_connections).with_memory(&plan);
     let (address, admission) =
         (listener.address()?, Admission::new(gateway, listener.connections_max(), shares.clone()));
     let observers = Arc::new(Observers { metrics: parts.metrics.clone(), recent: parts.system.recent() });

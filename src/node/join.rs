@@ -22,7 +22,7 @@ use onggi_storage_engine::format::{Level, Record};
 use tokio::time::sleep;
 
 use crate::first_start;
-use crate::identity::{NewIdentity, PeerFiles, peers_of};
+use crate::identity::{NewIdentity, PeerFiles, peer_entries};
 
 /// Result of a join.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub struct Invited {
 }
 
 impl Invited {
-    pub fn by(token: &JoinToken) -> Self {
+    pub fn from_token(token: &JoinToken) -> Self {
         Self { cluster: token.cluster, authority: token.credentials.authority.clone() }
     }
 }
@@ -75,13 +75,13 @@ pub async fn join(
     let answer = JoinResponse::from_bytes(&answer).context("cannot decode the member's response")?;
 
     let JoinResponse { node, cluster_name, certificate, master_key, nodes } = answer;
-    adopt(data_dir, &master_key)?;
+    adopt_master_key(data_dir, &master_key)?;
     // Other nodes connect before the records of the system group arrive here, and unknown nodes are refused.
-    files.keep_nodes(peers_of(&nodes))?;
+    files.save_nodes(peer_entries(&nodes))?;
     let credentials = PeerCredentials { certificate, key, authority: invited.authority.clone() };
     let identity = NodeIdentity { node, cluster: invited.cluster, disk: disk_id, credentials };
     let issued_ms = Environment::real().clock.unix_ms();
-    files.keep(&NewIdentity { identity: &identity, issued_ms })?;
+    files.save(&NewIdentity { identity: &identity, issued_ms })?;
     Ok(Joined { node, cluster_name, nodes })
 }
 
@@ -102,14 +102,14 @@ fn check_unused(data_dir: &Path, files: &PeerFiles, cluster: &ClusterId) -> Resu
     }
 }
 
-fn adopt(data_dir: &Path, cluster: &MasterKey) -> Result<()> {
-    match first_start::find(data_dir)? {
+fn adopt_master_key(data_dir: &Path, cluster: &MasterKey) -> Result<()> {
+    match first_start::find_master_key(data_dir)? {
         Some(ours) => ensure!(
             ours == *cluster,
             "the master key of this node (ONGGI_MASTER_KEY, or the file master-key) is not the cluster's: remove it, \
              or set the key of the cluster"
         ),
-        None => first_start::keep(data_dir, cluster)?,
+        None => first_start::save_master_key(data_dir, cluster)?,
     }
     Ok(())
 }

@@ -20,18 +20,18 @@ use crate::damage_log::DamageLog;
 use crate::directories::{self, Directories};
 use crate::host::{Host, HostParts};
 use crate::local_node::OpenDisk;
-use crate::roster::idle::{self, Idle};
+use crate::roster::idle::{self, IdleReason};
 use crate::{database, first_start, small_files, takeover};
 
 /// How long a step of startup waits for the remaining disks after another disk has finished it. A late disk raises the
 /// same alarm as a failed disk, so it gets as much time as a write gets before its disk fails.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Why a late disk is not in use.
-pub const WHY: &str = "it does not answer yet, and will be used when it does: check the disk and its cable";
+pub const IDLE_REASON: &str = "it does not answer yet, and will be used when it does: check the disk and its cable";
 
 /// A value for each of several data directories.
-type OfDisks<T> = Vec<(PathBuf, T)>;
+type PerDisk<T> = Vec<(PathBuf, T)>;
 
 pub struct LateDisk {
     pub data_dir: PathBuf,
@@ -62,7 +62,7 @@ pub async fn classify(
     };
     // If the replaced disk is the late one, the others do not know yet that it is declared lost.
     let is_enough = |ended: &[(PathBuf, ())]| {
-        replaced.is_empty() && classified(ended).is_ok_and(|found| suffice(&found.members, &found, given.len()))
+        replaced.is_empty() && classified(ended).is_ok_and(|found| can_start_with(&found.members, &found, given.len()))
     };
     let (ended, pending) = gather(directories::absolute(given)?.into_iter().map(read).collect(), is_enough).await?;
     let late = pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Files(task) });
@@ -86,7 +86,7 @@ pub async fn open(
     directories: &Directories,
     data_dirs: &[PathBuf],
     late: &mut Vec<LateDisk>,
-) -> Result<OfDisks<Result<OpenDisk>>> {
+) -> Result<PerDisk<Result<OpenDisk>>> {
     let open_one = |data_dir: &PathBuf| {
         let (parts, path) = (parts.clone(), data_dir.clone());
         (data_dir.clone(), spawn(async move { OpenDisk::open(&parts, &path).await }))
@@ -94,7 +94,7 @@ pub async fn open(
     let is_enough = |ended: &[(PathBuf, Result<OpenDisk>)]| {
         let opened: Vec<PathBuf> =
             ended.iter().filter(|(_, disk)| disk.is_ok()).map(|(path, _)| path.clone()).collect();
-        suffice(&opened, directories, parts.config.data_dirs().len())
+        can_start_with(&opened, directories, parts.config.data_dirs().len())
     };
     let (ended, pending) = gather(data_dirs.iter().map(open_one).collect(), is_enough).await?;
     late.extend(pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Engine(task) }));
@@ -109,23 +109,23 @@ pub async fn open(
 
 /// Returns whether startup may continue with only the members in `working`. `given` is the number of all data
 /// directories.
-fn suffice(working: &[PathBuf], directories: &Directories, given: usize) -> bool {
+fn can_start_with(working: &[PathBuf], directories: &Directories, given: usize) -> bool {
     2 * working.len() > given.max(directories.disks.len())
         && directories.declared_lost.is_empty()
-        && !working.iter().any(|data_dir| takeover::is_noted_on(data_dir))
+        && !working.iter().any(|data_dir| takeover::has_recorded_loss(data_dir))
 }
 
-/// Awaits the tasks, and stops waiting once the results satisfy `is_enough` and no task has ended for `PATIENCE`.
+/// Awaits the tasks, and stops waiting once the results satisfy `is_enough` and no task has ended for `WAIT_MAX`.
 /// Returns the results in the order given, and the tasks that are still running.
 async fn gather<T: 'static>(
-    mut pending: OfDisks<Task<T>>,
+    mut pending: PerDisk<Task<T>>,
     is_enough: impl Fn(&[(PathBuf, T)]) -> bool,
-) -> Result<(OfDisks<T>, OfDisks<Task<T>>)> {
+) -> Result<(PerDisk<T>, PerDisk<Task<T>>)> {
     let order: Vec<PathBuf> = pending.iter().map(|(data_dir, _)| data_dir.clone()).collect();
-    let mut ended: OfDisks<T> = Vec::new();
+    let mut ended: PerDisk<T> = Vec::new();
     while !pending.is_empty() {
         let first = select_all(pending.iter_mut().map(|(_, task)| task));
-        let next = timeout(PATIENCE, first).await.map(|(result, at, _)| (result, at));
+        let next = timeout(WAIT_MAX, first).await.map(|(result, at, _)| (result, at));
         match next {
             Ok((result, at)) => ended.push((pending.remove(at).0, result?)),
             Err(_elapsed) if is_enough(&ended) => break,
@@ -141,20 +141,20 @@ async fn gather<T: 'static>(
 
 /// Starts the node of each late disk when the disk answers, until `stop`.
 pub async fn run(host: Host, late: Vec<LateDisk>, stop: CancellationToken) {
-    let arrivals: Vec<_> = late.into_iter().map(|disk| arrive(host.clone(), disk)).collect();
+    let arrivals: Vec<_> = late.into_iter().map(|disk| await_disk(host.clone(), disk)).collect();
     stop.run_until_cancelled(join_all(arrivals)).await;
     stop.cancelled().await;
 }
 
-async fn arrive(host: Host, disk: LateDisk) {
+async fn await_disk(host: Host, disk: LateDisk) {
     let LateDisk { data_dir, awaited } = disk;
-    match take_in(&host, &data_dir, awaited).await {
+    match open_and_start(&host, &data_dir, awaited).await {
         Ok(()) => tracing::info!(disk = %data_dir.display(), "a disk is in use again"),
-        Err(error) => host.leave_out(&data_dir, Idle::from(&error)),
+        Err(error) => host.leave_out(&data_dir, IdleReason::from(&error)),
     }
 }
 
-async fn take_in(host: &Host, data_dir: &Path, awaited: Awaited) -> Result<()> {
+async fn open_and_start(host: &Host, data_dir: &Path, awaited: Awaited) -> Result<()> {
     let disk = match awaited {
         Awaited::Files(reading) => {
             reading.await?;
@@ -165,20 +165,20 @@ async fn take_in(host: &Host, data_dir: &Path, awaited: Awaited) -> Result<()> {
     };
     let is_restarting = host.parts().system.restart().is_cancelled();
     ensure!(
-        !is_restarting && !takeover::is_noted_on(data_dir),
+        !is_restarting && !takeover::has_recorded_loss(data_dir),
         "a takeover is under way: restart the process to use it"
     );
     if let Some(report) = takeover::report(&disk).await {
         host.compare_logs(vec![report]);
     }
-    host.take_in(disk).await
+    host.start_node(disk).await
 }
 
 /// Opens a late disk. Fails if the directory is not a disk of this host, or is a copy of a disk that is in use.
 async fn open_member(host: &Host, data_dir: &Path) -> Result<OpenDisk> {
     // The lock is awaited before the checks, because the disk may be unmounted meanwhile, and an empty directory would
     // found a cluster.
-    while !database::is_released(data_dir).await {}
+    while !database::wait_until_released(data_dir).await {}
     let mut data_dirs = host.data_dirs()?;
     data_dirs.push(data_dir.to_owned());
     let found = spawn_blocking(move || directories::classify(&data_dirs, &[])).await??;
@@ -200,11 +200,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let disks = ["a", "b", "c"].map(|name| directory.path().join(name));
         let (usual, lost) = (Directories::default(), BTreeSet::from([NodeId(4)]));
-        let of = |working: usize, given: usize| suffice(&disks[..working], &usual, given);
+        let of = |working: usize, given: usize| can_start_with(&disks[..working], &usual, given);
         assert_eq!([of(1, 2), of(2, 3), of(2, 4), of(3, 4)], [false, true, false, true]);
-        assert!(!suffice(&disks, &Directories { declared_lost: lost.clone(), ..Directories::default() }, 4));
+        assert!(!can_start_with(&disks, &Directories { declared_lost: lost.clone(), ..Directories::default() }, 4));
         std::fs::create_dir_all(disks[1].join("peer")).unwrap();
-        takeover::note([disks[1].as_path()].into_iter(), &lost).unwrap();
+        takeover::record_loss([disks[1].as_path()].into_iter(), &lost).unwrap();
         assert!(!of(3, 4));
     }
 }

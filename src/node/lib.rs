@@ -45,7 +45,7 @@ mod welcome;
 mod witness;
 
 pub use first_start::VARIABLE as MASTER_KEY_VARIABLE;
-pub use identity::identity_of;
+pub use identity::load_identity;
 
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
@@ -109,7 +109,7 @@ pub struct Node {
 }
 
 /// How often a process that is shutting down checks whether another host is up that load balancers can use.
-const LOOK_FOR_OTHERS: Duration = Duration::from_millis(200);
+const WIND_DOWN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum time for a stop to transfer the leadership of its groups. This usually takes milliseconds.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
@@ -130,7 +130,7 @@ struct Started {
 }
 
 impl Started {
-    fn with(self, early: EarlyListeners, s3_socket: OwnedFd) -> Node {
+    fn into_node(self, early: EarlyListeners, s3_socket: OwnedFd) -> Node {
         let Self { host, system, s3, shares, welcome, stop_grace } = self;
         let EarlyListeners { web, peers } = early;
         web.spawn("clock warnings", host.roster().clone(), clock::watch);
@@ -143,7 +143,7 @@ impl Started {
             stop.cancelled().await;
         });
         web.spawn_finite("disk removal", host.clone(), Host::remove_declared_lost);
-        web.spawn("witness", host.clone(), Host::keep_witness);
+        web.spawn("witness", host.clone(), Host::maintain_witness);
         web.spawn_finite("extension", system.clone(), |system, stop| async move {
             if let Some(watch) = system.extension().and_then(|extension| extension.watch(&*system)) {
                 stop.run_until_cancelled(watch).await;
@@ -180,15 +180,15 @@ impl Node {
         match attempt().await {
             // The disk has filled up during the start. The next attempt opens its database read-only.
             Err(error) if idle::fault_of(&error) == Some(DiskFault::NoSpace) => {
-                join_all(config.data_dirs().iter().map(|data_dir| database::is_released(data_dir))).await;
+                join_all(config.data_dirs().iter().map(|data_dir| database::wait_until_released(data_dir))).await;
                 attempt().await
             }
             // With several disks, the other disks start, and `healer` replaces the damaged database.
             Err(error) if config.data_dirs().len() == 1 => {
                 let data_dir = &config.node.data_dir;
-                let memory = SharedMemory::new(&config, &MemoryPlan::of_process(&config));
+                let memory = SharedMemory::new(&config, &MemoryPlan::from_config(&config));
                 database::replace_at_start(options::engine(&config, data_dir, &memory), error).await?;
-                damage.replaced(&data_dir.join("rocks"));
+                damage.record_replacement(&data_dir.join("rocks"));
                 attempt().await
             }
             started => started,
@@ -204,14 +204,17 @@ impl Node {
     ) -> Result<Self> {
         // The setup document is read first, so that an error in it ends startup before any disk is touched.
         setup::read(&config)?;
-        let descriptors = Budget::of_process(config.data_dirs().len(), config.gateway.connections_max)?;
+        let descriptors = Budget::for_process(config.data_dirs().len(), config.gateway.connections_max)?;
         // Bind before any disk is touched: an address that is in use is the most common mistake.
         let s3 = bind("s3", config.s3.listen, config.s3.proxy_protocol, &config).await?;
         let web = bind("web", config.web.listen, config.web.proxy_protocol, &config).await?;
-        let (s3, web) = (s3.admitting(descriptors.s3_connections), web.admitting(descriptors.web_connections));
-        let plan = MemoryPlan::of_process(&config);
-        let s3 = s3.admitting(plan.s3_connections).with_memory(&plan);
-        let web = web.admitting(plan.web_connections).with_memory(&plan);
+        let (s3, web) = (
+            s3.with_connections_max(descriptors.s3_connections),
+            web.with_connections_max(descriptors.web_connections),
+        );
+        let plan = MemoryPlan::from_config(&config);
+        let s3 = s3.with_connections_max(plan.s3_connections).with_memory(&plan);
+        let web = web.with_connections_max(plan.web_connections).with_memory(&plan);
         log_lowered(&config, &plan);
         let shares = Shares::new(&plan);
         let s3_socket = s3.share().context("keep the socket of the S3 listener")?;
@@ -247,7 +250,7 @@ impl Node {
         let s3 = if config.s3.tls { s3.with_tls(handshake.clone()) } else { s3 };
         let known_regions = roster.clone();
         let find_regions = Arc::new(move || known_regions.serving().map(|node| node.web.regions().clone()));
-        let web = web.with_tls(handshake.with_regions(find_regions)).also_plain(config.web.plain_http);
+        let web = web.with_tls(handshake.with_regions(find_regions)).with_optional_tls(config.web.plain_http);
         let early = EarlyListeners { web: Jobs::default(), peers: peer_port.listen(nodes.clone()) };
         early.web.spawn("certificates", certificates, |certificates, stop| async move {
             if let Err(error) = certificates.watch(stop).await {
@@ -284,7 +287,7 @@ impl Node {
             healing,
         };
         match Self::start_host(parts, directories, late, join_token, s3, shares).await {
-            Ok(started) => Ok(started.with(early, s3_socket)),
+            Ok(started) => Ok(started.into_node(early, s3_socket)),
             Err(error) => {
                 early.web.stop().await;
                 early.peers.stop().await;
@@ -344,9 +347,9 @@ impl Node {
         s3_jobs.spawn("healer", host.clone(), healer::run);
         s3_jobs.spawn_vital("late disks", |stop| late_disks::run(host.clone(), late, stop));
         listen(&s3_jobs);
-        match Self::take_requests(&config, &host, arriving, &system).await {
+        match Self::begin_serving(&config, &host, arriving, &system).await {
             Ok(root_key) => {
-                let welcome = welcome(&config, &host.home()?, bound, root_key);
+                let welcome = welcome(&config, &host.primary_data_dir()?, bound, root_key);
                 Ok(Started { host, system, s3: s3_jobs, shares, welcome, stop_grace: config.gateway.stop_grace })
             }
             Err(error) => {
@@ -357,13 +360,13 @@ impl Node {
         }
     }
 
-    async fn take_requests(
+    async fn begin_serving(
         config: &Config,
         host: &Host,
         arriving: Vec<StartingNode>,
         system: &HostSystem,
     ) -> Result<RootKey> {
-        host.take_places(arriving).await?;
+        host.wait_until_ready(arriving).await?;
         let has_import = system.extension().is_some_and(|extension| extension.import_progress().is_some());
         let (first, root_key) = loop {
             let first = host.roster().serving().context("no disk is in use")?;
@@ -385,12 +388,12 @@ impl Node {
             match prepared {
                 // The first node's database has turned out to be damaged, and another disk now serves the requests.
                 Err(_) if host.roster().serving().is_some_and(|next| !Arc::ptr_eq(&next, &first)) => {}
-                Err(error) => return Err(idle::with_fault_of_disk(error, first.cluster.engine().disk().poison())),
+                Err(error) => return Err(idle::with_disk_fault(error, first.cluster.engine().disk().poison())),
                 Ok(root_key) => break (first, root_key),
             }
         };
-        if host.goes_on_alone() {
-            takeover::wait_for_volumes(&first, || host.goes_on_alone()).await;
+        if host.has_one_disk_left() {
+            takeover::wait_for_volumes(&first, || host.has_one_disk_left()).await;
         }
         Mounts::read().remember(&host.data_dirs()?);
         system.enter(if has_import { Phase::Importing } else { Phase::Serving });
@@ -450,7 +453,7 @@ impl Node {
         let end = Instant::now() + self.stop_grace;
         let others_are_up = || self.host.roster().in_use().iter().any(|node| node.cluster.has_other_hosts_up());
         while others_are_up() && Instant::now() < end {
-            tokio::time::sleep(LOOK_FOR_OTHERS.min(end.saturating_duration_since(Instant::now()))).await;
+            tokio::time::sleep(WIND_DOWN_POLL_INTERVAL.min(end.saturating_duration_since(Instant::now()))).await;
         }
     }
 
@@ -459,7 +462,7 @@ impl Node {
     pub async fn stop(self) {
         self.system.begin_stop();
         // Transfer leadership while requests are still accepted, so that clients need not wait for an election.
-        join_all(self.host.roster().in_use().iter().map(|node| node.cluster.hand_over(HAND_OVER_MAX))).await;
+        join_all(self.host.roster().in_use().iter().map(|node| node.cluster.transfer_leadership(HAND_OVER_MAX))).await;
         drop(self.s3_socket);
         self.s3.stop().await;
         self.web.stop().await;
@@ -494,7 +497,7 @@ async fn bind(name: &'static str, address: SocketAddr, announced: bool, config: 
     let listener = Listener::bind(name, address, &config.gateway).await.with_context(|| {
         format!("cannot listen on {address}: if another process uses it, choose another address with --{name}-listen")
     })?;
-    Ok(if announced { listener.announced_by(Proxies::new(&config.gateway)) } else { listener })
+    Ok(if announced { listener.with_proxy_protocol(Proxies::new(&config.gateway)) } else { listener })
 }
 
 fn welcome(config: &Config, home: &Path, bound: Bound, root_key: RootKey) -> Welcome {

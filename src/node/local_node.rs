@@ -26,7 +26,7 @@ use onggi_drive::DriveApi;
 use onggi_gateway::cors::Cors;
 use onggi_gateway::web::{Pages, Web};
 use onggi_region_api::{KnownRegions, Peering, RegionApi, RegionClient};
-use onggi_regions::{DriveSyncJob, LinkWithHome, MirrorSender, RegionComparison, RegionReceiver, RegionSender};
+use onggi_regions::{DriveSyncJob, LoopbackRegionLink, MirrorSender, RegionComparison, RegionReceiver, RegionSender};
 use onggi_s3::S3Api;
 use onggi_s3::webhooks::Webhooks;
 use onggi_services::Services;
@@ -43,16 +43,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::host::HostParts;
 use crate::identity::{EstablishedIdentity, PeerFiles};
-use crate::master_key::Follower;
+use crate::master_key::MasterKeyFollower;
 use crate::peers::{self, OpenPeers};
 use crate::registration::{Registration, Renewal};
-use crate::roster::idle::with_fault_of_disk;
+use crate::roster::idle::with_disk_fault;
 use crate::{copies, devices, host_reports, member, options, waiting};
 
 /// How long startup waits before the log says which nodes this node waits for, and below, how often it repeats that. If
 /// the other nodes are up, startup takes seconds.
-const WAITS_SAID_AFTER: Duration = Duration::from_secs(5);
-const WAITS_SAID_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_WAIT_AFTER: Duration = Duration::from_secs(5);
+const LOG_WAIT_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct LocalNode {
     pub identity: NodeIdentity,
@@ -99,7 +99,7 @@ impl OpenDisk {
 
     /// Returns whether this is the disk of the node whose identity is in the directory. An empty disk in its place is
     /// refused later.
-    pub fn is_of_member(&self) -> bool {
+    pub fn belongs_to_member(&self) -> bool {
         let stored = PeerFiles::new(&self.data_dir).load();
         stored
             .is_ok_and(|stored| stored.is_some_and(|stored| stored.identity.disk == self.engine.disk().identity().disk))
@@ -108,14 +108,14 @@ impl OpenDisk {
 
 /// Converts an error of the cluster's start to a message for the operator. A node may learn that it was removed from a
 /// connection or from its announcement, and the message is the same in both cases.
-fn not_started(error: onggi_cluster::Error, poison: &Poison) -> anyhow::Error {
+fn start_error(error: onggi_cluster::Error, poison: &Poison) -> anyhow::Error {
     match error.kind() {
-        ErrorKind::Conflict => anyhow!(member::dismissal(&error.to_string())),
-        _ => with_fault_of_disk(anyhow!(error).context("start the cluster"), poison),
+        ErrorKind::Conflict => anyhow!(member::removal_message(&error.to_string())),
+        _ => with_disk_fault(anyhow!(error).context("start the cluster"), poison),
     }
 }
 
-/// A node that answers its peers and reports its status, but accepts client requests only after `take_place`.
+/// A node that answers its peers and reports its status, but accepts client requests only after `become_ready`.
 pub struct StartingNode {
     pub node: Arc<LocalNode>,
     member: OpenMember,
@@ -126,21 +126,21 @@ pub struct StartingNode {
     /// Region and delay of the access logs of buckets.
     logs: (String, Duration),
     webhooks: Arc<Webhooks>,
-    follower: Follower,
+    follower: MasterKeyFollower,
 }
 
 impl StartingNode {
     /// Waits until the node knows the placement and has opened its groups, however long the other nodes take, and then
     /// starts its background jobs. If the other nodes refuse this node, stops it and fails.
-    pub async fn take_place(self, nodes: &LocalNodes) -> Result<()> {
+    pub async fn become_ready(self, nodes: &LocalNodes) -> Result<()> {
         let Self { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower } = self;
         let poison = node.cluster.engine().disk().poison().clone();
         let stopped = || anyhow!("the node was stopped. {}", node.damage().unwrap_or_default());
         let placed = tokio::select! {
-            placed = member.take_place() => placed.map(drop).map_err(|error| not_started(error, &poison)),
-            why = mesh.dismissed() => Err(anyhow!(member::dismissal(&why))),
-            () = node.stopped.cancelled() => Err(with_fault_of_disk(stopped(), &poison)),
-            copy = copies::found_out(&node.cluster, &node.data_dir) => Err(copy),
+            placed = member.finish_start() => placed.map(drop).map_err(|error| start_error(error, &poison)),
+            why = mesh.wait_until_removed() => Err(anyhow!(member::removal_message(&why))),
+            () = node.stopped.cancelled() => Err(with_disk_fault(stopped(), &poison)),
+            copy = copies::wait_until_detected(&node.cluster, &node.data_dir) => Err(copy),
             never = log_waiting(&node) => match never {},
         };
         let admitted = match placed {
@@ -157,7 +157,7 @@ impl StartingNode {
         // The list is empty if the node was stopped in the meantime.
         if let Some(jobs) = node.jobs.lock().first() {
             let services = &node.services;
-            jobs.spawn("master key", follower, Follower::run);
+            jobs.spawn("master key", follower, MasterKeyFollower::run);
             jobs.spawn("registration", registration, Registration::run);
             jobs.spawn("region sender", node.region_sender.clone(), RegionSender::run);
             jobs.spawn("notification sender", node.notification_sender.clone(), NotificationSender::run);
@@ -187,11 +187,12 @@ impl StartingNode {
 
 /// Logs what the node waits for, until the future is dropped.
 async fn log_waiting(node: &LocalNode) -> std::convert::Infallible {
-    tokio::time::sleep(WAITS_SAID_AFTER).await;
+    tokio::time::sleep(LOG_WAIT_AFTER).await;
     loop {
-        let what = waiting::lacking(&node.cluster).unwrap_or_else(|| waiting::asked(&node.cluster));
+        let what = waiting::describe_missing_quorum(&node.cluster)
+            .unwrap_or_else(|| waiting::describe_progress(&node.cluster));
         tracing::warn!(node = node.number().0, what, "the node waits for its place in the cluster");
-        tokio::time::sleep(WAITS_SAID_INTERVAL).await;
+        tokio::time::sleep(LOG_WAIT_INTERVAL).await;
     }
 }
 
@@ -212,7 +213,7 @@ impl LocalNode {
             founder: identity.node == NodeId::FOUNDER,
             announcement: Some(member::announcement(&described)),
         };
-        let plan = MemoryPlan::of_process(&parts.config);
+        let plan = MemoryPlan::from_config(&parts.config);
         let reports = host_reports::handler(Arc::downgrade(&parts.system));
         let addresses =
             peers::address_book(&established, &described.addresses.peer, &parts.config.cluster.new_addresses);
@@ -220,7 +221,7 @@ impl LocalNode {
             peers::open(&data_dir, &identity, addresses, &parts.nodes, reports, &plan)?;
         let calls = network.peers.clone();
         if !established.has_cluster_key {
-            master_key.doubt();
+            master_key.mark_suspect();
         }
         let data_key = DataKey::derive(master_key);
         let mut options = options::cluster(&parts.config, &identity, parts.this_host.clone(), data_key);
@@ -235,7 +236,7 @@ impl LocalNode {
             Err(error) => {
                 parts.nodes.close(identity.node);
                 peers.stop().await;
-                return Err(not_started(error, &poison));
+                return Err(start_error(error, &poison));
             }
         };
         let cluster = member.cluster().clone();
@@ -275,13 +276,13 @@ impl LocalNode {
         let renewal = Renewal::new(&data_dir, membership.clone(), mesh.clone());
         let registration = Registration::new(membership, established, described, renewal);
         let link = Arc::new(region_client);
-        let with_home = Arc::new(LinkWithHome { others: link.clone(), home: receiver });
+        let with_home = Arc::new(LoopbackRegionLink { others: link.clone(), home: receiver });
         let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, with_home);
         let webhooks = Arc::new(webhooks);
         let notification_sender = NotificationSender::new(cluster.metadata(), webhooks.clone());
         let mirror = MirrorSender::new(cluster.metadata(), secrets, link.clone());
         let drive_sync = DriveSyncJob::new(cluster.metadata(), cluster.data(), link, NAME_RULES);
-        let is_catching_up = cluster.was_replaced();
+        let is_catching_up = cluster.was_database_replaced();
         let node = Arc::new(Self {
             identity,
             data_dir,
@@ -302,17 +303,17 @@ impl LocalNode {
             unreplaced: Mutex::default(),
             stopped: CancellationToken::new(),
         });
-        let follower = Follower { node: node.clone(), keys: master_key.clone(), system: parts.system.clone() };
+        let follower = MasterKeyFollower { node: node.clone(), keys: master_key.clone(), system: parts.system.clone() };
         Ok(StartingNode { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower })
     }
 
-    pub fn has_place(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.has_place.load(Ordering::Acquire)
     }
 
     /// Returns whether every replica on the disk is open. Check this before inspecting the replicas.
     pub fn has_all_groups(&self) -> bool {
-        self.has_place() && !self.cluster.has_late_groups()
+        self.is_ready() && !self.cluster.has_late_groups()
     }
 
     pub fn number(&self) -> NodeId {
@@ -347,7 +348,7 @@ impl LocalNode {
 
     /// Returns whether `healer` is about to bring the disk back: it has failed only for lack of resources or space, or
     /// is about to get a new database.
-    pub fn is_being_cured(&self) -> bool {
+    pub fn is_recovering(&self) -> bool {
         let disk = self.cluster.engine().disk();
         let returns = match disk.poison().fault() {
             Some(DiskFault::Shortage) => true,
@@ -355,10 +356,10 @@ impl LocalNode {
             Some(DiskFault::NoSpace) => disk.health().has_journal(),
             _ => self.unreplaced.lock().is_none(),
         };
-        returns && disk.poison().is_curable()
+        returns && disk.poison().is_recoverable()
     }
 
-    pub fn has_whole_database(&self) -> bool {
+    pub fn has_complete_database(&self) -> bool {
         !self.is_catching_up() && self.cluster.engine().disk().poison().damage().is_none()
     }
 
@@ -370,7 +371,7 @@ impl LocalNode {
         self.is_catching_up.store(is_catching_up, Ordering::Release);
     }
 
-    pub fn set_unreplaced(&self, why: String) {
+    pub fn set_replacement_obstacle(&self, why: String) {
         *self.unreplaced.lock() = Some(why);
     }
 

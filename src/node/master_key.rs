@@ -35,11 +35,11 @@ const EARLIER_FILE: &str = "earlier-keys";
 
 /// The cluster's encrypted certificate authority. Only the cluster's master key decrypts it, so it is used to test
 /// keys.
-struct Sealed(ClusterId, AuthorityRecord);
+struct SealedAuthority(ClusterId, AuthorityRecord);
 
-impl Sealed {
+impl SealedAuthority {
     /// Reads the encrypted authority from a disk's records, or else from its files. This function blocks.
-    fn on(data_dir: &Path, engine: &StorageEngine) -> Option<Self> {
+    fn read(data_dir: &Path, engine: &StorageEngine) -> Option<Self> {
         let authority = recorded(engine).and_then(|recorded| recorded.authority);
         Some(Self(engine.disk().identity().cluster, authority.or_else(|| PeerFiles::new(data_dir).authority().ok()?)?))
     }
@@ -53,7 +53,7 @@ fn recorded(engine: &StorageEngine) -> Option<MembershipRecords> {
     MembershipRecords::read(engine.metadata_store(), &engine.disk().identity().disk).ok()
 }
 
-fn kept_record(data_dir: &Path) -> Option<MasterKeysRecord> {
+fn saved_record(data_dir: &Path) -> Option<MasterKeysRecord> {
     let text = std::fs::read_to_string(data_dir.join(EARLIER_FILE)).ok()?;
     MasterKeysRecord::from_bytes(&hex::decode(text.trim_end()).ok()?).ok()
 }
@@ -62,7 +62,7 @@ fn kept_record(data_dir: &Path) -> Option<MasterKeysRecord> {
 /// not be opened.
 pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
     let of_disk =
-        |disk: &OpenDisk| [recorded(&disk.engine).and_then(|all| all.master_keys), kept_record(&disk.data_dir)];
+        |disk: &OpenDisk| [recorded(&disk.engine).and_then(|all| all.master_keys), saved_record(&disk.data_dir)];
     let records: Vec<MasterKeysRecord> = opened.iter().flat_map(of_disk).flatten().collect();
     let last_step = records.iter().map(|record| record.step).max();
     // This closure returns `None` for a key that has been replaced. It tries all copies of the latest record, because
@@ -77,10 +77,11 @@ pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
         records.iter().for_each(|record| _ = keys.learn(record));
         Some(keys)
     };
-    let sealed: Vec<Sealed> = opened.iter().filter_map(|disk| Sealed::on(&disk.data_dir, &disk.engine)).collect();
+    let sealed: Vec<SealedAuthority> =
+        opened.iter().filter_map(|disk| SealedAuthority::read(&disk.data_dir, &disk.engine)).collect();
     let is_right =
         |key: &MasterKey| keys_of(key).is_some_and(|keys| sealed.iter().any(|sealed| sealed.opens_with(&keys)));
-    let has_secrets = opened.iter().any(OpenDisk::is_of_member);
+    let has_secrets = opened.iter().any(OpenDisk::belongs_to_member);
     let key = match choose(&copies(members), is_right) {
         Some(key) => key,
         None => first_start::load_or_create(opened.iter().map(|disk| disk.data_dir.as_path()), has_secrets)?,
@@ -128,7 +129,7 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
     // The new key must not be on the disk without the record through which it decrypts the earlier keys.
     let record = recorded(engine).and_then(|recorded| recorded.master_keys);
     let _writing = record.as_ref().map(|_| WRITING.lock());
-    if let Some(record) = record.filter(|record| kept_record(data_dir).as_ref() != Some(record)) {
+    if let Some(record) = record.filter(|record| saved_record(data_dir).as_ref() != Some(record)) {
         let file = data_dir.join(EARLIER_FILE);
         private_file::replace(&file, &format!("{}\n", hex::encode(record.to_bytes())))
             .with_context(|| format!("write {}", file.display()))?;
@@ -141,8 +142,8 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
     let parsed = there.as_deref().and_then(|text| parse(text).ok());
     let opens_all = || {
         let alone = MasterKeys::from(&newest.0);
-        kept_record(data_dir).inspect(|record| _ = alone.learn(record));
-        Sealed::on(data_dir, engine).is_some_and(|sealed| sealed.opens_with(&alone))
+        saved_record(data_dir).inspect(|record| _ = alone.learn(record));
+        SealedAuthority::read(data_dir, engine).is_some_and(|sealed| sealed.opens_with(&alone))
     };
     if parsed.as_ref() == Some(&newest) || !opens_all() {
         return Ok(None);
@@ -160,23 +161,23 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
 
 /// Keeps the master keys of the process and of one disk in step with the cluster's record.
 #[derive(Clone)]
-pub struct Follower {
+pub struct MasterKeyFollower {
     pub node: Arc<LocalNode>,
     pub keys: MasterKeys,
     pub system: Arc<HostSystem>,
 }
 
-impl Follower {
+impl MasterKeyFollower {
     /// Loads the recorded keys once the node is ready. Fails if the node must encrypt data but does not have the
     /// cluster's key.
     pub async fn begin(&self) -> Result<()> {
         self.learn().await;
-        if let Some(membership) = self.node.cluster.membership().filter(|_| self.keys.is_doubted()) {
+        if let Some(membership) = self.node.cluster.membership().filter(|_| self.keys.is_suspect()) {
             // The node may have missed the change that introduced its key, and its own copy of the records may be
             // behind.
             let _refused = membership.master_key_state().await;
         }
-        if self.keys.is_doubted() {
+        if self.keys.is_suspect() {
             let must_encrypt = self.node.cluster.data().encrypts_all();
             let wrong = format!("the key in {VARIABLE} or `master-key` is not the master key of the cluster");
             ensure!(!must_encrypt, "{wrong}, which `storage.encrypt` needs");
@@ -201,22 +202,22 @@ impl Follower {
             };
             // If saving the key fails, the next scrub of the disk saves it.
             kept_step = record.step;
-            match self.keep(&record).await {
+            match self.save(&record).await {
                 Err(error) => tracing::error!(error = format!("{error:#}"), "cannot keep the changed master key"),
                 Ok(()) if !is_opened && record.has_replaced(&self.keys.newest().0) => {
                     tracing::error!("the master key was replaced while this node was away, so it cannot go on");
-                    self.system.want_restart();
+                    self.system.request_restart();
                 }
                 Ok(()) => {}
             }
         }
     }
 
-    async fn keep(&self, record: &MasterKeysRecord) -> Result<()> {
+    async fn save(&self, record: &MasterKeysRecord) -> Result<()> {
         let (node, keys, step) = (self.node.clone(), self.keys.clone(), record.step);
         let keep = move || {
             scrub(&node.data_dir, node.cluster.engine(), &keys)?;
-            ensure!(kept_record(&node.data_dir).is_some_and(|kept| kept.step >= step), "its record cannot be read");
+            ensure!(saved_record(&node.data_dir).is_some_and(|kept| kept.step >= step), "its record cannot be read");
             Ok(())
         };
         spawn_blocking(keep).await?

@@ -42,7 +42,7 @@ pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token
     }
     let token = token.context("--join requires ONGGI_JOIN_TOKEN or --join-token at the first start of a node")?;
     let token = JoinToken::parse(token.expose())?;
-    check_reach(config, &bound.on_record(&config.cluster).peer).await?;
+    check_advertised_address(config, &bound.advertised_addresses(&config.cluster).peer).await?;
     let call = async |disk: DiskId, request: Bytes| {
         let call_one = async |member: &HostPort, request: Bytes| {
             let call = InvitedCall {
@@ -57,14 +57,15 @@ pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token
         join::ask(&config.cluster.join, &request, &RetryPolicy::default(), call_one).await
     };
     let describe = |disk| describe(config, bound, disk);
-    let joined = join::join(data_dir, &Invited::by(&token), describe, call).await.context("join the cluster")?;
+    let joined =
+        join::join(data_dir, &Invited::from_token(&token), describe, call).await.context("join the cluster")?;
     let (node, cluster, nodes) = (joined.node.0, joined.cluster_name, joined.nodes.len());
     tracing::info!(node, cluster, nodes, "joined");
     Ok(())
 }
 
 /// Fails if this node advertises a loopback address although a member is on another machine.
-async fn check_reach(config: &Config, own_address: &str) -> Result<()> {
+async fn check_advertised_address(config: &Config, own_address: &str) -> Result<()> {
     if !is_loopback(own_address) {
         return Ok(());
     }
@@ -122,7 +123,7 @@ pub fn establish(data_dir: &Path, engine: &StorageEngine, master_key: &MasterKey
 pub fn describe(config: &Config, bound: Bound, disk: DiskId) -> NewNode {
     NewNode {
         disk,
-        addresses: bound.on_record(&config.cluster),
+        addresses: bound.advertised_addresses(&config.cluster),
         zone: config.cluster.zone.clone(),
         weight: config.cluster.weight.get(),
         release: env!("CARGO_PKG_VERSION").to_string(),
@@ -148,6 +149,6 @@ pub fn check_invited_by_own_cluster(config: &Config, data_dir: &Path, token: &Se
 }
 
 /// Returns the message for the operator of a node that was refused permanently.
-pub fn dismissal(why: &str) -> String {
+pub fn removal_message(why: &str) -> String {
     format!("{why}; to join as a new node, start with an empty data directory, --join and a token")
 }

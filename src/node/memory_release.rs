@@ -9,7 +9,7 @@ use onggi_storage_engine::env::{allocator, release_buffers, spawn_blocking};
 use onggi_storage_engine::jobs::Jobs;
 use tokio::time::{Instant, sleep};
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The process counts as idle if it uses less processor time than this between two checks. Work for other machines
 /// counts, too.
 const IDLE_PROCESSOR_TIME: Duration = Duration::from_millis(100);
@@ -36,10 +36,10 @@ async fn run(limit_bytes: u64) {
     let mut schedule = Schedule::new(limit_bytes, Instant::now());
     loop {
         let used = processor_time();
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
         let is_idle = processor_time().saturating_sub(used) < IDLE_PROCESSOR_TIME;
         let before = anonymous_bytes();
-        let Some(release) = schedule.look(Instant::now(), before, is_idle) else { continue };
+        let Some(release) = schedule.due_release(Instant::now(), before, is_idle) else { continue };
         let released = spawn_blocking(move || {
             if release == Release::HeapAndBuffers {
                 release_buffers();
@@ -91,7 +91,7 @@ impl Schedule {
         Self { limit_bytes, released_at: now, kept_bytes: 0, busy_at: now, may_have_freed: false }
     }
 
-    fn look(&mut self, now: Instant, resident_bytes: u64, is_idle: bool) -> Option<Release> {
+    fn due_release(&mut self, now: Instant, resident_bytes: u64, is_idle: bool) -> Option<Release> {
         if !is_idle {
             self.busy_at = now;
             self.may_have_freed = true;
@@ -124,7 +124,7 @@ mod tests {
         let mut releases = Vec::new();
         for (second, (mib, is_idle)) in (1..).zip(seconds) {
             let now = start + Duration::from_secs(second);
-            if let Some(release) = schedule.look(now, mib << 20, is_idle) {
+            if let Some(release) = schedule.due_release(now, mib << 20, is_idle) {
                 schedule.released(now, mib << 20, 100 << 20);
                 releases.push((second, release));
             }

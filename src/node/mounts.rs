@@ -26,7 +26,7 @@ impl Mounts {
     /// Returns the mount point above `data_dir` that should have a disk, and has none.
     pub fn missing_above(&self, data_dir: &Path) -> Option<PathBuf> {
         let data_dir = resolved(data_dir);
-        let found = self.mount_of(&data_dir)?;
+        let found = self.mount_point_for(&data_dir)?;
         let mut expected = self.expected.iter().map(|point| resolved(point));
         expected.find(|point| data_dir.starts_with(point) && !found.starts_with(point))
     }
@@ -37,7 +37,7 @@ impl Mounts {
         let before = remembered(&list);
         let mut points = before.clone();
         for data_dir in data_dirs.iter().map(|data_dir| resolved(data_dir)) {
-            let Some(found) = self.mount_of(&data_dir) else { continue };
+            let Some(found) = self.mount_point_for(&data_dir) else { continue };
             points.retain(|point| !data_dir.starts_with(point) || found.starts_with(point));
             // A mount point is not remembered if the list is on the same disk, because the list would be gone with it.
             if !resolved(&list).starts_with(found) && !points.contains(found) {
@@ -55,7 +55,7 @@ impl Mounts {
         }
     }
 
-    fn mount_of(&self, path: &Path) -> Option<&PathBuf> {
+    fn mount_point_for(&self, path: &Path) -> Option<&PathBuf> {
         self.mounted.iter().filter(|point| path.starts_with(point)).max_by_key(|point| point.as_os_str().len())
     }
 }

@@ -32,7 +32,7 @@ use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::drive::contents::{ContentSearch, SearchOptions};
 use onggi_services::drive::slots::Slots;
 use onggi_services::drive::thumbnails::Thumbnails;
-use onggi_services::drive::thumbnails::on_disk::{DiskBudget, OnDisk};
+use onggi_services::drive::thumbnails::on_disk::{DiskBudget, ThumbnailDiskCache};
 use onggi_services::mail::MailOptions;
 use onggi_services::presign::Presigner;
 use onggi_storage_engine::EngineOptions;
@@ -51,8 +51,8 @@ pub fn drive(config: &Config, plan: &MemoryPlan, shares: Arc<Shares>) -> DriveOp
     // Thumbnails and search indexes must not take the last space from uploads.
     let free_bytes_min = config.storage.reserve_bytes.0.saturating_mul(2);
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
-    let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), budget);
-    let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
+    let on_disk = ThumbnailDiskCache::new(config.node.data_dir.join("thumbnails"), budget);
+    let thumbnails = thumbnails.map(|thumbnails| thumbnails.with_disk_cache(on_disk));
     let search = SearchOptions {
         data_dirs: config.data_dirs(),
         free_bytes_min,
@@ -219,7 +219,7 @@ pub struct Bound {
 impl Bound {
     /// Returns the addresses to record. A listener on all addresses is recorded with the host at which peers reach the
     /// node.
-    pub fn on_record(&self, config: &ClusterConfig) -> NodeAddresses {
+    pub fn advertised_addresses(&self, config: &ClusterConfig) -> NodeAddresses {
         let advertised = config.peer_advertise.as_ref();
         let peer = advertised.map_or_else(|| self.peer.to_string(), |address| address.0.clone());
         let host = advertised.map_or_else(|| host_of(self.peer), |address| address.host().to_string());
@@ -256,7 +256,7 @@ mod tests {
         let on_record = |ip: &str, advertise: Option<&str>| {
             let peer_advertise = advertise.map(|text| HostPort(text.to_string()));
             let NodeAddresses { peer, web, s3 } =
-                bound(ip).on_record(&ClusterConfig { peer_advertise, ..ClusterConfig::default() });
+                bound(ip).advertised_addresses(&ClusterConfig { peer_advertise, ..ClusterConfig::default() });
             format!("{peer} {web} {s3}")
         };
         assert_eq!(on_record("10.0.0.1", None), "10.0.0.1:9002 10.0.0.1:9001 10.0.0.1:9000");

@@ -106,7 +106,7 @@ pub fn open(
     if files.nodes().is_ok_and(|saved| !saved.is_empty() && saved != *changes.borrow()) {
         changes.mark_changed();
     }
-    jobs.spawn("address book", changes, move |changes, stop| keep_addresses(files.clone(), changes, stop));
+    jobs.spawn("address book", changes, move |changes, stop| save_addresses(files.clone(), changes, stop));
     jobs.spawn("peer connections", mesh.clone(), Mesh::run);
     let answers = mesh.clone();
     let here = nodes.clone();
@@ -121,7 +121,7 @@ pub fn open(
 
 /// Saves the addresses of the other nodes whenever they change. After a crash, a node must know which nodes to admit,
 /// and the records on its disk may predate their joining.
-async fn keep_addresses(
+async fn save_addresses(
     files: PeerFiles,
     mut changes: watch::Receiver<BTreeMap<NodeId, PeerEntry>>,
     stop: CancellationToken,
@@ -129,7 +129,7 @@ async fn keep_addresses(
     while let Some(Ok(())) = stop.run_until_cancelled(changes.changed()).await {
         let nodes = changes.borrow_and_update().clone();
         // A blocking write is acceptable, because the file is small and changes rarely.
-        if let Err(error) = files.keep_nodes(nodes.into_iter()) {
+        if let Err(error) = files.save_nodes(nodes.into_iter()) {
             tracing::error!(error = format!("{error:#}"), "cannot save the addresses of the other nodes");
         }
     }

@@ -70,7 +70,7 @@ impl Registration {
 
     async fn register(&self) -> Result<(), Error> {
         if let Some(authority) = &self.founding {
-            self.membership.found(self.node.clone(), authority).await?;
+            self.membership.bootstrap(self.node.clone(), authority).await?;
         }
         let NewNode { disk, addresses, release, .. } = &self.node;
         self.membership.report(self.identity.node, *disk, addresses.clone(), release).await
@@ -117,7 +117,7 @@ impl Renewal {
         let certificate = self.membership.renew(identity.node, &key).await?;
         let credentials = PeerCredentials { certificate, key, authority };
         let identity = NodeIdentity { credentials: credentials.clone(), ..identity };
-        self.files.keep(&NewIdentity { identity: &identity, issued_ms: now_ms })?;
+        self.files.save(&NewIdentity { identity: &identity, issued_ms: now_ms })?;
         self.mesh.renew(&credentials)?;
         Ok(true)
     }

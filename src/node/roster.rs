@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
 
 use crate::local_node::LocalNode;
-use crate::roster::idle::Idle;
+use crate::roster::idle::IdleReason;
 
 /// How long requests wait for a disk that was closed because of its free space, if they cannot be served without it.
 const REOPENING_MAX: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ pub struct Roster {
 struct RosterState {
     nodes: Vec<Arc<LocalNode>>,
     /// Directories that are not in use, and why.
-    idle: BTreeMap<PathBuf, Idle>,
+    idle: BTreeMap<PathBuf, IdleReason>,
     /// When a disk was last closed because it had run out of space, or had space again.
     closed_for_space: Option<Instant>,
 }
@@ -52,11 +52,11 @@ impl Roster {
         self.inner.read().nodes.iter().find(|node| node.data_dir == data_dir).cloned()
     }
 
-    pub fn why_idle(&self, data_dir: &Path) -> Option<Idle> {
+    pub fn idle_reason(&self, data_dir: &Path) -> Option<IdleReason> {
         self.inner.read().idle.get(data_dir).cloned()
     }
 
-    pub fn set_idle(&self, data_dir: &Path, idle: Idle) {
+    pub fn set_idle(&self, data_dir: &Path, idle: IdleReason) {
         let mut inner = self.inner.write();
         if idle.fault == Some(DiskFault::NoSpace) {
             inner.closed_for_space = Some(Instant::now());
@@ -68,7 +68,7 @@ impl Roster {
     /// retry.
     pub async fn wait_for_reopening(&self) {
         let Some(closed) = self.inner.read().closed_for_space else { return };
-        let can_serve = |node: Arc<LocalNode>| node.has_place() && node.cluster.reaches_majority();
+        let can_serve = |node: Arc<LocalNode>| node.is_ready() && node.cluster.reaches_majority();
         while closed.elapsed() < REOPENING_MAX && !self.serving().is_some_and(can_serve) {
             sleep(REOPENING_POLL).await;
         }
@@ -90,14 +90,14 @@ impl Roster {
         let inner = self.inner.read();
         let works = |node: &&Arc<LocalNode>| node.is_in_use() && node.failure().is_none();
         let mut working = inner.nodes.iter().filter(works);
-        let mut whole = working.clone().filter(|node| node.has_place() && node.has_whole_database());
+        let mut whole = working.clone().filter(|node| node.is_ready() && node.has_complete_database());
         let mut prompt = whole.clone().filter(|node| !node.is_slow());
         let usual = prompt.clone().find(|node| node.takes_objects());
         // Most stores have no fast disks, so they skip the search for one.
         let has_fast = usual.is_some_and(|node| !node.cluster.placement().roles.is_empty());
         let fast = has_fast.then(|| prompt.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
         let best = fast.flatten().or(usual).or_else(|| prompt.next()).or_else(|| whole.next());
-        let best = best.or_else(|| working.clone().find(|node| node.has_place())).or_else(|| working.next());
+        let best = best.or_else(|| working.clone().find(|node| node.is_ready())).or_else(|| working.next());
         best.or_else(|| inner.nodes.iter().find(|node| node.is_in_use())).or(inner.nodes.first()).cloned()
     }
 

@@ -11,7 +11,7 @@ use onggi_base::config::Config;
 const RETRY: Duration = Duration::from_secs(2);
 
 pub fn read(config: &Config) -> Result<Option<Document>> {
-    setup::of_start(config.node.setup_file.as_deref())
+    setup::load_for_startup(config.node.setup_file.as_deref())
 }
 
 /// Waits for the cluster as long as it takes.

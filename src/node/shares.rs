@@ -36,7 +36,7 @@ pub async fn follow_rate_limits(shares: Arc<Shares>, roster: Roster, stop: Cance
         loop {
             let service = roster.serving().map(|node| node.services.rate_limits.clone());
             if let Some(service) = service {
-                match timeout(READ_TIME_MAX, service.as_known_here()).await {
+                match timeout(READ_TIME_MAX, service.list_from_local_copy()).await {
                     Ok(Ok(limits)) => shares.set_rate_limits(limits),
                     Ok(Err(_)) | Err(_) => tracing::debug!("cannot read the rate limits, so the last ones hold"),
                 }

@@ -31,7 +31,7 @@ pub async fn scrub(host: &Host, node: Arc<LocalNode>) {
         let key = parts.master_key().and_then(|key| master_key::scrub(&data_dir, node.cluster.engine(), key));
         report(&data_dir, &log, key);
         if let Some(authority) = &parts.authority {
-            let mended = authority.mend(&data_dir).map(|is_mended| is_mended.then(|| authority_path(&data_dir)));
+            let mended = authority.repair(&data_dir).map(|is_mended| is_mended.then(|| authority_path(&data_dir)));
             report(&data_dir, &log, mended);
         }
     });
@@ -42,7 +42,7 @@ pub async fn scrub(host: &Host, node: Arc<LocalNode>) {
 
 fn report(data_dir: &Path, log: &DamageLog, replaced: Result<impl IntoIterator<Item = PathBuf>>) {
     match replaced {
-        Ok(paths) => paths.into_iter().for_each(|path| log.replaced(&path)),
+        Ok(paths) => paths.into_iter().for_each(|path| log.record_replacement(&path)),
         Err(error) => {
             tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot check small files")
         }

@@ -14,7 +14,7 @@ use onggi_gateway::tls::is_authority_key;
 use sha2::{Digest, Sha256};
 
 /// The files that only the server writes.
-const OWN: [&str; 9] = [
+const SERVER_FILES: [&str; 9] = [
     DISK,
     "peer/node-key.pem",
     "peer/node-cert.pem",
@@ -33,7 +33,7 @@ const AUTHORITY_KEY: &str = "tls/ca-key.pem";
 
 /// Writes one of the server's own files. `name` is its path in the data directory.
 pub fn write(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    debug_assert!(OWN.contains(&name), "{name}");
+    debug_assert!(SERVER_FILES.contains(&name), "{name}");
     if let Some(directory) = data_dir.join(name).parent() {
         fs::create_dir_all(directory)?;
     }
@@ -70,7 +70,7 @@ pub fn scrub(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
 fn compare(data_dir: &Path, makes_copies: bool) -> io::Result<Vec<PathBuf>> {
     let _turn = lock(data_dir)?;
     let mut restored = Vec::new();
-    for name in OWN.into_iter().chain([AUTHORITY_KEY]) {
+    for name in SERVER_FILES.into_iter().chain([AUTHORITY_KEY]) {
         let path = data_dir.join(name);
         let (file, copy) = (read(&path)?, read_copy(data_dir, name)?);
         let is_exchanged = name == AUTHORITY_KEY && file.as_deref().is_some_and(is_authority_key);

@@ -29,7 +29,7 @@ use crate::roster::Roster;
 use crate::{alarms, clock, devices, host_reports, waiting};
 
 /// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
-const START_PATIENCE: Duration = Duration::from_secs(10);
+const START_WAIT_MAX: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(20);
 
 /// The status warns about a disk once a write has waited this long, even if the disk cannot be avoided.
@@ -127,10 +127,10 @@ impl HostSystem {
 
     /// Returns whether requests are accepted. First waits for startup to finish, unless it depends on other nodes, so
     /// that early clients need not retry.
-    pub async fn start_is_over(&self) -> bool {
+    pub async fn wait_for_startup(&self) -> bool {
         self.roster.wait_for_reopening().await;
         let begun = Instant::now();
-        while self.is_starting() && !self.is_importing() && !self.waits_for_others() && begun.elapsed() < START_PATIENCE
+        while self.is_starting() && !self.is_importing() && !self.waits_for_others() && begun.elapsed() < START_WAIT_MAX
         {
             tokio::time::sleep(START_POLL).await;
         }
@@ -149,9 +149,11 @@ impl HostSystem {
                 .and_then(|extension| extension.import_progress())
                 .unwrap_or_else(|| "it applies its setup".to_owned()),
             Phase::TakingPlace => {
-                let without_place = self.roster.in_use().into_iter().filter(|node| !node.has_place());
-                let sentence =
-                    |node: &LocalNode| waiting::lacking(&node.cluster).unwrap_or_else(|| waiting::asked(&node.cluster));
+                let without_place = self.roster.in_use().into_iter().filter(|node| !node.is_ready());
+                let sentence = |node: &LocalNode| {
+                    waiting::describe_missing_quorum(&node.cluster)
+                        .unwrap_or_else(|| waiting::describe_progress(&node.cluster))
+                };
                 let mut sentences: Vec<String> = without_place.map(|node| sentence(&node)).collect();
                 sentences.dedup();
                 if sentences.is_empty() { "it reads the list of users".to_owned() } else { sentences.join("; ") }
@@ -165,7 +167,7 @@ impl HostSystem {
     }
 
     fn waits_for_others(&self) -> bool {
-        self.roster.in_use().iter().any(|node| !node.has_place() && !node.cluster.lacks().is_empty())
+        self.roster.in_use().iter().any(|node| !node.is_ready() && !node.cluster.groups_without_quorum().is_empty())
     }
 
     pub fn set_cluster_name(&self, name: String) {
@@ -173,7 +175,7 @@ impl HostSystem {
         let _first = self.cluster_name.set(name);
     }
 
-    pub fn want_restart(&self) {
+    pub fn request_restart(&self) {
         self.restart.cancel();
     }
 
@@ -204,7 +206,7 @@ impl System for HostSystem {
             problems.push("the node is being drained: send requests to other nodes".to_string());
         }
         let working: Vec<_> = in_use.iter().filter(|node| node.failure().is_none()).collect();
-        if !self.is_starting() && !in_use.iter().any(|node| node.has_place() && !node.is_catching_up()) {
+        if !self.is_starting() && !in_use.iter().any(|node| node.is_ready() && !node.is_catching_up()) {
             problems.push("the node is opening its disks again, or fetching their records".to_string());
         }
         if working.is_empty() {
@@ -224,7 +226,9 @@ impl System for HostSystem {
             && let Some(node) = working.first()
             && !working.iter().any(|node| node.cluster.reaches_majority())
         {
-            let silent = waiting::lacking(&node.cluster).map(|lacking| format!(": {lacking}")).unwrap_or_default();
+            let silent = waiting::describe_missing_quorum(&node.cluster)
+                .map(|lacking| format!(": {lacking}"))
+                .unwrap_or_default();
             problems.push(format!(
                 "the node is cut off: it does not reach a majority of the system group's voters{silent}"
             ));
@@ -242,14 +246,14 @@ impl System for HostSystem {
         if working.iter().all(is_full) && working.iter().any(has_other_host) {
             problems.push("the disks have used up their reserves: remove files of other programs".to_string());
         }
-        problems.extend(working.iter().filter_map(|node| node.cluster.lost()));
+        problems.extend(working.iter().filter_map(|node| node.cluster.lost_log_reason()));
         // A damaged database is not reported if another is intact: requests avoid it, and its groups continue with
         // their other voters.
-        let has_whole = working.iter().any(|node| node.has_whole_database());
+        let has_whole = working.iter().any(|node| node.has_complete_database());
         let groups = in_use.iter().filter(|node| working.is_empty() || node.failure().is_none());
         let groups = groups.filter(|node| !has_whole || node.damage().is_none());
         let groups = groups.flat_map(|node| node.cluster.status().groups);
-        problems.extend(groups.filter_map(|group| problem_of_group(&group)));
+        problems.extend(groups.filter_map(|group| group_problem(&group)));
         problems.sort();
         problems.dedup();
         problems
@@ -261,7 +265,7 @@ impl System for HostSystem {
 
     fn is_cut_off(&self) -> bool {
         let nodes = self.roster.in_use();
-        !nodes.iter().any(|node| node.has_place() && node.cluster.reaches_majority())
+        !nodes.iter().any(|node| node.is_ready() && node.cluster.reaches_majority())
     }
 
     fn status(&self) -> Status {
@@ -292,7 +296,7 @@ impl System for HostSystem {
                 .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| slow_disks(&serving, &nodes)))
                 .chain(nodes.iter().filter_map(|node| stuck_disk(node)))
-                .chain(nodes.iter().filter_map(|node| crowded_out(node)))
+                .chain(nodes.iter().filter_map(|node| filled_by_other_programs(node)))
                 .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
                 .collect(),
             failures: self.failures(),
@@ -318,10 +322,14 @@ impl System for HostSystem {
             drives: disks,
             alarms: Vec::new(),
         };
-        let signs = alarms::Signs {
+        let signs = alarms::AlarmInputs {
             clock: self.clock(),
             certificate_end_seconds: self.certificates.end_seconds(),
-            groups_without_majority: nodes.iter().map(|node| node.cluster.lacks().len()).max().unwrap_or(0),
+            groups_without_majority: nodes
+                .iter()
+                .map(|node| node.cluster.groups_without_quorum().len())
+                .max()
+                .unwrap_or(0),
             notable: self.recent.notable(),
             damaged_databases: self.damaged_databases(),
             replaced_files: self.damage.recent(),
@@ -374,7 +382,7 @@ impl System for HostSystem {
     }
 
     fn confirm_clock(&self) -> Result<u64, String> {
-        let node = self.roster.serving().filter(|node| node.has_place()).ok_or("the node is starting")?;
+        let node = self.roster.serving().filter(|node| node.is_ready()).ok_or("the node is starting")?;
         if let status @ ClockStatus::Known { .. } = self.clock() {
             // There is nothing to confirm: the clock is trusted, or the other machines overrule it.
             clock::warning(status).map_or(Ok(()), Err)?;
@@ -506,7 +514,7 @@ fn stuck_disk(node: &LocalNode) -> Option<String> {
 }
 
 /// Returns a warning for a disk that other programs have filled. The store's own data never fills a disk this far.
-fn crowded_out(node: &LocalNode) -> Option<String> {
+fn filled_by_other_programs(node: &LocalNode) -> Option<String> {
     let health = node.cluster.engine().disk().health().status();
     let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
         (false, false, _) => "has used up its reserve, so its replicas do not count",
@@ -582,7 +590,7 @@ fn local_disk(node: &LocalNode) -> LocalDisk {
     }
 }
 
-fn problem_of_group(group: &GroupStatus) -> Option<String> {
+fn group_problem(group: &GroupStatus) -> Option<String> {
     let failure = group.failure.as_ref()?;
     Some(format!("group {} takes no writes: {failure}", group.group.0))
 }

@@ -59,7 +59,7 @@ pub fn lost_half(survivors: &[Arc<LocalNode>], failed: NodeId) -> Option<BTreeSe
     groups.any(|group| is_halved(group.nodes()) || is_halved(group.voters.iter().copied().collect())).then_some(lost)
 }
 
-pub fn note<'a>(survivors: impl Iterator<Item = &'a Path>, lost: &BTreeSet<NodeId>) -> Result<()> {
+pub fn record_loss<'a>(survivors: impl Iterator<Item = &'a Path>, lost: &BTreeSet<NodeId>) -> Result<()> {
     let nodes = lost.iter().map(|node| node.0).collect();
     let text = serde_json::to_string_pretty(&LostDisks { format: FORMAT, nodes })? + "\n";
     for path in survivors.map(path) {
@@ -85,7 +85,7 @@ pub async fn report(disk: &OpenDisk) -> Option<DiskReport> {
 
 /// Records the loss of the disks that are `missing` at startup, if the other disks have to take over and were up to
 /// date.
-pub fn note_missing(
+pub fn record_missing(
     disks: &[OpenDisk],
     reports: &[DiskReport],
     missing: &BTreeSet<NodeId>,
@@ -98,7 +98,7 @@ pub fn note_missing(
         return Ok(());
     }
     if witness.vouches_for(&reports.iter().map(|report| NodeId(report.node)).collect()) {
-        return note(disks.iter().map(|disk| disk.data_dir.as_path()), missing);
+        return record_loss(disks.iter().map(|disk| disk.data_dir.as_path()), missing);
     }
     let absent = known.iter().filter(|disk| missing.contains(&NodeId(disk.node)));
     let flags: Vec<String> = absent.map(|disk| format!("--replace-drive {}", disk.path)).collect();
@@ -124,7 +124,7 @@ impl Outdated {
     /// disks are.
     pub fn add(&mut self, reports: Vec<DiskReport>) {
         self.reports.extend(reports);
-        self.ends = recovery::outdated(&self.reports);
+        self.ends = recovery::outdated_voters(&self.reports);
     }
 
     /// Returns whether the node has caught up, or has never been outdated.
@@ -140,13 +140,13 @@ impl Outdated {
 ///
 /// Returns the nodes that must stay closed, because together with the second remaining disk they would be a majority of
 /// the old voters.
-pub async fn carry_out(
+pub async fn execute(
     disks: &[OpenDisk],
     mut reports: Vec<DiskReport>,
     declared_lost: &BTreeSet<NodeId>,
     witness: &Witness,
 ) -> Result<BTreeSet<NodeId>> {
-    let noted: BTreeSet<u64> = disks.iter().flat_map(|disk| noted_on(&disk.data_dir)).collect();
+    let noted: BTreeSet<u64> = disks.iter().flat_map(|disk| recorded_loss(&disk.data_dir)).collect();
     let lost: BTreeSet<u64> = declared_lost.iter().map(|node| node.0).chain(noted.iter().copied()).collect();
     if lost.is_empty() {
         return Ok(BTreeSet::new());
@@ -181,7 +181,7 @@ pub async fn carry_out(
     if has_four_voters {
         return Ok(noted.into_iter().map(NodeId).collect());
     }
-    disks.iter().try_for_each(|disk| forget(&disk.data_dir))?;
+    disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
     Ok(BTreeSet::new())
 }
 
@@ -200,7 +200,7 @@ pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
     while survivors.iter().any(|survivor| survivor.failure().is_some() || counts_on_lost(survivor)) {
         sleep(NOTES_POLL).await;
     }
-    if let Err(error) = survivors.iter().try_for_each(|survivor| forget(&survivor.data_dir)) {
+    if let Err(error) = survivors.iter().try_for_each(|survivor| remove_loss_record(&survivor.data_dir)) {
         tracing::warn!(error = format!("{error:#}"), "the lost disks stay closed at the next start");
     }
 }
@@ -213,7 +213,7 @@ pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
     // The lost disk counts as up until a call to it has failed, and until then the old volumes look healthy.
     let seems_up = |other: &NodeRecord| {
         let is_neighbour = other.node != node.number() && Some(other.host) == node.host();
-        is_neighbour && other.state != NodeState::Removed && node.cluster.trouble(other.node).is_none()
+        is_neighbour && other.state != NodeState::Removed && node.cluster.last_peer_error(other.node).is_none()
     };
     let is_unnoticed = || is_alone() && node.cluster.placement().nodes.values().any(seems_up);
     let end = Instant::now() + VOLUMES_WAIT_MAX;
@@ -222,18 +222,18 @@ pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
     }
 }
 
-pub fn is_noted_on(data_dir: &Path) -> bool {
-    !noted_on(data_dir).is_empty()
+pub fn has_recorded_loss(data_dir: &Path) -> bool {
+    !recorded_loss(data_dir).is_empty()
 }
 
 /// Returns the nodes that a disk records as lost. An unreadable file counts as empty: the other disk has the file too,
 /// or else the operator decides.
-fn noted_on(data_dir: &Path) -> BTreeSet<u64> {
+fn recorded_loss(data_dir: &Path) -> BTreeSet<u64> {
     let text = private_file::read(&path(data_dir)).ok().flatten();
     text.and_then(|text| serde_json::from_str::<LostDisks>(&text).ok()).map(|lost| lost.nodes).unwrap_or_default()
 }
 
-fn forget(data_dir: &Path) -> Result<()> {
+fn remove_loss_record(data_dir: &Path) -> Result<()> {
     let path = path(data_dir);
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),

@@ -7,13 +7,13 @@ use onggi_cluster::{Cluster, GroupWithoutQuorum};
 
 /// Describes what prevents the node from taking part in its cluster. Returns `None` if a majority of every local group
 /// answers.
-pub fn lacking(cluster: &Cluster) -> Option<String> {
-    sentence(&cluster.lacks(), |node| describe(cluster, node))
+pub fn describe_missing_quorum(cluster: &Cluster) -> Option<String> {
+    sentence(&cluster.groups_without_quorum(), |node| describe(cluster, node))
 }
 
 /// Describes what a node is doing while it is not ready although all other nodes seem to answer.
-pub fn asked(cluster: &Cluster) -> String {
-    match cluster.others() {
+pub fn describe_progress(cluster: &Cluster) -> String {
+    match cluster.peer_addresses() {
         others if others.is_empty() => "it opens its groups".to_owned(),
         others => format!("it asks {} for the state of the cluster", list(others.iter().map(name_and_address))),
     }
@@ -36,8 +36,8 @@ fn sentence(lacks: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -
 
 /// Returns the name of a node with the reason why it does not answer. The reason usually contains its address.
 fn describe(cluster: &Cluster, node: NodeId) -> String {
-    let address = cluster.others().into_iter().find(|(other, _)| *other == node).map(|(_, address)| address);
-    match (address, cluster.trouble(node).map(|trouble| trouble.why)) {
+    let address = cluster.peer_addresses().into_iter().find(|(other, _)| *other == node).map(|(_, address)| address);
+    match (address, cluster.last_peer_error(node).map(|trouble| trouble.why)) {
         (Some(address), Some(why)) if !why.contains(&address) => format!("node {} ({address}: {why})", node.0),
         (_, Some(why)) => format!("node {} ({why})", node.0),
         (Some(address), None) => format!("node {} ({address})", node.0),

@@ -27,7 +27,7 @@ pub struct Witness {
 }
 
 impl Witness {
-    pub fn of(cluster: ClusterId, host: HostId) -> Self {
+    pub fn new(cluster: ClusterId, host: HostId) -> Self {
         let name = format!("disks-{}-{}.json", hex::encode(cluster), host.0);
         Self { path: state_dir().map(|directory| directory.join(name)) }
     }

@@ -47,8 +47,8 @@ impl RegionClient {
     }
 
     /// Discards the cached records of regions after a change on this node.
-    pub async fn forget(&self) {
-        self.known.forget().await;
+    pub async fn invalidate_cache(&self) {
+        self.known.invalidate().await;
     }
 
     async fn send(&self, region: &str, method: &str, head: Bytes, pieces: Option<ContentStream>) -> Result<Bytes> {

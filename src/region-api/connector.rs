@@ -99,7 +99,7 @@ impl Connector {
 
     async fn connect_to(&self, url: &str) -> Result<RegionConnection> {
         let mut last = None;
-        for address in self.inner.endpoints.look_up(url).await? {
+        for address in self.inner.endpoints.resolve_url(url).await? {
             match self.connect_at(address).await {
                 Ok(stream) => return Ok(stream),
                 Err(cause) => last = Some(cause),

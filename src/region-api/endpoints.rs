@@ -24,7 +24,7 @@ const METADATA: [IpAddr; 5] = [
 /// Resolves names, and filters their addresses by the allowed networks. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
-    /// Allowed networks. If empty, all addresses are allowed except those that `kind_of` reports.
+    /// Allowed networks. If empty, all addresses are allowed except those that `forbidden_kind` reports.
     allowed: Arc<[IpNet]>,
     /// Configuration key of `allowed`, for error messages.
     setting: &'static str,
@@ -38,19 +38,19 @@ impl Endpoints {
     }
 
     /// Resolves `https://HOST:PORT` to its allowed addresses, of which there is at least one.
-    pub async fn look_up(&self, url: &str) -> Result<Vec<SocketAddr>> {
+    pub async fn resolve_url(&self, url: &str) -> Result<Vec<SocketAddr>> {
         let host_port = host_port_of(url).map_err(|problem| Error::new(ErrorKind::Conflict, problem))?;
-        self.addresses_of(url, host_port).await
+        self.resolve_host_port(url, host_port).await
     }
 
     /// Resolves `HOST:PORT` to its allowed addresses. `url` is only used in errors.
-    pub async fn addresses_of(&self, url: &str, host_port: &str) -> Result<Vec<SocketAddr>> {
+    pub async fn resolve_host_port(&self, url: &str, host_port: &str) -> Result<Vec<SocketAddr>> {
         let found = lookup_host(host_port)
             .await
             .map_err(|cause| Error::caused_by(ErrorKind::Unavailable, format!("cannot resolve {url}"), cause))?;
         let (mut allowed, mut fault) = (Vec::new(), None);
         for address in found {
-            match self.fault_of(address.ip()) {
+            match self.rejection_reason(address.ip()) {
                 None => allowed.push(address),
                 refused => fault = refused,
             }
@@ -63,10 +63,10 @@ impl Endpoints {
     }
 
     /// Returns why an address is not allowed, or `None` if it is.
-    fn fault_of(&self, ip: IpAddr) -> Option<String> {
-        let ip = seen_through(ip);
+    fn rejection_reason(&self, ip: IpAddr) -> Option<String> {
+        let ip = unwrap_embedded_ipv4(ip);
         if self.allowed.is_empty() {
-            let kind = kind_of(ip)?;
+            let kind = forbidden_kind(ip)?;
             return Some(format!("{ip} is {kind}: to allow it, list its network in `{}`", self.setting));
         }
         let is_allowed = self.allowed.iter().any(|network| network.contains(&ip));
@@ -76,7 +76,7 @@ impl Endpoints {
     /// Checks an address that a region reports for itself. A name that cannot be resolved here is accepted, because it
     /// may be meant for other clients.
     pub async fn check(&self, url: &str) -> Result<()> {
-        match self.look_up(url).await {
+        match self.resolve_url(url).await {
             Err(error) if error.kind() == ErrorKind::Conflict => Err(error),
             _ => Ok(()),
         }
@@ -85,7 +85,7 @@ impl Endpoints {
 
 /// Returns a description of an address that cannot belong to a region, or `None` for all others, including private
 /// networks.
-fn kind_of(ip: IpAddr) -> Option<&'static str> {
+fn forbidden_kind(ip: IpAddr) -> Option<&'static str> {
     let is_link_local = match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
@@ -105,7 +105,7 @@ fn kind_of(ip: IpAddr) -> Option<&'static str> {
 }
 
 /// Extracts an IPv4 address from an IPv6 address that is IPv4-mapped or belongs to a translator (RFC 6052 §2.1).
-fn seen_through(ip: IpAddr) -> IpAddr {
+fn unwrap_embedded_ipv4(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(v6) => match v6.segments() {
             [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
@@ -153,15 +153,15 @@ mod tests {
             "localhost",
         ] {
             let url = format!("https://{near}:9001");
-            let error = strict.look_up(&url).await.unwrap_err();
+            let error = strict.resolve_url(&url).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
             assert!(error.to_string().contains("`regions.allowed_networks`"), "{error}");
             assert!(strict.check(&url).await.is_err());
-            assert!(open.look_up(&url).await.is_ok(), "{near}");
+            assert!(open.resolve_url(&url).await.is_ok(), "{near}");
         }
         for far in ["10.0.0.1", "172.16.0.1", "192.168.1.1", "8.8.8.8", "[fd00::1]", "[2001:db8::1]"] {
             let url = format!("https://{far}:9001");
-            assert_eq!(strict.look_up(&url).await.unwrap().len(), 1, "{far}");
+            assert_eq!(strict.resolve_url(&url).await.unwrap().len(), 1, "{far}");
         }
     }
 
@@ -169,10 +169,10 @@ mod tests {
     async fn where_networks_are_named_nothing_else_is_called() {
         let endpoints = endpoints(&["10.1.0.0/16", "127.0.0.2/32", "2001:db8::/32"]);
         for named in ["10.1.255.1", "127.0.0.2", "[::ffff:10.1.0.1]", "[64:ff9b::10.1.0.1]", "[2001:db8::1]"] {
-            assert!(endpoints.look_up(&format!("https://{named}:9001")).await.is_ok(), "{named}");
+            assert!(endpoints.resolve_url(&format!("https://{named}:9001")).await.is_ok(), "{named}");
         }
         for other in ["10.2.0.1", "8.8.8.8", "127.0.0.1", "169.254.169.254", "[::ffff:10.2.0.1]", "[2001:db9::1]"] {
-            let error = endpoints.look_up(&format!("https://{other}:9001")).await.unwrap_err();
+            let error = endpoints.resolve_url(&format!("https://{other}:9001")).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
         }
     }

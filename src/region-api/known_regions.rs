@@ -59,11 +59,11 @@ impl KnownRegions {
     /// Returns the throttle for data to a region. Each node gets an equal share of the region's limit.
     pub fn throttle(&self, region: &RegionRecord, latest: &Snapshot) -> Arc<Throttle> {
         let nodes = latest.regions.nodes.len().max(1) as u64;
-        self.throttles.of(region.name(), region.bytes_per_second.map(|all| (all / nodes).max(1)))
+        self.throttles.for_region(region.name(), region.bytes_per_second.map(|all| (all / nodes).max(1)))
     }
 
     /// Discards the cache after a change on this node.
-    pub async fn forget(&self) {
+    pub async fn invalidate(&self) {
         *self.latest.lock().await = None;
     }
 

@@ -1,6 +1,6 @@
 //! The API for calls between regions, on the web port but with a separate TLS server name (docs/internals/regions.md).
 //! This crate has the connections to and from other regions, the encoding of calls, and the peering of two clusters.
-//! `RegionAnswers` executes the calls, the users of `RegionLink` decide what is sent and when, and the services keep
+//! `RegionCallHandler` executes the calls, the users of `RegionLink` decide what is sent and when, and the services keep
 //! the list of regions.
 
 mod client;

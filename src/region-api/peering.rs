@@ -10,7 +10,7 @@ use onggi_cluster::id::TokenId;
 use onggi_cluster::membership::RegionToken;
 use onggi_cluster::metadata::region::{NewRegion, RegionRecord};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_regions::{REGION_URLS_MAX, RegionTls, check_new_region, check_region_name, region_name_of};
+use onggi_regions::{REGION_URLS_MAX, RegionTls, check_new_region, check_region_name, default_region_name};
 use onggi_storage_engine::format::Record;
 
 use crate::route::{Message, Route, RouteOptions};
@@ -70,12 +70,12 @@ impl Peering {
         let region = self.with_more_urls(region, answer.urls).await;
         let name = region.name.clone();
         self.known.service.add(region).await?;
-        self.known.forget().await;
+        self.known.invalidate().await;
         self.known.service.region(&name).await
     }
 
     /// Handles `add` of another cluster. The response contains the URLs of this cluster.
-    pub(super) async fn welcome(&self, token: TokenId, head: &Bytes) -> Result<Bytes> {
+    pub(super) async fn accept_introduction(&self, token: TokenId, head: &Bytes) -> Result<Bytes> {
         let region = NewRegion::from_bytes(head)?;
         let own = self.describe(None, Vec::new()).await.map_err(failed)?;
         check_new_region(&region).map_err(refused)?;
@@ -107,14 +107,14 @@ impl Peering {
             }
         }
         admitted.map_err(failed)?;
-        self.known.forget().await;
+        self.known.invalidate().await;
         Ok(own.to_bytes())
     }
 
     /// Describes this cluster for another one.
     async fn describe(&self, name: Option<String>, urls: Vec<String>) -> onggi_services::Result<NewRegion> {
         let regions = self.known.service.regions().await?;
-        let name = name.unwrap_or_else(|| region_name_of(&regions.cluster_name));
+        let name = name.unwrap_or_else(|| default_region_name(&regions.cluster_name));
         let urls = match urls.is_empty() {
             false => urls,
             true => {

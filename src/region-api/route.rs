@@ -101,7 +101,7 @@ impl Route {
 
     async fn exchange(&self, request: Request<CallBody>, moved: Progress) -> Result<Bytes> {
         let http = self.http.lock().clone();
-        let response = http.request(request).await.map_err(|error| failure_on_the_way(&error))?;
+        let response = http.request(request).await.map_err(|error| classify_transport_error(&error))?;
         let (head, body) = response.into_parts();
         // The other region may throttle the response, so each frame counts as progress.
         let body = body.map_frame(move |frame| {
@@ -122,7 +122,7 @@ fn connections(connector: &Connector) -> Client<Connector, CallBody> {
 /// Builds the body of a call. `turn` is released when it has been written.
 fn body(message: Message, moved: Progress, turn: Option<OwnedSemaphorePermit>) -> Result<CallBody> {
     let Message { head, pieces, throttle } = message;
-    let front = stream::iter([Ok(wire::front(&head)?)]);
+    let front = stream::iter([Ok(wire::encode_head(&head)?)]);
     let whole = front.chain(pieces.unwrap_or_else(|| Box::pin(stream::empty())));
     let paced = throttle.pace(whole, move |at| {
         let _ = &turn;
@@ -151,7 +151,7 @@ impl Progress {
 
 /// Classifies a transport error. Errors of this crate are passed on, because they mean that no connection was made or
 /// the object's data could not be read. After any other error, the outcome is unknown.
-fn failure_on_the_way(error: &(dyn StdError + 'static)) -> Error {
+fn classify_transport_error(error: &(dyn StdError + 'static)) -> Error {
     let chain = || std::iter::successors(Some(error), |error| (*error).source());
     if let Some(own) = chain().find_map(|cause| cause.downcast_ref::<Error>()) {
         return Error::new(own.kind(), own.to_string());

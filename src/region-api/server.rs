@@ -9,7 +9,7 @@ use axum::body::Body;
 use futures::stream;
 use http::{Method, Request, Response};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_regions::{RegionAnswers, RegionCaller, RegionFault, RegionMethod, RegionTls};
+use onggi_regions::{RegionCallHandler, RegionCaller, RegionFault, RegionMethod, RegionTls};
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, TryAcquireError};
@@ -32,7 +32,7 @@ const PERMITS_MIN: usize = 16;
 pub struct RegionApi {
     known: KnownRegions,
     peering: Peering,
-    answers: Arc<dyn RegionAnswers>,
+    answers: Arc<dyn RegionCallHandler>,
     room: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     server_name: Arc<str>,
@@ -48,7 +48,7 @@ impl RegionApi {
     pub fn new(
         known: KnownRegions,
         peering: Peering,
-        answers: Arc<dyn RegionAnswers>,
+        answers: Arc<dyn RegionCallHandler>,
         fit: &dyn Fn(usize) -> usize,
     ) -> Result<Self> {
         let server_name = RegionTls::server_name(known.service.cluster_id())?.to_str().into();
@@ -58,7 +58,7 @@ impl RegionApi {
     }
 
     /// Returns whether the server name of a TLS hello is that of calls from other regions to this cluster.
-    pub fn is_called(&self, server_name: Option<&str>) -> bool {
+    pub fn matches_server_name(&self, server_name: Option<&str>) -> bool {
         server_name == Some(&*self.server_name)
     }
 
@@ -78,12 +78,12 @@ impl RegionApi {
         match caller {
             RegionCaller::Invited(token) if name == wire::INTRODUCE => {
                 let (head, _) = wire::read(body).await?;
-                self.peering.welcome(token, &head).await.map(Body::from)
+                self.peering.accept_introduction(token, &head).await.map(Body::from)
             }
             RegionCaller::Invited(_) => Err(Error::new(ErrorKind::Conflict, "a token can only introduce a region")),
             RegionCaller::Region { .. } => {
                 let latest = self.known.latest().await?;
-                let record = latest.regions.others.iter().find(|record| caller.is(record));
+                let record = latest.regions.others.iter().find(|record| caller.matches_record(record));
                 let record = record.ok_or_else(|| unavailable("the calling region was removed from this cluster"))?;
                 if name == wire::CHECK {
                     return Ok(Body::empty());

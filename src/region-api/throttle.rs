@@ -36,7 +36,7 @@ pub struct Throttles(Arc<Mutex<HashMap<String, Arc<Throttle>>>>);
 
 impl Throttles {
     /// Returns the throttle of a region and sets its current limit.
-    pub fn of(&self, region: &str, bytes_per_second: Option<u64>) -> Arc<Throttle> {
+    pub fn for_region(&self, region: &str, bytes_per_second: Option<u64>) -> Arc<Throttle> {
         let mut throttles = self.0.lock();
         let throttle = throttles.entry(region.to_owned()).or_insert_with(|| Arc::new(Throttle::new(None)));
         throttle.state.lock().bytes_per_second = bytes_per_second;
@@ -121,7 +121,7 @@ mod tests {
                 *longest = since.max(*longest);
             };
             let piece = Bytes::from(vec![7; 1 << 20]);
-            let paced = throttles.of("there", Some(1 << 20)).pace(stream::iter([Ok(piece.clone())]), moves);
+            let paced = throttles.for_region("there", Some(1 << 20)).pace(stream::iter([Ok(piece.clone())]), moves);
             assert_eq!(paced.try_collect::<Vec<_>>().await.unwrap().concat(), piece);
         });
         futures::future::join_all(calls).await;
@@ -129,7 +129,7 @@ mod tests {
         assert!(*longest.lock() < Duration::from_secs(9), "{longest:?}");
         // Another region is not limited, nor is this one after its limit was removed.
         let begun = Instant::now();
-        for free in [throttles.of("elsewhere", None), throttles.of("there", None)] {
+        for free in [throttles.for_region("elsewhere", None), throttles.for_region("there", None)] {
             free.pace(stream::iter([Ok(Bytes::from(vec![7; 1 << 20]))]), |_| ()).try_collect::<Vec<_>>().await.unwrap();
         }
         assert!(begun.elapsed() < Duration::from_millis(10));

@@ -45,7 +45,7 @@ pub async fn read_greeting(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<
 }
 
 /// Encodes the head with its length, which precedes the object data.
-pub fn front(head: &Bytes) -> Result<Bytes> {
+pub fn encode_head(head: &Bytes) -> Result<Bytes> {
     let length = u32::try_from(head.len()).ok().filter(|_| head.len() <= RegionMethod::HEAD_BYTES_MAX);
     let length = length.ok_or_else(|| too_long(head.len()))?;
     let mut front = BytesMut::with_capacity(LENGTH_BYTES + head.len());
@@ -56,7 +56,7 @@ pub fn front(head: &Bytes) -> Result<Bytes> {
 
 /// Splits a body into the head and the object data after it.
 pub async fn read(body: Body) -> Result<(Bytes, ContentStream)> {
-    let mut pieces = body.into_data_stream().map_err(broken_off);
+    let mut pieces = body.into_data_stream().map_err(interrupted);
     let mut read = BytesMut::new();
     fill(&mut read, LENGTH_BYTES, &mut pieces).await?;
     let length = read.get_u32() as usize;
@@ -118,7 +118,7 @@ pub fn answer(status: StatusCode, headers: &HeaderMap, body: Bytes) -> Result<By
     }
 }
 
-fn broken_off(cause: axum::Error) -> Error {
+fn interrupted(cause: axum::Error) -> Error {
     Error::caused_by(ErrorKind::Unavailable, "the call was interrupted", cause)
 }
 
@@ -139,7 +139,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_call_is_read_however_it_was_cut() {
-        assert_eq!(&front(&Bytes::from_static(b"head")).unwrap()[..], b"\0\0\0\x04head");
+        assert_eq!(&encode_head(&Bytes::from_static(b"head")).unwrap()[..], b"\0\0\0\x04head");
         let expected = (Bytes::from_static(b"head"), b"bytes".to_vec());
         for pieces in [
             &[&b"\0\0\0\x04headbytes"[..]][..],
@@ -153,7 +153,7 @@ mod tests {
             assert_eq!(check(&[cut]).await.unwrap_err().kind(), ErrorKind::Unavailable);
         }
         assert_eq!(check(&[b"\xff\0\0\0"]).await.unwrap_err().kind(), ErrorKind::Conflict);
-        assert!(front(&Bytes::from(vec![0; RegionMethod::HEAD_BYTES_MAX + 1])).is_err());
+        assert!(encode_head(&Bytes::from(vec![0; RegionMethod::HEAD_BYTES_MAX + 1])).is_err());
     }
 
     #[tokio::test]

@@ -25,9 +25,9 @@ use onggi_services::access::standing;
 use onggi_services::{BoxError, BucketName, Principal, Secret, Services};
 
 use crate::auth::body::BodyIntegrity;
-use crate::auth::{AuthOptions, Authenticator, SignedRequest, body_of_anonymous, secret_of, session_token};
+use crate::auth::{AuthOptions, Authenticator, SignedRequest, anonymous_body_integrity, look_up_secret, session_token};
 use crate::bucket::logging::RequestFacts;
-use crate::bucket::website::{Reading, SiteRequest};
+use crate::bucket::website::{SiteRequest, WebsiteReadMode};
 use crate::bucket::{cors, website};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::event_message::event_request;
@@ -50,7 +50,7 @@ pub const HOST_ID: &str = "onggi";
 pub struct S3Options {
     /// Domains for virtual-hosted requests, in which the bucket is the subdomain.
     pub domains: Vec<String>,
-    /// Domains of static websites (`bucket::website::bucket_of_host`).
+    /// Domains of static websites (`bucket::website::bucket_for_host`).
     pub website_domains: Vec<String>,
     /// Region that is reported for buckets without a location.
     pub region: String,
@@ -105,7 +105,7 @@ impl RequestInfo {
 
 /// Records in the audit log that the request concerns this object.
 pub fn note_object(bucket: &BucketName, key: &str, version: Option<&str>) {
-    access::concerns(|| match version {
+    access::note_object(|| match version {
         None => format!("{bucket}/{key}"),
         Some(version) => format!("{bucket}/{key}?versionId={version}"),
     });
@@ -138,16 +138,18 @@ impl S3Api {
 
     async fn handle_logged(&self, request: http::Request<Incoming>, info: RequestInfo) -> Reply {
         let (facts, logs, region) =
-            (RequestFacts::of(&request, &info), &self.services.access_logs, &self.options.region);
+            (RequestFacts::from_request(&request, &info), &self.services.access_logs, &self.options.region);
         let host = host_of(request.uri(), request.headers());
-        let site = website::bucket_of_host(host, &self.options.website_domains).map(str::to_ascii_lowercase);
+        let site = website::bucket_for_host(host, &self.options.website_domains).map(str::to_ascii_lowercase);
         // Boxed, because the future of an operation is large and would enlarge every future that contains it.
         match site {
             Some(bucket) => {
-                let answer = Box::pin(self.show(&bucket, &request, &info));
-                stamp(facts.of_website().logging(logs, region, answer).await, &info.id)
+                let answer = Box::pin(self.serve_website(&bucket, &request, &info));
+                add_common_headers(facts.for_website().log_request(logs, region, answer).await, &info.id)
             }
-            None => standing::of_request(facts.logging(logs, region, Box::pin(self.handle_s3(request, info)))).await,
+            None => {
+                standing::scope_request(facts.log_request(logs, region, Box::pin(self.handle_s3(request, info)))).await
+            }
         }
     }
 
@@ -157,7 +159,7 @@ impl S3Api {
             if let Err(overload) = ticket::await_body() {
                 return refusal(overload.into(), &request, &info.id);
             }
-            return stamp(Box::pin(self.iam.answer(request, &info)).await, &info.id);
+            return add_common_headers(Box::pin(self.iam.answer(request, &info)).await, &info.id);
         }
         let routed = router::route(request.method(), request.uri(), request.headers(), &self.options.domains);
         let reply = match routed {
@@ -165,7 +167,7 @@ impl S3Api {
                 let operation = route.operation;
                 match &route.target {
                     Target::Service => {}
-                    Target::Bucket { bucket } => access::concerns(|| bucket.to_string()),
+                    Target::Bucket { bucket } => access::note_object(|| bucket.to_string()),
                     Target::Object { bucket, key } => note_object(bucket, key, route.query.get("versionId")),
                 }
                 let mut reply = self.answer(request, route, &info).await;
@@ -174,16 +176,16 @@ impl S3Api {
             }
             Err(error) => return refusal(error, &request, &info.id),
         };
-        stamp(reply, &info.id)
+        add_common_headers(reply, &info.id)
     }
 
     /// Runs a request that the web page makes about buckets, and records it in the access logs of those buckets.
-    pub async fn logging_page<B>(
+    pub async fn log_console_request<B>(
         &self,
         request: RequestFacts,
         answer: impl Future<Output = http::Response<B>>,
     ) -> http::Response<B> {
-        request.logging_page(&self.services.access_logs, &self.options.region, answer).await
+        request.log_console_request(&self.services.access_logs, &self.options.region, answer).await
     }
 
     pub fn region(&self) -> &str {
@@ -194,13 +196,13 @@ impl S3Api {
     /// address.
     pub fn target_of(&self, uri: &Uri, headers: &HeaderMap) -> Option<Target> {
         let host = host_of(uri, headers);
-        let is_website = website::bucket_of_host(host, &self.options.website_domains).is_some();
+        let is_website = website::bucket_for_host(host, &self.options.website_domains).is_some();
         Target::parse(uri.path(), host, &self.options.domains).ok().filter(|_| !is_website)
     }
 
     /// Authenticates a signed request without a body on behalf of the extension that answers it. Returns the sender and
     /// the secret key.
-    pub async fn signer_of(
+    pub async fn authenticate_signer(
         &self,
         head: &Parts,
         target: &Target,
@@ -210,19 +212,19 @@ impl S3Api {
         let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
         let latest = self.services.accounts.latest_time();
         let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now(), latest };
-        if body_of_anonymous(&signed)?.is_some() {
+        if anonymous_body_integrity(&signed)?.is_some() {
             return Err(ErrorCode::AccessDenied.into());
         }
         let (mut principal, mut secret) = (None::<Principal>, None::<Secret>);
         let token = session_token(headers, query);
         let (services, found, kept) = (&self.services, &mut principal, &mut secret);
         let look_up = |access_key| async move {
-            *kept = secret_of(services, access_key, token, found).await?;
+            *kept = look_up_secret(services, access_key, token, found).await?;
             Ok(kept.clone())
         };
         let proven = self.authenticator.authenticate(signed, look_up).await?;
         let (principal, secret) = principal.zip(secret).ok_or(ErrorCode::AccessDenied)?;
-        access::is_asked_by(&principal.name);
+        access::note_user(&principal.name);
         Ok((condition_keys::sender(Some(principal), info.origin(), Some(proven.signature), headers, latest), secret))
     }
 
@@ -232,16 +234,16 @@ impl S3Api {
     }
 
     /// Answers a browser that visits the website of a bucket.
-    async fn show(&self, bucket: &str, request: &http::Request<Incoming>, info: &RequestInfo) -> Reply {
+    async fn serve_website(&self, bucket: &str, request: &http::Request<Incoming>, info: &RequestInfo) -> Reply {
         let is_head = request.method() == Method::HEAD;
-        let shown = self.page(bucket, request, info).await;
+        let shown = self.website_page(bucket, request, info).await;
         shown.unwrap_or_else(|error| {
-            access::fails_with(error.code.as_str());
+            access::note_error_code(error.code.as_str());
             website::error_page(error, &info.id, is_head)
         })
     }
 
-    async fn page(&self, bucket: &str, request: &http::Request<Incoming>, info: &RequestInfo) -> Result<Reply> {
+    async fn website_page(&self, bucket: &str, request: &http::Request<Incoming>, info: &RequestInfo) -> Result<Reply> {
         let (method, uri, headers) = (request.method(), request.uri(), request.headers());
         let bucket = BucketName::parse(bucket)?;
         let key = router::query::decode(uri.path().strip_prefix('/').unwrap_or(""))?;
@@ -251,8 +253,8 @@ impl S3Api {
             return cors::answer_preflight(&self.services, &self.options, &target, headers).await;
         }
         let configuration = self.services.buckets.website(&bucket).await?;
-        let read = |method: Method, key: String, reading: Reading| {
-            self.read_as_anybody(&bucket, method, key, reading, headers, info).boxed()
+        let read = |method: Method, key: String, reading: WebsiteReadMode| {
+            self.read_anonymously(&bucket, method, key, reading, headers, info).boxed()
         };
         let mut reply = site.answer(&configuration, read).await?;
         if headers.contains_key(ORIGIN) {
@@ -264,19 +266,20 @@ impl S3Api {
     }
 
     /// Runs GetObject or HeadObject anonymously, even if the request carries credentials.
-    async fn read_as_anybody(
+    async fn read_anonymously(
         &self,
         bucket: &BucketName,
         method: Method,
         key: String,
-        reading: Reading,
+        reading: WebsiteReadMode,
         headers: &HeaderMap,
         info: &RequestInfo,
     ) -> Result<Reply> {
         router::target::check_key(&key)?;
         let mut request = http::Request::new(http_body_util::Empty::new().map_err(|never| match never {}).boxed());
         let conditions = [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE];
-        for name in conditions.into_iter().filter(|_| reading == Reading::AsAsked).chain([REFERER, USER_AGENT]) {
+        for name in conditions.into_iter().filter(|_| reading == WebsiteReadMode::AsAsked).chain([REFERER, USER_AGENT])
+        {
             if let Some(value) = headers.get(&name) {
                 request.headers_mut().insert(name, value.clone());
             }
@@ -299,7 +302,7 @@ impl S3Api {
     /// without them.
     async fn answer(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Reply {
         let is_head = request.method() == Method::HEAD;
-        let is_of_control = route.operation.is_of_control();
+        let is_of_control = route.operation.is_s3_control();
         let path = request.uri().path().to_owned();
         let cors = match request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
             true => {
@@ -312,16 +315,21 @@ impl S3Api {
             Operation::Preflight => {
                 Box::pin(cors::answer_preflight(&self.services, &self.options, &route.target, request.headers())).await
             }
-            Operation::PostObject => Box::pin(self.take_form(request, route, info)).await,
+            Operation::PostObject => Box::pin(self.handle_post_form(request, route, info)).await,
             _ => self.run(request, route, info).await,
         };
-        let outcome = outcome.map_err(|error| if is_of_control { error.of_control() } else { error });
+        let outcome = outcome.map_err(|error| if is_of_control { error.for_s3_control() } else { error });
         let mut reply = outcome.unwrap_or_else(|error| error_reply(error, &path, &info.id, is_head));
         reply.headers_mut().extend(cors);
         reply
     }
 
-    async fn take_form(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Result<Reply> {
+    async fn handle_post_form(
+        &self,
+        request: http::Request<Incoming>,
+        route: Route,
+        info: &RequestInfo,
+    ) -> Result<Reply> {
         let (head, body) = request.into_parts();
         let bucket_url = self.bucket_url(&route.target, &head.uri, &head.headers, info.tls);
         let form = FormRequest {
@@ -370,7 +378,7 @@ impl S3Api {
             now: SystemTime::now(),
             latest,
         };
-        let (principal, body, signature, is_presigned) = match body_of_anonymous(&signed)? {
+        let (principal, body, signature, is_presigned) = match anonymous_body_integrity(&signed)? {
             Some(body) => (None, body, None, false),
             None => {
                 let mut principal = None;
@@ -378,11 +386,11 @@ impl S3Api {
                 let token = session_token(&head.headers, &route.query);
                 let proven = self
                     .authenticator
-                    .authenticate(signed, |access_key| secret_of(services, access_key, token, found))
+                    .authenticate(signed, |access_key| look_up_secret(services, access_key, token, found))
                     .await?;
                 let principal = principal.ok_or(ErrorCode::AccessDenied)?;
                 if !matches!(head.method, Method::GET | Method::HEAD) {
-                    services.identity.rest_on(&principal);
+                    services.identity.recheck_before_commit(&principal);
                 }
                 (Some(principal), proven.body, Some(proven.signature), proven.presigned)
             }
@@ -467,11 +475,11 @@ pub(crate) async fn authorize_and_count(
 /// Responds to a request that is refused before it is processed.
 pub fn refusal(error: S3Error, request: &http::Request<Incoming>, request_id: &str) -> Reply {
     let is_head = request.method() == Method::HEAD;
-    stamp(error_reply(error, request.uri().path(), request_id, is_head), request_id)
+    add_common_headers(error_reply(error, request.uri().path(), request_id, is_head), request_id)
 }
 
 fn error_reply(error: S3Error, path: &str, request_id: &str, is_head: bool) -> Reply {
-    access::fails_with(error.code.as_str());
+    access::note_error_code(error.code.as_str());
     let error = if error.resource.is_none() { error.resource(path) } else { error };
     let body = match is_head {
         true => ReplyBody::empty(),
@@ -485,10 +493,10 @@ fn error_reply(error: S3Error, path: &str, request_id: &str, is_head: bool) -> R
 }
 
 /// Adds the headers that all responses have.
-fn stamp(mut reply: Reply, request_id: &str) -> Reply {
+fn add_common_headers(mut reply: Reply, request_id: &str) -> Reply {
     reply::insert(reply.headers_mut(), REQUEST_ID, request_id);
     reply.headers_mut().insert(HOST_ID_HEADER, HeaderValue::from_static(HOST_ID));
     reply.headers_mut().insert(SERVER, HeaderValue::from_static("Onggi"));
-    reply::spell(&mut reply);
+    reply::capitalize_header_names(&mut reply);
     reply
 }

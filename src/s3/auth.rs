@@ -25,8 +25,8 @@ use onggi_services::accounts::identity::{Credentials, SESSION_KEY_PREFIX};
 use onggi_services::{Error, Principal, Services};
 
 use crate::auth::body::{BodyIntegrity, UNSIGNED_PAYLOAD};
-use crate::auth::signature::{ProofV4, SigningKeys};
-use crate::auth::sigv2::ProofV2;
+use crate::auth::signature::{SignatureV4, SigningKeys};
+use crate::auth::sigv2::SignatureV2;
 use crate::condition_keys::Signature;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::{Query, Target};
@@ -88,7 +88,7 @@ impl Authenticator {
         Self { options, signing_keys: SigningKeys::default() }
     }
 
-    /// Verifies the signature, and charges the request to the sender that `secret_of` has found. `lookup` returns
+    /// Verifies the signature, and charges the request to the sender that `look_up_secret` has found. `lookup` returns
     /// the secret of an access key that exists and is enabled.
     pub async fn authenticate<L, F>(&self, request: SignedRequest<'_>, lookup: L) -> Result<Authenticated>
     where
@@ -96,17 +96,17 @@ impl Authenticator {
         F: Future<Output = Result<Option<SecretKey>>>,
     {
         refuse_repeated_headers(request.headers)?;
-        let proof = Proof::find(&request, &self.options)?;
+        let proof = RequestSignature::find(&request, &self.options)?;
         let access_key = proof.access_key().to_owned();
         let secret = lookup(access_key.clone()).await?.ok_or_else(|| unknown_access_key(&access_key))?;
         let (body, presigned) = match &proof {
-            Proof::Header(proof) => (proof.verify(&request, &secret, &self.signing_keys)?, false),
-            Proof::Query(proof) => (proof.verify(&request, &secret, &self.signing_keys)?, true),
-            Proof::QueryV2(proof) => {
+            RequestSignature::Header(proof) => (proof.verify(&request, &secret, &self.signing_keys)?, false),
+            RequestSignature::Query(proof) => (proof.verify(&request, &secret, &self.signing_keys)?, true),
+            RequestSignature::QueryV2(proof) => {
                 proof.verify(&request, &secret)?;
                 (BodyIntegrity::Unsigned, true)
             }
-            Proof::HeaderV2(proof) => {
+            RequestSignature::HeaderV2(proof) => {
                 proof.verify(&request, &secret)?;
                 (unsigned_body(request.headers)?, false)
             }
@@ -118,8 +118,8 @@ impl Authenticator {
         let signature = Signature {
             place: if presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
             made_s: match &proof {
-                Proof::Header(proof) | Proof::Query(proof) => Some(proof.made_s),
-                Proof::QueryV2(_) | Proof::HeaderV2(_) => None,
+                RequestSignature::Header(proof) | RequestSignature::Query(proof) => Some(proof.made_s),
+                RequestSignature::QueryV2(_) | RequestSignature::HeaderV2(_) => None,
             },
             is_payload_unsigned: matches!(body, BodyIntegrity::Unsigned),
         };
@@ -128,14 +128,14 @@ impl Authenticator {
 }
 
 /// Headers with lists, where several lines mean the same as one with commas (RFC 9110 §5.3).
-const LISTS: &[&str] = &["x-amz-trailer", "x-amz-object-attributes", "x-amz-optional-object-attributes"];
+const LIST_HEADERS: &[&str] = &["x-amz-trailer", "x-amz-object-attributes", "x-amz-optional-object-attributes"];
 
 /// Refuses repeated headers. Signatures cover them joined with commas, but operations read only the first one. Somebody
 /// could split a signed value at a comma and change its meaning.
 fn refuse_repeated_headers(headers: &HeaderMap) -> Result<()> {
     let is_single = |name: &str| match name {
         "authorization" | "content-md5" | "content-type" => true,
-        _ => name.starts_with("x-amz-") && !name.starts_with("x-amz-meta-") && !LISTS.contains(&name),
+        _ => name.starts_with("x-amz-") && !name.starts_with("x-amz-meta-") && !LIST_HEADERS.contains(&name),
     };
     let repeated = |name: &&str| is_single(name) && headers.get_all(*name).iter().nth(1).is_some();
     let repeated = headers.keys().map(|name| name.as_str()).find(repeated);
@@ -149,29 +149,29 @@ pub(crate) fn unknown_access_key(access_key: &str) -> S3Error {
     S3Error::new(ErrorCode::InvalidAccessKeyId).field("AWSAccessKeyId", access_key)
 }
 
-enum Proof {
-    Header(ProofV4),
-    Query(ProofV4),
-    HeaderV2(ProofV2),
-    QueryV2(ProofV2),
+enum RequestSignature {
+    Header(SignatureV4),
+    Query(SignatureV4),
+    HeaderV2(SignatureV2),
+    QueryV2(SignatureV2),
 }
 
-impl Proof {
+impl RequestSignature {
     fn find(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
         let in_header = request.headers.contains_key(AUTHORIZATION);
         let in_query = request.query.has("X-Amz-Algorithm") || request.query.has("X-Amz-Signature");
         let in_query_v2 = request.query.has("AWSAccessKeyId") || request.query.has("Signature");
         match (in_header, in_query, in_query_v2) {
             (true, false, false) if options.sigv2_headers && sigv2::in_header(request.headers).is_some() => {
-                Ok(Self::HeaderV2(ProofV2::in_header(request)?))
+                Ok(Self::HeaderV2(SignatureV2::in_header(request)?))
             }
             // Services other than S3 never accept Version 2.
             (true, false, false) if options.service == "s3" && sigv2::in_header(request.headers).is_some() => {
-                Err(sigv2::turned_off("s3.sigv2_headers"))
+                Err(sigv2::disabled_error("s3.sigv2_headers"))
             }
-            (true, false, false) => Ok(Self::Header(ProofV4::in_header(request, options)?)),
-            (false, true, false) => Ok(Self::Query(ProofV4::in_query(request, options)?)),
-            (false, false, true) => Ok(Self::QueryV2(ProofV2::in_query(request, options)?)),
+            (true, false, false) => Ok(Self::Header(SignatureV4::in_header(request, options)?)),
+            (false, true, false) => Ok(Self::Query(SignatureV4::in_query(request, options)?)),
+            (false, false, true) => Ok(Self::QueryV2(SignatureV2::in_query(request, options)?)),
             (false, false, false) => Err(ErrorCode::AccessDenied.into()),
             _ => {
                 let message = "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature query string parameter or the Authorization header should be specified";
@@ -182,8 +182,8 @@ impl Proof {
 
     fn access_key(&self) -> &str {
         match self {
-            Proof::Header(proof) | Proof::Query(proof) => proof.access_key(),
-            Proof::HeaderV2(proof) | Proof::QueryV2(proof) => proof.access_key(),
+            RequestSignature::Header(proof) | RequestSignature::Query(proof) => proof.access_key(),
+            RequestSignature::HeaderV2(proof) | RequestSignature::QueryV2(proof) => proof.access_key(),
         }
     }
 }
@@ -193,13 +193,13 @@ impl Proof {
 // anonymous, it would get access to public buckets, and the client would not notice that its key is wrong.
 
 /// The query parameters that carry a Version 2 signature. The parameters of Version 4 begin with `X-Amz-`.
-const PARAMETERS_OF_PROOFS: &[&str] = &["awsaccesskeyid", "signature", "expires"];
+const SIGV2_PARAMETERS: &[&str] = &["awsaccesskeyid", "signature", "expires"];
 
 /// Returns whether the headers or the query contain any trace of credentials.
 pub fn claims_identity(headers: &HeaderMap, query: &Query) -> bool {
     let is_of_proof = |name: &str| {
         let name = name.to_ascii_lowercase();
-        name.starts_with("x-amz-") || PARAMETERS_OF_PROOFS.contains(&name.as_str())
+        name.starts_with("x-amz-") || SIGV2_PARAMETERS.contains(&name.as_str())
     };
     headers.contains_key(AUTHORIZATION)
         || headers.contains_key("x-amz-security-token")
@@ -207,7 +207,7 @@ pub fn claims_identity(headers: &HeaderMap, query: &Query) -> bool {
 }
 
 /// Returns how the body of an anonymous request is verified, or `None` if the request has credentials.
-pub fn body_of_anonymous(request: &SignedRequest<'_>) -> Result<Option<BodyIntegrity>> {
+pub fn anonymous_body_integrity(request: &SignedRequest<'_>) -> Result<Option<BodyIntegrity>> {
     let headers = request.headers;
     if claims_identity(headers, request.query) {
         return Ok(None);
@@ -232,13 +232,13 @@ fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
 /// Returns the secret of an access key that exists and is enabled. `token` is the session token of temporary
 /// credentials. The key's principal is stored in `found`, and may only be trusted after the signature has been
 /// verified.
-pub async fn secret_of(
+pub async fn look_up_secret(
     services: &Services,
     access_key: String,
     token: Option<&str>,
     found: &mut Option<Principal>,
 ) -> Result<Option<SecretKey>> {
-    access::is_asked_with(&access_key);
+    access::note_access_key(&access_key);
     let token = token.filter(|_| access_key.starts_with(SESSION_KEY_PREFIX));
     let looked_up = match token {
         Some(token) => Box::pin(services.identity.session_credentials(&access_key, token)).await,
@@ -246,10 +246,10 @@ pub async fn secret_of(
     };
     if let Ok(credentials) = &looked_up {
         // Otherwise a key could escape its rate limit by requesting sessions.
-        let parent = token.and_then(|token| services.identity.key_behind_session(&access_key, token));
+        let parent = token.and_then(|token| services.identity.parent_access_key(&access_key, token));
         ticket::claim(Sender::Key(credentials.principal.user, parent.unwrap_or(access_key)));
     }
-    secret_in(looked_up, found)
+    extract_secret(looked_up, found)
 }
 
 /// Returns the token that temporary credentials need with every request.
@@ -258,7 +258,10 @@ pub fn session_token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Option<&'a
     header.or_else(|| query.get_ignore_case("X-Amz-Security-Token"))
 }
 
-pub fn secret_in(looked_up: Result<Credentials, Error>, found: &mut Option<Principal>) -> Result<Option<SecretKey>> {
+pub fn extract_secret(
+    looked_up: Result<Credentials, Error>,
+    found: &mut Option<Principal>,
+) -> Result<Option<SecretKey>> {
     match looked_up {
         Ok(credentials) => {
             *found = Some(credentials.principal);

@@ -18,7 +18,7 @@ use crate::router::{Operation, Route};
 use crate::{condition_keys, conditional, listing};
 use onggi_base::observability::access;
 use onggi_services::access::admission::{Admission, RequestSender, RestrictedCaller};
-use onggi_services::access::policy::{Access, Action, AskTarget, Facts, OF_WRITES};
+use onggi_services::access::policy::{Access, AccessTarget, Action, Facts, WRITE_KEY_PREFIXES};
 use onggi_services::access::{ObjectGrant, Verdict};
 use onggi_services::error::Error;
 use onggi_services::objects::Deletion;
@@ -27,7 +27,7 @@ use onggi_services::objects::multipart::UploadTarget;
 use onggi_services::{BucketName, ObjectKey, ObjectTarget, Principal, Services};
 
 /// Condition keys that were evaluated when a multipart upload was created, and that the upload's record does not store.
-const OF_CREATED_UPLOADS: &[&str] =
+const UPLOAD_CREATION_KEYS: &[&str] =
     &["s3:x-amz-acl", "s3:x-amz-grant-", "s3:x-amz-storage-class", "s3:x-amz-website-redirect-location"];
 
 /// Determines the user in whose name the request runs, and authorizes the request as far as that is possible without
@@ -39,10 +39,10 @@ pub async fn admit(
     headers: &HeaderMap,
 ) -> Result<Admission> {
     if let Some(principal) = &sender.principal {
-        access::is_asked_by(&principal.name);
+        access::note_user(&principal.name);
     }
     if route.operation.row().policy.is_empty() {
-        return in_own_name(sender, route);
+        return admit_without_bucket_policy(sender, route);
     }
     let mut admission = services.policies.admit(sender, route.target.bucket()?).await?;
     logging::note(&admission, route);
@@ -50,8 +50,8 @@ pub async fn admit(
         Box::pin(admit_restricted(services, &mut admission.principal, restricted, route, headers)).await?;
         // The headers are checked last, so that only callers who were admitted see errors about them. Other callers
         // would learn from these errors that the bucket has a policy.
-        refuse_owners_headers(restricted, headers)?;
-        refuse_chosen_headers(restricted, route)?;
+        refuse_owner_only_headers(restricted, headers)?;
+        refuse_anonymous_response_overrides(restricted, route)?;
     }
     Ok(admission)
 }
@@ -72,7 +72,7 @@ async fn admit_restricted(
         let may_delete = restricted.may_be_allowed(&[Action::DeleteObject, Action::DeleteObjectVersion]);
         return if may_delete { Ok(()) } else { Err(ErrorCode::AccessDenied.into()) };
     };
-    let mut asked = access_of(route, *first)?;
+    let mut asked = access_from_route(route, *first)?;
     add_facts_of_condition(&mut asked.facts, route.operation, headers);
     if let (Ok((bucket, key)), Some(version)) = (route.target.object(), version) {
         let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
@@ -82,21 +82,21 @@ async fn admit_restricted(
         }
     }
     let named_key = add_facts_of_upload(services, bucket_owner, route, &mut asked).await?;
-    restricted.admitted = actions.iter().map(|action| asked.with(*action)).collect();
-    if let Some(own) = action_of_s3_control(route.operation).map(|action| asked.with(action)) {
+    restricted.admitted = actions.iter().map(|action| asked.with_action(*action)).collect();
+    if let Some(own) = action_of_s3_control(route.operation).map(|action| asked.with_action(action)) {
         [&asked, &own].into_iter().try_for_each(|access| refuse_denied(Some(restricted), access))?;
         if may(Some(restricted), &own) {
             restricted.admitted = vec![own];
         }
     }
-    match need_all(restricted, &restricted.admitted) {
+    match required_grant_for_all(restricted, &restricted.admitted) {
         Ok(needed) => bucket_owner.needs = needed,
-        Err(_) if is_admitted_anyway(services, bucket_owner, restricted, route).await? => return Ok(()),
+        Err(_) if is_implicitly_allowed(services, bucket_owner, restricted, route).await? => return Ok(()),
         Err(denied) => return Err(denied),
     }
     encryption::require_key(Some(restricted), Action::GenerateDataKey, named_key.as_deref())?;
-    if asked.open != OF_WRITES && !matches!(route.operation.row().verb, Verb::Get | Verb::Head) {
-        restricted.rest_on(services, restricted.admitted.clone(), bucket_owner.needs);
+    if asked.open != WRITE_KEY_PREFIXES && !matches!(route.operation.row().verb, Verb::Get | Verb::Head) {
+        restricted.recheck_before_commit(services, restricted.admitted.clone(), bucket_owner.needs);
     }
     Ok(())
 }
@@ -122,7 +122,7 @@ fn version_of(route: &Route) -> Option<VersionSelector> {
 }
 
 /// Builds the access for `action`, with the target and the condition keys that the URL provides.
-fn access_of(route: &Route, action: Action) -> Result<Access> {
+fn access_from_route(route: &Route, action: Action) -> Result<Access> {
     use Operation::{ListMultipartUploads, ListObjectVersions, ListObjects, ListObjectsV2};
     let is_listing = matches!(route.operation, ListObjects | ListObjectsV2 | ListObjectVersions | ListMultipartUploads);
     let said = |name| match route.query.get(name).filter(|_| is_listing) {
@@ -131,8 +131,8 @@ fn access_of(route: &Route, action: Action) -> Result<Access> {
         text => Ok(text.map(str::to_owned)),
     };
     let target = match route.target.object() {
-        Ok((_, key)) => AskTarget::Object(ObjectKey::parse(key)?),
-        Err(_) => AskTarget::Bucket { prefix: said("prefix")?, delimiter: said("delimiter")? },
+        Ok((_, key)) => AccessTarget::Object(ObjectKey::parse(key)?),
+        Err(_) => AccessTarget::Bucket { prefix: said("prefix")?, delimiter: said("delimiter")? },
     };
     let mut access = Access::new(action, target);
     if route.operation != ListMultipartUploads
@@ -144,8 +144,8 @@ fn access_of(route: &Route, action: Action) -> Result<Access> {
     if route.operation == Operation::RenameObject {
         access.facts.add_unknown("s3:requestobjecttag");
     }
-    if route.operation.is_decided_again() {
-        access.open = OF_WRITES;
+    if route.operation.is_reauthorized() {
+        access.open = WRITE_KEY_PREFIXES;
     }
     Ok(access)
 }
@@ -182,10 +182,10 @@ async fn add_facts_of_upload(
     let Some(upload) = find_upload(services, bucket_owner, route).await? else {
         // The upload does not exist, so nothing can be written. A repeated completion gets the same answer as the
         // first.
-        access.open = OF_WRITES;
+        access.open = WRITE_KEY_PREFIXES;
         return Ok(None);
     };
-    let encryption = Encryption::of_upload(&upload);
+    let encryption = Encryption::from_upload(&upload);
     match upload.options.customer_key {
         Some(_) => access.facts.add(condition_keys::CUSTOMER_ALGORITHM, "AES256"),
         None => condition_keys::add_encryption(&mut access.facts, &encryption, true),
@@ -193,7 +193,7 @@ async fn add_facts_of_upload(
     condition_keys::add_new_tags(&mut access.facts, &upload.tags);
     condition_keys::add_lock(&mut access.facts, upload.lock);
     if route.operation != UploadPartCopy {
-        access.open = OF_CREATED_UPLOADS;
+        access.open = UPLOAD_CREATION_KEYS;
     }
     Ok(encryption.named_key().map(str::to_owned))
 }
@@ -207,7 +207,7 @@ pub async fn with_existing_tags(
     (target, version): (&ObjectTarget, VersionSelector),
     access: Access,
 ) -> Result<Access> {
-    if !restricted.asks_for_tags() {
+    if !restricted.needs_object_tags() {
         return Ok(access);
     }
     let tags = match services.objects.find(bucket_owner, target, version).await {
@@ -234,17 +234,17 @@ async fn find_upload(services: &Services, bucket_owner: &Principal, route: &Rout
 
 /// Authorizes an operation that no bucket's policy governs: ListBuckets (which omits the buckets that the access key
 /// cannot reach), CreateBucket, and the operations that are not implemented.
-fn in_own_name(sender: RequestSender, route: &Route) -> Result<Admission> {
-    let mut admission = sender.in_own_name(route.target.bucket().map_or("", BucketName::as_str))?;
+fn admit_without_bucket_policy(sender: RequestSender, route: &Route) -> Result<Admission> {
+    let mut admission = sender.admit_as_self(route.target.bucket().map_or("", BucketName::as_str))?;
     if let (Some(restricted), Operation::CreateBucket) = (&mut admission.restricted, route.operation) {
-        restricted.admitted = vec![access_of(route, Action::CreateBucket)?];
-        need_all(restricted, &restricted.admitted)?;
+        restricted.admitted = vec![access_from_route(route, Action::CreateBucket)?];
+        required_grant_for_all(restricted, &restricted.admitted)?;
     }
     Ok(admission)
 }
 
 /// Returns whether an operation is permitted even without an Allow of its action. A Deny still forbids it.
-async fn is_admitted_anyway(
+async fn is_implicitly_allowed(
     services: &Services,
     bucket_owner: &Principal,
     restricted: &RestrictedCaller,
@@ -265,7 +265,7 @@ async fn is_admitted_anyway(
         Operation::HeadBucket => Ok(restricted.sender.limits().is_some()
             && restricted.is_owner()
             && !restricted.admitted.iter().any(|access| restricted.has_deny(access))
-            && may(Some(restricted), &Access::new(Action::GetBucketLocation, AskTarget::BUCKET))),
+            && may(Some(restricted), &Access::new(Action::GetBucketLocation, AccessTarget::BUCKET))),
         Operation::HeadObject if is_missing_folder(services, bucket_owner, restricted, route).await? => {
             Err(ErrorCode::NoSuchKey.into())
         }
@@ -283,7 +283,7 @@ async fn is_missing_folder(
 ) -> Result<bool> {
     let (bucket, key) = route.target.object()?;
     let listing =
-        Access::new(Action::ListBucket, AskTarget::Bucket { prefix: Some(format!("{key}/")), delimiter: None });
+        Access::new(Action::ListBucket, AccessTarget::Bucket { prefix: Some(format!("{key}/")), delimiter: None });
     let is_own_folder =
         restricted.is_owner() && hides_missing(Some(restricted), key) && may(Some(restricted), &listing);
     if !is_own_folder || restricted.admitted.iter().any(|access| restricted.has_deny(access)) {
@@ -293,7 +293,7 @@ async fn is_missing_folder(
     Ok(matches!(services.objects.find(bucket_owner, &target, VersionSelector::Latest).await, Err(Error::Refused(_))))
 }
 
-fn refuse_owners_headers(restricted: &RestrictedCaller, headers: &HeaderMap) -> Result<()> {
+fn refuse_owner_only_headers(restricted: &RestrictedCaller, headers: &HeaderMap) -> Result<()> {
     let is_of_lock = |name: &str| name.starts_with("x-amz-object-lock-") || name == "x-amz-bypass-governance-retention";
     match !restricted.is_owner() && headers.keys().any(|name| is_of_lock(name.as_str())) {
         true => Err(S3Error::access_denied("Only the owner of a bucket may lock its objects")),
@@ -303,7 +303,7 @@ fn refuse_owners_headers(restricted: &RestrictedCaller, headers: &HeaderMap) -> 
 
 /// Refuses the `response-*` parameters in anonymous requests. Otherwise the author of a link could choose the content
 /// type as which a browser interprets the owner's data.
-fn refuse_chosen_headers(restricted: &RestrictedCaller, route: &Route) -> Result<()> {
+fn refuse_anonymous_response_overrides(restricted: &RestrictedCaller, route: &Route) -> Result<()> {
     if restricted.sender.principal.is_none() && route.query.iter().any(|(name, _)| name.starts_with("response-")) {
         let message = "Request specific response headers cannot be used for anonymous GET requests.";
         return Err(S3Error::invalid_request(message));
@@ -314,53 +314,53 @@ fn refuse_chosen_headers(restricted: &RestrictedCaller, route: &Route) -> Result
 // Decisions. If `restricted` is `None`, the user acts in their own name, and everything is allowed.
 
 /// Returns the access for which the operation was admitted, completed with the `facts` that have become known since.
-pub fn resolved(restricted: &RestrictedCaller, facts: &Facts) -> Result<Access> {
+pub fn resolved_access(restricted: &RestrictedCaller, facts: &Facts) -> Result<Access> {
     let mut access = restricted.admitted.first().ok_or(ErrorCode::AccessDenied)?.clone();
     access.facts.overlay(facts);
     access.open = &[];
     Ok(access)
 }
 
-/// Authorizes an operation that `is_decided_again` for the second time, now with all its `facts`, together with the
-/// further actions in `more` on the same target. Returns the same as `need`.
-pub fn decide_again(
+/// Authorizes an operation that `is_reauthorized` for the second time, now with all its `facts`, together with the
+/// further actions in `more` on the same target. Returns the same as `required_grant`.
+pub fn reauthorize(
     services: &Services,
     restricted: Option<&RestrictedCaller>,
     facts: &Facts,
     more: &[Action],
 ) -> Result<Option<ObjectGrant>> {
     let Some(restricted) = restricted else { return Ok(None) };
-    let access = resolved(restricted, facts)?;
-    let more = more.iter().map(|action| access.with(*action)).collect();
-    decide(services, restricted, access, more)
+    let access = resolved_access(restricted, facts)?;
+    let more = more.iter().map(|action| access.with_action(*action)).collect();
+    authorize_resolved(services, restricted, access, more)
 }
 
-/// Like `decide_again`, for an access that `resolved` returned.
-pub fn decide(
+/// Like `reauthorize`, for an access that `resolved_access` returned.
+pub fn authorize_resolved(
     services: &Services,
     restricted: &RestrictedCaller,
     access: Access,
     mut more: Vec<Access>,
 ) -> Result<Option<ObjectGrant>> {
     more.iter().try_for_each(|access| require(Some(restricted), access))?;
-    let needed = need(Some(restricted), &access)?;
+    let needed = required_grant(Some(restricted), &access)?;
     more.push(access);
-    restricted.rest_on(services, more, needed);
+    restricted.recheck_before_commit(services, more, needed);
     Ok(needed)
 }
 
-/// Like `decide_again`, for the source of a copied part. The other condition keys were evaluated when the upload was
+/// Like `reauthorize`, for the source of a copied part. The other condition keys were evaluated when the upload was
 /// created.
-pub fn decide_copied_part(services: &Services, restricted: Option<&RestrictedCaller>, facts: &Facts) -> Result<()> {
+pub fn authorize_copied_part(services: &Services, restricted: Option<&RestrictedCaller>, facts: &Facts) -> Result<()> {
     let Some(restricted) = restricted else { return Ok(()) };
-    let mut access = resolved(restricted, facts)?;
-    access.open = OF_CREATED_UPLOADS;
-    decide(services, restricted, access, Vec::new()).map(drop)
+    let mut access = resolved_access(restricted, facts)?;
+    access.open = UPLOAD_CREATION_KEYS;
+    authorize_resolved(services, restricted, access, Vec::new()).map(drop)
 }
 
 /// Authorizes the completion of an upload for a caller who was admitted to upload a part of it, as happens on the web
 /// page.
-pub fn decide_completion(
+pub fn authorize_completion(
     services: &Services,
     restricted: Option<&RestrictedCaller>,
     condition: &WriteCondition,
@@ -370,7 +370,7 @@ pub fn decide_completion(
     let mut facts = Facts::default();
     condition_keys::add_write(&mut facts, true, condition);
     access.facts.overlay(&facts);
-    decide(services, restricted, access, Vec::new()).map(drop)
+    authorize_resolved(services, restricted, access, Vec::new()).map(drop)
 }
 
 pub fn may(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
@@ -378,7 +378,7 @@ pub fn may(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
 }
 
 pub fn require(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<()> {
-    match need(restricted, access)? {
+    match required_grant(restricted, access)? {
         None => Ok(()),
         Some(_) => Err(ErrorCode::AccessDenied.into()),
     }
@@ -394,7 +394,7 @@ pub fn refuse_denied(restricted: Option<&RestrictedCaller>, access: &Access) -> 
 
 /// Like `require`, but if the object's ACL could still allow the access, returns the permission that the ACL must
 /// grant. Store the result in `Principal::needs`.
-pub fn need(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<Option<ObjectGrant>> {
+pub fn required_grant(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<Option<ObjectGrant>> {
     match restricted.map_or(Verdict::Allowed, |restricted| restricted.verdict(access)) {
         Verdict::Allowed => Ok(None),
         Verdict::IfObjectAllows(needed) => Ok(Some(needed)),
@@ -412,9 +412,9 @@ pub fn require_budget(restricted: Option<&RestrictedCaller>) -> Result<()> {
     }
 }
 
-/// Like `need`, for several accesses. At most one of them may depend on the object's ACL.
-fn need_all(restricted: &RestrictedCaller, accesses: &[Access]) -> Result<Option<ObjectGrant>> {
-    let needed = accesses.iter().map(|access| need(Some(restricted), access)).collect::<Result<Vec<_>>>()?;
+/// Like `required_grant`, for several accesses. At most one of them may depend on the object's ACL.
+fn required_grant_for_all(restricted: &RestrictedCaller, accesses: &[Access]) -> Result<Option<ObjectGrant>> {
+    let needed = accesses.iter().map(|access| required_grant(Some(restricted), access)).collect::<Result<Vec<_>>>()?;
     let mut needed = needed.into_iter().flatten();
     match (needed.next(), needed.next()) {
         (first, None) => Ok(first),
@@ -424,9 +424,9 @@ fn need_all(restricted: &RestrictedCaller, accesses: &[Access]) -> Result<Option
 
 /// Builds the access to a version of an object. It uses the first action for the latest version, and the second action
 /// for a version that is named by its id.
-pub fn of_version(actions: [Action; 2], key: &ObjectKey, version: VersionSelector) -> Access {
+pub fn version_access(actions: [Action; 2], key: &ObjectKey, version: VersionSelector) -> Access {
     let action = actions[usize::from(version != VersionSelector::Latest)];
-    let mut access = Access::new(action, AskTarget::Object(key.clone()));
+    let mut access = Access::new(action, AccessTarget::Object(key.clone()));
     condition_keys::add_version(&mut access.facts, version);
     access
 }
@@ -436,15 +436,15 @@ pub const READ_TAGS: [Action; 2] = [Action::GetObjectTagging, Action::GetObjectV
 
 /// Authorizes a `change` against the object that it replaces or deletes. A Deny may depend on that object's tags, and a
 /// `condition` that reveals something about its content needs `s3:GetObject`.
-pub async fn decide_by_existing(
+pub async fn authorize_against_existing(
     services: &Services,
     (bucket_owner, restricted): (&Principal, Option<&RestrictedCaller>),
     (change, version): (&Access, VersionSelector),
     condition: &WriteCondition,
 ) -> Result<()> {
-    let (Some(restricted), AskTarget::Object(key)) = (restricted, &change.target) else { return Ok(()) };
+    let (Some(restricted), AccessTarget::Object(key)) = (restricted, &change.target) else { return Ok(()) };
     let mut change = change.clone();
-    if restricted.asks_for_tags() {
+    if restricted.needs_object_tags() {
         let target = ObjectTarget { bucket: BucketName::parse(&restricted.bucket)?, key: key.clone() };
         change =
             Box::pin(with_existing_tags(services, &mut bucket_owner.clone(), restricted, (&target, version), change))
@@ -453,12 +453,12 @@ pub async fn decide_by_existing(
     }
     match condition {
         WriteCondition::None | WriteCondition::MustNotExist => Ok(()),
-        _ => require(Some(restricted), &change.with(Action::GetObject)),
+        _ => require(Some(restricted), &change.with_action(Action::GetObject)),
     }
 }
 
 /// Authorizes each deletion of a request separately, and replaces the denied ones by their errors.
-pub async fn permitted<E: From<S3Error>>(
+pub async fn authorize_deletions<E: From<S3Error>>(
     services: &Services,
     (bucket_owner, restricted): (&Principal, Option<&RestrictedCaller>),
     deletions: &mut [Result<Deletion, E>],
@@ -468,13 +468,14 @@ pub async fn permitted<E: From<S3Error>>(
     let mut allowed = Vec::new();
     for result in deletions {
         let Ok(Deletion { key, version, condition }) = &*result else { continue };
-        let mut delete = of_version([Action::DeleteObject, Action::DeleteObjectVersion], key, *version);
+        let mut delete = version_access([Action::DeleteObject, Action::DeleteObjectVersion], key, *version);
         condition_keys::add_condition(&mut delete.facts, condition);
-        let bypass = bypasses_governance.then(|| delete.with(Action::BypassGovernanceRetention));
+        let bypass = bypasses_governance.then(|| delete.with_action(Action::BypassGovernanceRetention));
         let accesses: Vec<Access> = bypass.into_iter().chain([delete.clone()]).collect();
         let decided = match accesses.iter().try_for_each(|access| require(Some(restricted), access)) {
             Ok(()) => {
-                decide_by_existing(services, (bucket_owner, Some(restricted)), (&delete, *version), condition).await
+                authorize_against_existing(services, (bucket_owner, Some(restricted)), (&delete, *version), condition)
+                    .await
             }
             denied => denied,
         };
@@ -485,7 +486,7 @@ pub async fn permitted<E: From<S3Error>>(
         // Evaluating a policy may take a millisecond for each key, so let other requests run in between.
         tokio::task::yield_now().await;
     }
-    restricted.rest_on(services, allowed, None);
+    restricted.recheck_before_commit(services, allowed, None);
 }
 
 /// Refuses a forced deletion if a policy or a limited key restricts the caller, because the policy would have to be
@@ -498,16 +499,17 @@ pub fn require_unlimited(restricted: Option<&RestrictedCaller>) -> Result<()> {
 }
 
 pub fn refuse_denied_bucket_list(restricted: Option<&RestrictedCaller>) -> Result<()> {
-    refuse_denied(restricted, &Access::new(Action::ListAllMyBuckets, AskTarget::BUCKET))
+    refuse_denied(restricted, &Access::new(Action::ListAllMyBuckets, AccessTarget::BUCKET))
 }
 
 /// Returns whether ListBuckets shows this bucket to the caller.
-pub fn may_see(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
+pub fn is_bucket_visible(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
     let asks = [("", Action::ListAllMyBuckets), (bucket, Action::ListBucket), (bucket, Action::GetBucketLocation)];
     // Policies for home folders allow listing the top level only with this prefix and delimiter.
-    let top = || AskTarget::Bucket { prefix: Some(String::new()), delimiter: Some("/".to_owned()) };
+    let top = || AccessTarget::Bucket { prefix: Some(String::new()), delimiter: Some("/".to_owned()) };
     restricted.is_none_or(|restricted| {
-        asks.into_iter().any(|(bucket, action)| restricted.key_allows(bucket, &Access::new(action, AskTarget::BUCKET)))
+        asks.into_iter()
+            .any(|(bucket, action)| restricted.key_allows(bucket, &Access::new(action, AccessTarget::BUCKET)))
             || restricted.key_allows(bucket, &Access::new(Action::ListBucket, top()))
     })
 }
@@ -516,7 +518,7 @@ pub fn may_see(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
 /// listing either.
 pub fn hides_missing(restricted: Option<&RestrictedCaller>, key: &str) -> bool {
     let Some(restricted) = restricted else { return false };
-    let listing = |prefix| Access::new(Action::ListBucket, AskTarget::Bucket { prefix, delimiter: None });
+    let listing = |prefix| Access::new(Action::ListBucket, AccessTarget::Bucket { prefix, delimiter: None });
     let of_key = listing(Some(key.to_owned()));
     !may(Some(restricted), &of_key) && (restricted.has_deny(&of_key) || !may(Some(restricted), &listing(None)))
 }

@@ -25,7 +25,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::{Action, Facts};
-use onggi_services::access::{AskedAcl, BucketAccess, CannedAcl};
+use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
 use onggi_services::buckets::live_events::{BUCKET_CREATED, BUCKET_REMOVED};
 use onggi_services::{BucketName, Error, Principal, Services};
 
@@ -35,7 +35,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::object::tagging::check_bucket_tags;
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::{Document, TAG};
 use crate::xml::reader::{malformed, parse};
 use crate::xml::{Owner, parse_tags, write_tags};
@@ -149,16 +149,16 @@ const LENIENT_REGION: &str = "us-east-1";
 pub async fn create_bucket(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     let object_lock = object_lock::is_enabled(&request.headers)?;
-    let default = if bucket.is_of_drive() { Ownership::Unset } else { request.options.ownership };
+    let default = if bucket.is_drive() { Ownership::Unset } else { request.options.ownership };
     let asked_ownership = access::ownership_from_header(&request.headers)?;
     let ownership = asked_ownership.unwrap_or(default);
-    let access = BucketAccess::of_new_bucket(request.principal.user, ownership);
-    let (asked_acl, acl) = acl::of_new_bucket(services, &request.headers, &access).await?;
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let access = BucketAccess::for_new_bucket(request.principal.user, ownership);
+    let (asked_acl, acl) = acl::for_new_bucket(services, &request.headers, &access).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let new = NewBucket { object_lock, ownership, acl, ..parse_create_bucket(&document)? };
     check_bucket_tags(&new.tags)?;
     if let Some(restricted) = &request.restricted {
-        decide_creation(restricted, &new, asked_acl.as_ref(), asked_ownership)?;
+        authorize_creation(restricted, &new, asked_acl.as_ref(), asked_ownership)?;
     }
     match services.buckets.create(&request.principal, &bucket, new.clone()).await {
         Err(Error::Refused(Refusal::BucketOwnedByYou))
@@ -174,10 +174,10 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
 }
 
 /// Checks that a limited access key may create the bucket with these settings.
-fn decide_creation(
+fn authorize_creation(
     restricted: &RestrictedCaller,
     new: &NewBucket,
-    acl: Option<&AskedAcl>,
+    acl: Option<&RequestedAcl>,
     ownership: Option<Ownership>,
 ) -> Result<()> {
     let mut written = Facts::default();
@@ -189,19 +189,19 @@ fn decide_creation(
     if !new.location.is_empty() {
         written.add("s3:locationconstraint", &new.location);
     }
-    let create = authorize::resolved(restricted, &written)?;
+    let create = authorize::resolved_access(restricted, &written)?;
     let needed = [
         (true, Action::CreateBucket),
-        (acl.is_some_and(|acl| *acl != AskedAcl::Canned(CannedAcl::Private)), Action::PutBucketAcl),
+        (acl.is_some_and(|acl| *acl != RequestedAcl::Canned(CannedAcl::Private)), Action::PutBucketAcl),
         (ownership.is_some(), Action::PutBucketOwnershipControls),
         (new.object_lock, Action::PutBucketObjectLockConfiguration),
     ];
     for (_, action) in needed.into_iter().filter(|(is_needed, _)| *is_needed) {
-        authorize::require(Some(restricted), &create.with(action))?;
+        authorize::require(Some(restricted), &create.with_action(action))?;
     }
     let implied = [(new.object_lock, Action::PutBucketVersioning), (!new.tags.is_empty(), Action::PutBucketTagging)];
     let mut implied = implied.into_iter().filter(|(is_done, _)| *is_done);
-    implied.try_for_each(|(_, action)| authorize::refuse_denied(Some(restricted), &create.with(action)))
+    implied.try_for_each(|(_, action)| authorize::refuse_denied(Some(restricted), &create.with_action(action)))
 }
 
 async fn may_be_created_again(
@@ -211,7 +211,7 @@ async fn may_be_created_again(
     name: &BucketName,
     new: &NewBucket,
 ) -> Result<bool> {
-    let existing = services.buckets.existing(principal, name, new).await?;
+    let existing = services.buckets.find_with_settings(principal, name, new).await?;
     let asked = if new.location.is_empty() { &options.region } else { &new.location };
     Ok(asked == LENIENT_REGION && existing.is_some_and(|bucket| options.region_of(&bucket) == LENIENT_REGION))
 }
@@ -250,7 +250,7 @@ async fn drop_bucket(services: &Services, principal: &Principal, name: &BucketNa
     if bucket.versioning == Versioning::Revisions {
         return Err(Error::Refused(Refusal::WrongBucketKind).into());
     }
-    Ok(services.buckets.drop_own(principal, name).await?)
+    Ok(services.buckets.force_delete_own(principal, name).await?)
 }
 
 const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
@@ -292,7 +292,7 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let mut page = services.buckets.list(&request.principal, prefix.unwrap_or(""), after, read as usize).await?;
     page.buckets.extend(of_spaces);
     page.buckets.sort_by(|one, other| one.name.cmp(&other.name));
-    page.buckets.retain(|bucket| authorize::may_see(request.restricted.as_ref(), &bucket.name));
+    page.buckets.retain(|bucket| authorize::is_bucket_visible(request.restricted.as_ref(), &bucket.name));
     authorize::require_budget(request.restricted.as_ref())?;
     page.is_truncated |= page.buckets.len() > limit as usize;
     page.buckets.truncate(limit as usize);
@@ -301,7 +301,7 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let in_region = |bucket: &&BucketRecord| only_region.is_none_or(|only| only == options.region_of(bucket));
     let next = page.buckets.last().filter(|_| page.is_truncated).map(|bucket| listing::token(&bucket.name));
     let document = BucketListing {
-        owner: &owner::of(&request.principal),
+        owner: &owner::from_principal(&request.principal),
         buckets: page.buckets.iter().filter(in_region).map(entry).collect(),
         prefix,
         continuation_token: next.as_deref(),

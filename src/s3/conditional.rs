@@ -31,11 +31,11 @@ pub enum ReadDecision {
 }
 
 impl ReadConditions {
-    pub fn of_read(headers: &HeaderMap) -> Self {
+    pub fn for_read(headers: &HeaderMap) -> Self {
         Self::with_names(headers, ["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"])
     }
 
-    pub fn of_copy_source(headers: &HeaderMap) -> Self {
+    pub fn for_copy_source(headers: &HeaderMap) -> Self {
         let names = [
             "x-amz-copy-source-if-match",
             "x-amz-copy-source-if-none-match",
@@ -181,7 +181,7 @@ mod tests {
     }
 
     fn decide(pairs: &[(&str, &str)]) -> ReadDecision {
-        ReadConditions::of_read(&headers(pairs)).decide(&parse(OURS).unwrap(), MODIFIED_MS)
+        ReadConditions::for_read(&headers(pairs)).decide(&parse(OURS).unwrap(), MODIFIED_MS)
     }
 
     #[test]
@@ -216,7 +216,7 @@ mod tests {
             ("x-amz-copy-source-if-unmodified-since", BEFORE),
         ];
         for (name, value) in cases {
-            let error = ReadConditions::of_copy_source(&headers(&[(name, value)]))
+            let error = ReadConditions::for_copy_source(&headers(&[(name, value)]))
                 .require(&parse(OURS).unwrap(), MODIFIED_MS)
                 .unwrap_err();
             assert_eq!(error.code, ErrorCode::PreconditionFailed);

@@ -119,7 +119,7 @@ impl S3Error {
         self
     }
 
-    pub fn of_control(mut self) -> Self {
+    pub fn for_s3_control(mut self) -> Self {
         self.is_of_control = true;
         self
     }

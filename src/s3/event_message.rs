@@ -44,11 +44,11 @@ pub fn event_message(event: &Event, region: &str) -> Value {
         etag: record.etag.as_ref().map(etag::bare),
         ..BucketEvent::caused_by(record.request.as_ref())
     };
-    message_of(&told, &record.rule, event.clock, region)
+    build_message(&told, &record.rule, event.clock, region)
 }
 
 /// Builds the JSON message of an event. `rule` is the id of the notification rule that matched it.
-pub fn message_of(event: &BucketEvent, rule: &str, sequencer: u64, region: &str) -> Value {
+pub fn build_message(event: &BucketEvent, rule: &str, sequencer: u64, region: &str) -> Value {
     let (name, bucket, key) = (&event.name, &event.bucket, &event.key);
     let mut object = json!({"key": encoded(key), "sequencer": format!("{sequencer:016x}")});
     if let Some(bytes) = event.bytes {

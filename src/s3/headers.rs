@@ -109,12 +109,12 @@ pub fn require_text(headers: &HeaderMap) -> Result<()> {
 }
 
 /// Headers that verify the body or its sender. As on AWS, an empty value counts as wrong, not as missing.
-const CLAIMS: &[&str] = &["authorization", "content-md5", "x-amz-content-sha256"];
+const VERIFYING_HEADERS: &[&str] = &["authorization", "content-md5", "x-amz-content-sha256"];
 
 /// Returns whether an empty header is treated as missing. Applications often send optional settings as empty text. User
 /// metadata may be empty.
 pub fn is_unset(name: &str, value: &[u8]) -> bool {
-    let may_be_empty = || CLAIMS.contains(&name) || is_value(name) || name.starts_with("x-amz-meta-");
+    let may_be_empty = || VERIFYING_HEADERS.contains(&name) || is_value(name) || name.starts_with("x-amz-meta-");
     value.trim_ascii().is_empty() && !may_be_empty()
 }
 

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::api::RequestInfo;
 use crate::auth::signature::sha256_hex;
-use crate::auth::{AuthOptions, Authenticator, SignedRequest, secret_of, session_token};
+use crate::auth::{AuthOptions, Authenticator, SignedRequest, look_up_secret, session_token};
 use crate::condition_keys;
 use crate::error::{ErrorCode, S3Error};
 use crate::iam::answers::Content;
@@ -49,13 +49,13 @@ pub struct IamApi {
 
 /// An error response of IAM or STS, with the error code that AWS uses.
 #[derive(Debug, PartialEq, Eq)]
-struct Fault {
+struct IamFault {
     status: StatusCode,
     code: &'static str,
     message: String,
 }
 
-type Result<T, E = Fault> = std::result::Result<T, E>;
+type Result<T, E = IamFault> = std::result::Result<T, E>;
 
 /// Returns whether the request is a call of IAM or STS. No operation of S3 has such a form.
 pub fn is_call(request: &http::Request<Incoming>, domains: &[String]) -> bool {
@@ -86,7 +86,7 @@ impl IamApi {
             let call = Call::parse(Query::parse(form_text(form)?)?)?;
             match call.service() {
                 Service::Iam => Ok((call.run(&self.services, caller).await?, call)),
-                Service::Sts => Err(Fault::denied("Calls of STS must be signed")),
+                Service::Sts => Err(IamFault::denied("Calls of STS must be signed")),
             }
         };
         reply_with(run.await, info)
@@ -111,14 +111,18 @@ impl IamApi {
             (Some(call.assume_with_ldap(&self.services, info.source).await?), call)
         } else if head.headers.contains_key(AUTHORIZATION) {
             let caller = self.authenticate(&head, &body).await?;
-            access::is_asked_by(&caller.name);
+            access::note_user(&caller.name);
             let call = Call::parse(form)?;
             match call.service() {
                 Service::Iam => (call.run(&self.services, &caller).await?, call),
-                Service::Sts => (Some(call.run_of_sts(&self.services, &sender(Some(caller))).await?), call),
+                Service::Sts => (Some(call.run_sts(&self.services, &sender(Some(caller))).await?), call),
             }
         } else {
-            return Err(Fault::new(StatusCode::FORBIDDEN, "MissingAuthenticationToken", "The request is not signed"));
+            return Err(IamFault::new(
+                StatusCode::FORBIDDEN,
+                "MissingAuthenticationToken",
+                "The request is not signed",
+            ));
         })
     }
 
@@ -141,20 +145,20 @@ impl IamApi {
         let (mut principal, services) = (None, &self.services);
         let found = &mut principal;
         let token = session_token(&headers, &query);
-        authenticator.authenticate(signed, |access_key| secret_of(services, access_key, token, found)).await?;
+        authenticator.authenticate(signed, |access_key| look_up_secret(services, access_key, token, found)).await?;
         principal.ok_or_else(|| ErrorCode::AccessDenied.into())
     }
 }
 
 fn form_text(form: &[u8]) -> Result<&str> {
-    std::str::from_utf8(form).map_err(|_| Fault::invalid("The form is not valid UTF-8"))
+    std::str::from_utf8(form).map_err(|_| IamFault::invalid("The form is not valid UTF-8"))
 }
 
 fn reply_with(outcome: Result<(Option<Content>, Call)>, info: &RequestInfo) -> Reply {
     let (content, call) = match outcome {
         Ok(answered) => answered,
         Err(fault) => {
-            access::fails_with(fault.code);
+            access::note_error_code(fault.code);
             return fault.into_reply(info);
         }
     };
@@ -181,10 +185,10 @@ async fn read(body: Incoming) -> Result<Bytes> {
         Some(read.freeze())
     };
     let read = timeout(BODY_TIME_MAX, collected).await.ok().flatten();
-    read.ok_or_else(|| Fault::invalid("The form is unreadable, too slow, or longer than 128 KiB"))
+    read.ok_or_else(|| IamFault::invalid("The form is unreadable, too slow, or longer than 128 KiB"))
 }
 
-impl Fault {
+impl IamFault {
     fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into() }
     }
@@ -214,7 +218,7 @@ impl Fault {
     }
 }
 
-impl From<S3Error> for Fault {
+impl From<S3Error> for IamFault {
     fn from(error: S3Error) -> Self {
         let code = match error.code {
             ErrorCode::InvalidAccessKeyId => "InvalidClientTokenId",
@@ -224,13 +228,13 @@ impl From<S3Error> for Fault {
     }
 }
 
-impl From<ErrorCode> for Fault {
+impl From<ErrorCode> for IamFault {
     fn from(code: ErrorCode) -> Self {
         S3Error::from(code).into()
     }
 }
 
-impl From<Error> for Fault {
+impl From<Error> for IamFault {
     fn from(error: Error) -> Self {
         let (status, code) = match &error {
             Error::Policy(_) => (StatusCode::BAD_REQUEST, "MalformedPolicyDocument"),

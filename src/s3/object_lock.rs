@@ -17,7 +17,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::headers::text;
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::reader::{Element, malformed, parse};
 use crate::{authorize, condition_keys};
@@ -210,7 +210,7 @@ pub async fn get_object_lock_configuration(services: &Services, request: Request
 
 pub async fn put_object_lock_configuration(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let setting = BucketSetting::ObjectLock(parse_configuration(&document)?);
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
@@ -225,13 +225,13 @@ pub async fn get_object_retention(services: &Services, request: Request) -> Resu
 pub async fn put_object_retention(services: &Services, request: Request) -> Result<Reply> {
     let (target, version) = (request.object()?, request.version()?);
     let bypass = bypasses_governance(&request.headers)?;
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let retention = parse_retention(&document)?;
     let more = if bypass { &[Action::BypassGovernanceRetention][..] } else { &[] };
-    authorize::decide_again(
+    authorize::reauthorize(
         services,
         request.restricted.as_ref(),
-        &facts_of(ObjectLock { retention, legal_hold: None }),
+        &lock_facts(ObjectLock { retention, legal_hold: None }),
         more,
     )?;
     services.object_locks.set_retention(&request.principal, &target, version, retention, bypass).await?;
@@ -246,15 +246,15 @@ pub async fn get_object_legal_hold(services: &Services, request: Request) -> Res
 
 pub async fn put_object_legal_hold(services: &Services, request: Request) -> Result<Reply> {
     let (target, version) = (request.object()?, request.version()?);
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let is_on = parse_legal_hold(&document)?;
     let lock = ObjectLock { retention: None, legal_hold: Some(is_on) };
-    authorize::decide_again(services, request.restricted.as_ref(), &facts_of(lock), &[])?;
+    authorize::reauthorize(services, request.restricted.as_ref(), &lock_facts(lock), &[])?;
     services.object_locks.set_legal_hold(&request.principal, &target, version, is_on).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
-fn facts_of(lock: ObjectLock) -> Facts {
+fn lock_facts(lock: ObjectLock) -> Facts {
     let mut written = Facts::default();
     condition_keys::add_lock(&mut written, lock);
     written

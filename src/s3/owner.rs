@@ -10,7 +10,7 @@ use onggi_services::Principal;
 pub use onggi_services::account_id;
 
 /// Returns the principal as the `Owner` element of documents. The owner of a bucket also owns all objects in it.
-pub fn of(principal: &Principal) -> Owner {
+pub fn from_principal(principal: &Principal) -> Owner {
     Owner { id: canonical_id(principal.user), display_name: principal.name.clone() }
 }
 

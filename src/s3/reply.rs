@@ -171,7 +171,7 @@ async fn parse() -> Option<Extensions> {
     }
 }
 
-pub fn spell(reply: &mut Reply) {
+pub fn capitalize_header_names(reply: &mut Reply) {
     reply.extensions_mut().extend(SPELLING.clone());
 }
 

@@ -37,7 +37,7 @@ pub struct RequestBody {
 
 /// Whether a document must have a Content-MD5 or a checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DocumentProof {
+pub enum DocumentChecksum {
     /// Required, as in Amazon S3, for DeleteObjects, for the tags, CORS, lifecycle and replication of a bucket, and for
     /// Object Lock.
     Required,
@@ -76,7 +76,7 @@ impl RequestBody {
     }
 
     /// Reads a document and verifies its integrity.
-    pub async fn into_document(mut self, headers: &HeaderMap, proof: DocumentProof) -> Result<Bytes> {
+    pub async fn into_document(mut self, headers: &HeaderMap, proof: DocumentChecksum) -> Result<Bytes> {
         let mut decoder = BodyDecoder::new(self.integrity, headers)?;
         if decoder.payload_bytes().is_some_and(|bytes| bytes > DOCUMENT_BYTES_MAX as u64) {
             return Err(ErrorCode::MaxMessageLengthExceeded.into());
@@ -95,7 +95,7 @@ impl RequestBody {
         }
         let trailers = decoder.finish()?;
         let is_sent = || Ok::<_, S3Error>(content_md5(headers)?.is_some() || BodyChecksum::parse(headers)?.is_some());
-        if proof == DocumentProof::Required || (proof == DocumentProof::IfSent && is_sent()?) {
+        if proof == DocumentChecksum::Required || (proof == DocumentChecksum::IfSent && is_sent()?) {
             let checksum = BodyChecksum::parse(headers)?;
             let trailer = checksum.as_ref().and_then(|checksum| trailers.get(header_name(checksum.algorithm).as_str()));
             verify_document(headers, trailer, &document)?;

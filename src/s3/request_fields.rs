@@ -289,7 +289,7 @@ pub fn check_headers(operation: Operation, headers: &HeaderMap) -> Result<()> {
 }
 
 /// The rows of `HEADERS`, indexed by lower-case header name, because every header of every request is looked up.
-static ROWS_OF_HEADERS: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| {
+static ROWS_BY_HEADER: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| {
     let mut rows: HashMap<String, Vec<&Row>> = HashMap::new();
     for row in HEADERS {
         row.1.split(' ').for_each(|name| rows.entry(name.to_ascii_lowercase()).or_default().push(row));
@@ -300,7 +300,7 @@ static ROWS_OF_HEADERS: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| 
 /// Returns how an operation treats a header, if the table lists it. `header` must be in lower case.
 fn treatment(operation: Operation, header: &str) -> Option<Treatment> {
     let is_of = |(operations, ..): &&&Row| operations.is_empty() || operations.contains(&operation);
-    ROWS_OF_HEADERS.get(header)?.iter().find(is_of).map(|(_, _, treatment)| *treatment)
+    ROWS_BY_HEADER.get(header)?.iter().find(is_of).map(|(_, _, treatment)| *treatment)
 }
 
 /// Returns whether any operation supports a parameter.

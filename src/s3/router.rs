@@ -35,7 +35,7 @@ pub struct Route {
 /// Finds the operation. `base_domains` are the domains below which `bucket.<domain>` refers to a bucket. Operations
 /// that are not implemented are routed as well, because the caller refuses them only after authentication.
 pub fn route(method: &Method, uri: &Uri, headers: &HeaderMap, base_domains: &[String]) -> Result<Route> {
-    let verb = verb_of(method)?;
+    let verb = parse_verb(method)?;
     require_one_host(uri, headers)?;
     let query = Query::parse(uri.query().unwrap_or(""))?;
     if let Some(route) = target::route(method, uri, headers, &query) {
@@ -53,7 +53,7 @@ pub fn route(method: &Method, uri: &Uri, headers: &HeaderMap, base_domains: &[St
         Target::Bucket { .. } => Scope::Bucket,
         Target::Object { .. } => Scope::Object,
     };
-    let operation = operation_of(verb, scope, &query, headers)?;
+    let operation = select_operation(verb, scope, &query, headers)?;
     Ok(Route { operation, target, query })
 }
 
@@ -69,7 +69,7 @@ fn require_one_host(uri: &Uri, headers: &HeaderMap) -> Result<()> {
     Ok(())
 }
 
-fn verb_of(method: &Method) -> Result<Verb> {
+fn parse_verb(method: &Method) -> Result<Verb> {
     Ok(match method.as_str() {
         "GET" => Verb::Get,
         "HEAD" => Verb::Head,
@@ -81,7 +81,7 @@ fn verb_of(method: &Method) -> Result<Verb> {
     })
 }
 
-fn operation_of(verb: Verb, scope: Scope, query: &Query, headers: &HeaderMap) -> Result<Operation> {
+fn select_operation(verb: Verb, scope: Scope, query: &Query, headers: &HeaderMap) -> Result<Operation> {
     refuse_contradictions(query)?;
     let mut sub_resources =
         query.iter().filter(|(name, value)| selects_operation(scope, name, value)).map(|(name, _)| name);

@@ -26,12 +26,12 @@ const PART_BYTES_MIN: &str = "5242880";
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
         match error {
-            Error::Refused(refusal) => of_refusal(refusal),
+            Error::Refused(refusal) => from_refusal(refusal),
             Error::AccessDenied => S3Error::new(ErrorCode::AccessDenied),
             // An unknown key and a disabled key get the same response, so that it does not reveal which keys exist.
             Error::UnknownAccessKey | Error::Disabled => S3Error::new(ErrorCode::InvalidAccessKeyId),
             Error::SessionExpired => S3Error::new(ErrorCode::ExpiredToken),
-            Error::DeleteMarker { marker, named } => of_delete_marker(&marker, named),
+            Error::DeleteMarker { marker, named } => delete_marker_error(&marker, named),
             Error::InvalidBucketName(rule) => {
                 let message = format!("The specified bucket is not valid: {rule}.");
                 S3Error::with_message(ErrorCode::InvalidBucketName, message)
@@ -59,7 +59,7 @@ impl From<Error> for S3Error {
             Error::BodyIncomplete { expected, received } => S3Error::new(ErrorCode::IncompleteBody)
                 .field("NumberBytesExpected", expected.to_string())
                 .field("NumberBytesProvided", received.to_string()),
-            Error::DigestMismatch(digest) => of_digest(digest),
+            Error::DigestMismatch(digest) => digest_mismatch_error(digest),
             Error::LockedWithoutChecksum => S3Error::invalid_request(
                 "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters",
             ),
@@ -83,7 +83,7 @@ impl From<Error> for S3Error {
             | Error::Secret(_)
             | Error::SecretIsPassword
             | Error::Cluster(_)
-            | Error::UnexpectedOutcome(_) => of_kind(&error),
+            | Error::UnexpectedOutcome(_) => from_error_kind(&error),
         }
     }
 }
@@ -96,7 +96,7 @@ impl From<Overload> for S3Error {
 
 /// Converts a refusal to its S3 error. Refusals without a code of their own should not occur here, or are described
 /// well enough by their `ErrorKind`.
-fn of_refusal(refusal: Refusal) -> S3Error {
+fn from_refusal(refusal: Refusal) -> S3Error {
     match refusal {
         Refusal::NoSuchBucket => S3Error::new(ErrorCode::NoSuchBucket),
         Refusal::BucketNotEmpty => S3Error::new(ErrorCode::BucketNotEmpty),
@@ -164,7 +164,7 @@ fn of_refusal(refusal: Refusal) -> S3Error {
             "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed, and the bucket cannot be \
              replicated.",
         ),
-        _ => of_kind(&Error::Refused(refusal)),
+        _ => from_error_kind(&Error::Refused(refusal)),
     }
 }
 
@@ -197,7 +197,7 @@ impl From<AclFault> for S3Error {
 
 /// Returns the error for a read that found a delete marker. Without a version ID, the key counts as missing (404). If
 /// the request names the marker by its ID, the version exists but cannot be read (405).
-fn of_delete_marker(marker: &VersionRecord, named: bool) -> S3Error {
+fn delete_marker_error(marker: &VersionRecord, named: bool) -> S3Error {
     let error = S3Error::new(if named { ErrorCode::MethodNotAllowed } else { ErrorCode::NoSuchKey })
         .header(DELETE_MARKER, HeaderValue::from_static("true"));
     let error = with_text(error, VERSION_ID, marker.id_text());
@@ -215,7 +215,7 @@ fn with_text(error: S3Error, name: HeaderName, text: String) -> S3Error {
     }
 }
 
-fn of_digest(digest: Digest) -> S3Error {
+fn digest_mismatch_error(digest: Digest) -> S3Error {
     match digest {
         Digest::ContentMd5 => {
             S3Error::with_message(ErrorCode::BadDigest, "The Content-MD5 you specified did not match what we received.")
@@ -233,7 +233,7 @@ fn of_digest(digest: Digest) -> S3Error {
 }
 
 /// Converts errors that are not caused by the request itself.
-fn of_kind(error: &Error) -> S3Error {
+fn from_error_kind(error: &Error) -> S3Error {
     error.log_if_unavailable();
     match error.kind() {
         ErrorKind::Unavailable => retry_later(ErrorCode::ServiceUnavailable),

@@ -23,22 +23,22 @@ use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_region_api::Endpoints;
 use onggi_services::BoxError;
 use onggi_services::buckets::notifications::NotificationService;
-use onggi_services::buckets::read_events::{ReadEvent, ReadEventLink};
+use onggi_services::buckets::read_events::{ReadEvent, ReadEventTransport};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
-use crate::event_message::{event_message, message_of};
+use crate::event_message::{build_message, event_message};
 
 /// The time limit for a delivery, from the start of the connection to the response.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which an idle connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// The HTTP client that delivers events. It is cheap to clone.
 #[derive(Clone)]
 pub struct Webhooks {
-    http: Client<Bounded, Full<Bytes>>,
+    http: Client<TimeoutConnector, Full<Bytes>>,
     endpoints: Endpoints,
     notifications: NotificationService,
     /// Region of the S3 API, which is part of an event.
@@ -57,15 +57,15 @@ impl Webhooks {
     /// Checks that the address of a target is allowed. A name that does not resolve is accepted, because it may do so
     /// later.
     pub async fn check(&self, url: &str) -> Result<()> {
-        match self.endpoints.addresses_of(url, &host_port_of(&parse(url)?)?).await {
+        match self.endpoints.resolve_host_port(url, &host_port_of(&parse(url)?)?).await {
             Err(error) if error.kind() == ErrorKind::Conflict => Err(error),
             _ => Ok(()),
         }
     }
 
     async fn deliver(&self, target: &NotificationTargetRecord, message: String) -> Result<(), DeliveryError> {
-        let answer = timeout(ANSWER_MAX, self.post(target, message)).await;
-        let why = || format!("no response within {} s", ANSWER_MAX.as_secs());
+        let answer = timeout(RESPONSE_TIMEOUT, self.post(target, message)).await;
+        let why = || format!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
         answer.unwrap_or_else(|_| Err(DeliveryError::Unavailable { why: why(), rest: None }))
     }
 
@@ -76,7 +76,7 @@ impl Webhooks {
             .request(request)
             .await
             .map_err(|error| DeliveryError::Unavailable { why: root_cause(&error), rest: None })?;
-        judge(answer.status(), answer.headers())
+        delivery_result(answer.status(), answer.headers())
     }
 
     fn request(&self, target: &NotificationTargetRecord, message: String) -> Result<Request<Full<Bytes>>> {
@@ -98,9 +98,9 @@ impl Webhooks {
 }
 
 /// Converts a target's response to the result of the delivery, which also says whether later events must wait or stop.
-fn judge(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
+fn delivery_result(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
     let answers = format!("the target responded with {status}");
-    match (status, rest_of(headers)) {
+    match (status, parse_retry_after(headers)) {
         (status, _) if status.is_success() => Ok(()),
         (StatusCode::GONE, _) => Err(DeliveryError::Gone(format!(
             "{answers}: nothing is sent to it until you run `onggi admin notification-target add` again"
@@ -114,7 +114,7 @@ fn judge(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
 }
 
 /// Parses `Retry-After`, which is a number of seconds or a date (RFC 9110 §10.2.3).
-fn rest_of(headers: &HeaderMap) -> Option<Duration> {
+fn parse_retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let until = |end: SystemTime| end.duration_since(SystemTime::now()).unwrap_or_default();
     text.parse().map(Duration::from_secs).ok().or_else(|| httpdate::parse_http_date(text).ok().map(until))
@@ -131,7 +131,7 @@ impl NotificationLink for Webhooks {
     }
 }
 
-impl ReadEventLink for Webhooks {
+impl ReadEventTransport for Webhooks {
     fn send_read<'a>(
         &'a self,
         target: &'a NotificationTargetRecord,
@@ -139,23 +139,23 @@ impl ReadEventLink for Webhooks {
     ) -> BoxFuture<'a, Result<(), DeliveryError>> {
         // A read has no entry in the Raft log, so its sequencer is the clock value that a change at the same time would
         // have.
-        let message = message_of(&read.event, &read.rule, read.event.time_ms << 16, &self.region);
+        let message = build_message(&read.event, &read.rule, read.event.time_ms << 16, &self.region);
         self.deliver(target, message.to_string()).boxed()
     }
 }
 
-fn connector(endpoints: Endpoints) -> anyhow::Result<Bounded> {
+fn connector(endpoints: Endpoints) -> anyhow::Result<TimeoutConnector> {
     let tls = client_tls(None).context("cannot set up TLS for webhooks")?;
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-    Ok(Bounded(builder.wrap_connector(Connector { endpoints })))
+    Ok(TimeoutConnector(builder.wrap_connector(Connector { endpoints })))
 }
 
 /// A connector that limits the time to connect, including the TLS handshake. It is needed because the pool continues to
 /// connect even after the request has been dropped.
 #[derive(Clone)]
-struct Bounded(HttpsConnector<Connector>);
+struct TimeoutConnector(HttpsConnector<Connector>);
 
-impl Service<Uri> for Bounded {
+impl Service<Uri> for TimeoutConnector {
     type Response = MaybeHttpsStream<TokioIo<TcpStream>>;
     type Error = BoxError;
     type Future = BoxFuture<'static, std::result::Result<Self::Response, BoxError>>;
@@ -168,7 +168,7 @@ impl Service<Uri> for Bounded {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connected = timeout(ANSWER_MAX, self.0.call(uri));
+        let connected = timeout(RESPONSE_TIMEOUT, self.0.call(uri));
         async { connected.await? }.boxed()
     }
 }
@@ -192,7 +192,7 @@ impl Service<Uri> for Connector {
         let endpoints = self.endpoints.clone();
         let connected = async move {
             let host_port = host_port_of(&uri)?;
-            let addresses = endpoints.addresses_of(&host_port, &host_port).await?;
+            let addresses = endpoints.resolve_host_port(&host_port, &host_port).await?;
             let stream = TcpStream::connect(&addresses[..]).await;
             let stream = stream.map_err(|cause| {
                 Error::caused_by(ErrorKind::Unavailable, format!("cannot reach {host_port}"), cause)
@@ -237,7 +237,7 @@ mod tests {
     fn a_target_says_when_it_takes_more() {
         let judged = |status: u16, retry_after: &str| {
             let headers = HeaderMap::from_iter([(RETRY_AFTER, retry_after.parse().unwrap())]);
-            judge(StatusCode::from_u16(status).unwrap(), &headers)
+            delivery_result(StatusCode::from_u16(status).unwrap(), &headers)
         };
         let rest = |answer| match answer {
             Err(DeliveryError::Unavailable { rest, .. }) => rest.map(|rest| rest.as_secs()),

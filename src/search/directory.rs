@@ -76,7 +76,7 @@ fn nonce(block: usize) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-fn not_read(error: io::Error, name: &Path) -> OpenReadError {
+fn open_read_error(error: io::Error, name: &Path) -> OpenReadError {
     match error.kind() {
         ErrorKind::NotFound => OpenReadError::FileDoesNotExist(name.to_owned()),
         _ => OpenReadError::wrap_io_error(error, name.to_owned()),
@@ -91,7 +91,7 @@ impl fmt::Debug for EncryptedDirectory {
 
 impl Directory for EncryptedDirectory {
     fn get_file_handle(&self, name: &Path) -> Result<Arc<dyn FileHandle>, OpenReadError> {
-        let reader = self.open(name).map_err(|error| not_read(error, name))?;
+        let reader = self.open(name).map_err(|error| open_read_error(error, name))?;
         Ok(Arc::new(reader))
     }
 
@@ -103,7 +103,7 @@ impl Directory for EncryptedDirectory {
     }
 
     fn exists(&self, name: &Path) -> Result<bool, OpenReadError> {
-        self.path.join(name).try_exists().map_err(|error| not_read(error, name))
+        self.path.join(name).try_exists().map_err(|error| open_read_error(error, name))
     }
 
     /// Creates a file, and replaces whatever an interrupted commit has left under that name.
@@ -123,7 +123,7 @@ impl Directory for EncryptedDirectory {
             }
             decrypt(&self.key_of(name, salt)?, 0, blocks.to_vec())
         };
-        read().map_err(|error| not_read(error, name))
+        read().map_err(|error| open_read_error(error, name))
     }
 
     fn atomic_write(&self, name: &Path, data: &[u8]) -> io::Result<()> {

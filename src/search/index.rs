@@ -107,7 +107,7 @@ impl Indexes {
         }
     }
 
-    pub fn of(self: &Arc<Self>, drive: u64, key: &[u8; 32]) -> Index {
+    pub fn for_drive(self: &Arc<Self>, drive: u64, key: &[u8; 32]) -> Index {
         let (path, purpose) = (self.folder.join(drive.to_string()), format!("{drive} {EDITION}"));
         Index { all: self.clone(), directory: EncryptedDirectory::new(path, key, &purpose) }
     }
@@ -138,15 +138,15 @@ impl Index {
 
     /// Returns all documents that have the terms of the query.
     pub fn find(&self, query: &Query) -> Found {
-        self.read(&|segment| matching(segment, query))
+        self.read(&|segment| matching_doc_ids(segment, query))
     }
 
     pub fn all(&self) -> Vec<Document> {
         self.read(&|segment| Ok((0..segment.max_doc()).collect())).documents
     }
 
-    pub fn of_entries(&self, entries: &[u64]) -> Vec<Document> {
-        self.read(&|segment| of_entries(segment, entries)).documents
+    pub fn documents_for_entries(&self, entries: &[u64]) -> Vec<Document> {
+        self.read(&|segment| doc_ids_for_entries(segment, entries)).documents
     }
 
     /// Stores changes and the new cursor together. Returns `false`, and stores nothing, unless the cursor is still
@@ -301,7 +301,7 @@ fn schema() -> Schema {
 
 /// Returns the documents of a segment that have all terms of the query. A prefix is expanded to all its terms: with a
 /// limit, files that somebody may not read could hide files that they may read.
-fn matching(segment: &SegmentReader, query: &Query) -> tantivy::Result<Vec<DocId>> {
+fn matching_doc_ids(segment: &SegmentReader, query: &Query) -> tantivy::Result<Vec<DocId>> {
     let inverted = segment.inverted_index(segment.schema().get_field(TERMS)?)?;
     // For each document, how many of the query's terms it has before the first that it lacks.
     let (mut counts, mut wanted) = (vec![0_u32; segment.max_doc() as usize], 0_u32);
@@ -325,7 +325,7 @@ fn matching(segment: &SegmentReader, query: &Query) -> tantivy::Result<Vec<DocId
     Ok((0..segment.max_doc()).filter(|id| counts[*id as usize] == wanted).collect())
 }
 
-fn of_entries(segment: &SegmentReader, entries: &[u64]) -> tantivy::Result<Vec<DocId>> {
+fn doc_ids_for_entries(segment: &SegmentReader, entries: &[u64]) -> tantivy::Result<Vec<DocId>> {
     let field = segment.schema().get_field(ENTRY)?;
     let (inverted, mut ids) = (segment.inverted_index(field)?, Vec::new());
     for entry in entries {

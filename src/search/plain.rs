@@ -14,7 +14,8 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
     }
     if bytes.contains(&0) {
         // Exports and logs may be padded with zeros. Binary files have other control characters, too.
-        let (wide, controls) = (utf_16(bytes), bytes.iter().filter(|byte| matches!(**byte, 1..=8 | 14..=26)).count());
+        let (wide, controls) =
+            (detect_utf_16(bytes), bytes.iter().filter(|byte| matches!(**byte, 1..=8 | 14..=26)).count());
         if wide.is_some() || controls * 100 > bytes.len() {
             return wide;
         }
@@ -31,7 +32,7 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
 
 /// Detects UTF-16 without a byte order mark. Spaces and Latin letters all have their zero byte in the same position,
 /// and no character has two zero bytes.
-fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
+fn detect_utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     let units = bytes.as_chunks::<2>().0;
     let zeros = |half: usize| units.iter().filter(|unit| unit[half] == 0).count();
     let (first, second) = (zeros(0), zeros(1));

@@ -60,30 +60,30 @@ pub struct ObjectGrant {
 
 /// Which ACL decides about an action, and the permission that it needs there ("Mapping of ACL permissions and access
 /// policy permissions", Amazon S3 User Guide). A policy can allow all actions, ACLs only these.
-enum Listed {
+enum AclRequirement {
     OfBucket(Permission),
     OfObject(Permission),
 }
 
 impl Action {
-    fn in_acls(self) -> Option<Listed> {
+    fn acl_requirement(self) -> Option<AclRequirement> {
         Some(match self {
             Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads => {
-                Listed::OfBucket(Permission::Read)
+                AclRequirement::OfBucket(Permission::Read)
             }
-            Self::PutObject => Listed::OfBucket(Permission::Write),
-            Self::GetBucketAcl => Listed::OfBucket(Permission::ReadAcp),
-            Self::PutBucketAcl => Listed::OfBucket(Permission::WriteAcp),
-            Self::GetObject | Self::GetObjectVersion => Listed::OfObject(Permission::Read),
-            Self::GetObjectAcl | Self::GetObjectVersionAcl => Listed::OfObject(Permission::ReadAcp),
-            Self::PutObjectAcl | Self::PutObjectVersionAcl => Listed::OfObject(Permission::WriteAcp),
+            Self::PutObject => AclRequirement::OfBucket(Permission::Write),
+            Self::GetBucketAcl => AclRequirement::OfBucket(Permission::ReadAcp),
+            Self::PutBucketAcl => AclRequirement::OfBucket(Permission::WriteAcp),
+            Self::GetObject | Self::GetObjectVersion => AclRequirement::OfObject(Permission::Read),
+            Self::GetObjectAcl | Self::GetObjectVersionAcl => AclRequirement::OfObject(Permission::ReadAcp),
+            Self::PutObjectAcl | Self::PutObjectVersionAcl => AclRequirement::OfObject(Permission::WriteAcp),
             _ => return None,
         })
     }
 
     /// Returns whether a member of a team space with this role may do the action. As in the drive, viewers see only
     /// current versions, and only managers delete permanently.
-    fn is_for(self, role: MemberRole) -> bool {
+    fn is_allowed_for_role(self, role: MemberRole) -> bool {
         match self {
             Self::GetObject
             | Self::GetObjectAttributes
@@ -123,7 +123,7 @@ impl BucketAccess {
     }
 
     /// Returns the access settings of a drive, which has neither a policy nor ACLs.
-    pub(super) fn of_drive(owner: UserId) -> Self {
+    pub(super) fn for_drive(owner: UserId) -> Self {
         let record = BucketPolicyRecord { ownership: Ownership::BucketOwnerEnforced, ..BucketPolicyRecord::default() };
         Self::new(owner, None, record)
     }
@@ -148,24 +148,26 @@ impl BucketAccess {
         {
             return Verdict::Allowed;
         }
-        match ask.action.in_acls().filter(|_| self.has_acls()) {
-            Some(Listed::OfObject(permission)) => Verdict::IfObjectAllows(self.needed(asker.user, permission)),
-            Some(Listed::OfBucket(permission)) if self.acl_gives(asker.user, permission) => Verdict::Allowed,
-            Some(Listed::OfBucket(_)) | None => Verdict::Refused,
+        match ask.action.acl_requirement().filter(|_| self.has_acls()) {
+            Some(AclRequirement::OfObject(permission)) => {
+                Verdict::IfObjectAllows(self.required_grant(asker.user, permission))
+            }
+            Some(AclRequirement::OfBucket(permission)) if self.acl_grants(asker.user, permission) => Verdict::Allowed,
+            Some(AclRequirement::OfBucket(_)) | None => Verdict::Refused,
         }
     }
 
     fn role_allows(&self, user: Option<UserId>, action: Action) -> bool {
-        self.member.is_some_and(|(member, role)| user == Some(member) && action.is_for(role))
+        self.member.is_some_and(|(member, role)| user == Some(member) && action.is_allowed_for_role(role))
     }
 
-    fn needed(&self, user: Option<UserId>, permission: Permission) -> ObjectGrant {
+    fn required_grant(&self, user: Option<UserId>, permission: Permission) -> ObjectGrant {
         ObjectGrant { user, permission, ignores_public: self.block.ignore_public_acls }
     }
 
     /// Returns whether the ACL of the bucket gives a permission.
-    fn acl_gives(&self, user: Option<UserId>, permission: Permission) -> bool {
-        self.has_acls() && self.needed(user, permission).is_in(self.acl.as_ref())
+    fn acl_grants(&self, user: Option<UserId>, permission: Permission) -> bool {
+        self.has_acls() && self.required_grant(user, permission).is_granted_by(self.acl.as_ref())
     }
 
     /// Returns whether the policy denies the request explicitly.
@@ -178,8 +180,8 @@ impl BucketAccess {
         asker.user == Some(self.owner) && self.policy.as_ref().is_some_and(|policy| policy.allows_identity(asker, ask))
     }
 
-    pub fn asks_for_tags(&self) -> bool {
-        self.policy.as_ref().is_some_and(Policy::asks_for_tags)
+    pub fn needs_object_tags(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::needs_object_tags)
     }
 
     pub fn names_teams(&self) -> bool {
@@ -201,11 +203,11 @@ impl BucketAccess {
 
     /// Returns whether somebody who writes an object may also open it to others. A policy that only allows
     /// `s3:PutObject` does not let restricted callers publish anything.
-    pub fn may_open(&self, asker: Requester<'_>, write: &Access) -> bool {
-        match self.decide(asker, &write.with(Action::PutObjectAcl)) {
+    pub fn may_set_acl_on_write(&self, asker: Requester<'_>, write: &Access) -> bool {
+        match self.decide(asker, &write.with_action(Action::PutObjectAcl)) {
             Verdict::Allowed => true,
             Verdict::Refused => false,
-            Verdict::IfObjectAllows(_) => self.acl_gives(asker.user, Permission::Write),
+            Verdict::IfObjectAllows(_) => self.acl_grants(asker.user, Permission::Write),
         }
     }
 
@@ -218,7 +220,7 @@ impl BucketAccess {
     /// be public even if the bucket is not.
     pub fn is_public(&self) -> bool {
         let by_policy = self.policy.as_ref().is_some_and(Policy::is_public);
-        !self.is_restricted() && (by_policy || self.shown_of_bucket().is_public())
+        !self.is_restricted() && (by_policy || self.effective_bucket_acl().is_public())
     }
 
     /// Returns whether ACLs have an effect.
@@ -229,7 +231,7 @@ impl BucketAccess {
 
 impl ObjectGrant {
     /// Returns whether `acl` grants the permission. `None` means the private ACL of the bucket's owner.
-    pub(super) fn is_in(self, acl: Option<&Acl>) -> bool {
+    pub(super) fn is_granted_by(self, acl: Option<&Acl>) -> bool {
         let Some(acl) = acl else { return false };
         let is_of_list = matches!(self.permission, Permission::ReadAcp | Permission::WriteAcp);
         let is_given = |grant: &Grant| {
@@ -263,7 +265,7 @@ pub enum CannedAcl {
 
 /// An ACL as a request describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AskedAcl {
+pub enum RequestedAcl {
     Canned(CannedAcl),
     /// The whole list. The owner is not added.
     Grants(Vec<Grant>),
@@ -300,7 +302,7 @@ impl CannedAcl {
     }
 
     /// Returns whether the ACL grants access only to the owners of the object and the bucket.
-    pub fn is_closed(self) -> bool {
+    pub fn is_owners_only(self) -> bool {
         matches!(self, Self::Private | Self::BucketOwnerRead | Self::BucketOwnerFullControl)
     }
 
@@ -326,7 +328,7 @@ impl CannedAcl {
 
 impl BucketAccess {
     /// Returns the access settings of a bucket that is about to be created.
-    pub fn of_new_bucket(owner: UserId, ownership: Ownership) -> Self {
+    pub fn for_new_bucket(owner: UserId, ownership: Ownership) -> Self {
         Self::new(owner, None, BucketPolicyRecord { ownership, ..BucketPolicyRecord::default() })
     }
 
@@ -335,40 +337,40 @@ impl BucketAccess {
     }
 
     /// Validates a requested bucket ACL and returns the ACL to store. `None` means private.
-    pub fn acl_of_bucket(&self, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
-        self.accepted(self.owner, asked)
+    pub fn acl_of_bucket(&self, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
+        self.validate_acl(self.owner, asked)
     }
 
     /// Returns the ACL to store for a new object. `writer` is `None` if the request is anonymous; the object then
     /// belongs to the owner of the bucket.
-    pub fn acl_of_new_object(&self, writer: Option<UserId>, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
+    pub fn acl_of_new_object(&self, writer: Option<UserId>, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
         let is_given_away = match self.ownership {
             Ownership::BucketOwnerEnforced => true,
             Ownership::ObjectWriter => false,
             Ownership::Unset | Ownership::BucketOwnerPreferred => {
-                *asked == AskedAcl::Canned(CannedAcl::BucketOwnerFullControl)
+                *asked == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl)
             }
         };
-        self.accepted(writer.filter(|_| !is_given_away).unwrap_or(self.owner), asked)
+        self.validate_acl(writer.filter(|_| !is_given_away).unwrap_or(self.owner), asked)
     }
 
     /// Returns the new ACL to store for an existing object. The object's owner stays the same.
-    pub fn acl_of_object(&self, existing: Option<&Acl>, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
-        self.accepted(existing.map_or(self.owner, |acl| acl.owner), asked)
+    pub fn acl_of_object(&self, existing: Option<&Acl>, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
+        self.validate_acl(existing.map_or(self.owner, |acl| acl.owner), asked)
     }
 
-    fn accepted(&self, owner: UserId, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
+    fn validate_acl(&self, owner: UserId, asked: &RequestedAcl) -> Result<Option<Acl>, AclFault> {
         let private = Acl::private(owner);
         let acl = match asked {
-            AskedAcl::Canned(canned) => {
+            RequestedAcl::Canned(canned) => {
                 let grants = private.grants.iter().copied().chain(canned.grants(owner, self.owner));
                 Acl { owner, grants: grants.collect() }
             }
-            AskedAcl::Grants(grants) => Acl { owner, grants: grants.clone() },
+            RequestedAcl::Grants(grants) => Acl { owner, grants: grants.clone() },
         };
         let is_closed = match asked {
-            AskedAcl::Canned(canned) => canned.is_closed(),
-            AskedAcl::Grants(_) => acl == private,
+            RequestedAcl::Canned(canned) => canned.is_owners_only(),
+            RequestedAcl::Grants(_) => acl == private,
         };
         if !self.has_acls() && !is_closed {
             return Err(AclFault::Disabled);
@@ -383,12 +385,12 @@ impl BucketAccess {
     }
 
     /// Returns the bucket's ACL without the grants that have no effect.
-    pub fn shown_of_bucket(&self) -> Acl {
-        self.shown(self.acl.as_ref())
+    pub fn effective_bucket_acl(&self) -> Acl {
+        self.effective_acl(self.acl.as_ref())
     }
 
     /// Returns an ACL of the bucket or of one of its objects, without the grants that have no effect.
-    pub fn shown(&self, acl: Option<&Acl>) -> Acl {
+    pub fn effective_acl(&self, acl: Option<&Acl>) -> Acl {
         let mut acl = acl.filter(|_| self.has_acls()).cloned().unwrap_or_else(|| Acl::private(self.owner));
         acl.grants.retain(|grant| !(self.block.ignore_public_acls && grant.grantee.is_public()));
         acl

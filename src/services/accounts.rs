@@ -34,8 +34,8 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use tokio::sync::Semaphore;
 
-use crate::accounts::factors::{Offer, Seals};
-use crate::accounts::failures::Failures;
+use crate::accounts::factors::{FactorOffer, Seals};
+use crate::accounts::failures::FailureLimiter;
 use crate::accounts::ldap::LdapService;
 use crate::accounts::password::PasswordHasher;
 use crate::error::Error;
@@ -73,7 +73,7 @@ pub struct AccountService {
     metadata: MetadataAccess,
     hasher: PasswordHasher,
     ldap: Option<LdapService>,
-    failures: Arc<Failures>,
+    failures: Arc<FailureLimiter>,
     seals: Arc<Seals>,
     recent: Arc<ShortCache<TokenHash, Caller>>,
     touches: Arc<Semaphore>,
@@ -94,7 +94,7 @@ impl AccountService {
             metadata,
             hasher: PasswordHasher::new(),
             ldap: None,
-            failures: Arc::new(Failures::new(Instant::now())),
+            failures: Arc::new(FailureLimiter::new(Instant::now())),
             recent: Arc::default(),
             touches: Arc::new(Semaphore::new(TOUCHES_MAX)),
         }
@@ -135,7 +135,7 @@ impl AccountService {
     }
 
     /// Clears the cached callers after a change of users.
-    pub(super) fn forget_callers(&self) {
+    pub(super) fn clear_caller_cache(&self) {
         self.recent.clear();
     }
 
@@ -143,18 +143,18 @@ impl AccountService {
     async fn commit(&self, user: UserId, change: OwnerChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_grant(user.owner_key(), change).await;
         self.recent.clear();
-        outcome.map_err(of_refusal)
+        outcome.map_err(map_refusal)
     }
 
     async fn commit_system(&self, change: SystemChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_system(change).await;
         self.recent.clear();
-        outcome.map_err(of_refusal)
+        outcome.map_err(map_refusal)
     }
 }
 
 /// Converts refusals that callers distinguish to errors of their own.
-fn of_refusal(error: Error) -> AccountError {
+fn map_refusal(error: Error) -> AccountError {
     match error {
         Error::Refused(Refusal::NoSuchGrant) => AccountError::NotFound,
         Error::Refused(Refusal::GrantExpired) => AccountError::ExpiredToken,
@@ -190,9 +190,9 @@ pub enum AccountError {
     Disabled,
     /// A second factor is required. This error and the next two are only returned if the password is right.
     #[error("the user has a second factor: send a code or use a passkey")]
-    FactorNeeded(Offer),
+    FactorNeeded(FactorOffer),
     #[error("the code or the passkey is wrong, or was used before")]
-    WrongFactor(Offer),
+    WrongFactor(FactorOffer),
     #[error("the user must have a second factor: sign in on the web page to set one up")]
     EnrolmentNeeded,
     #[error("this took too long, or the account was changed in between: begin again")]
@@ -231,7 +231,7 @@ pub enum AccountError {
 
 impl AccountError {
     /// Returns the second factors that the user can present, if only the second factor is missing.
-    pub fn offer(&self) -> Option<&Offer> {
+    pub fn offer(&self) -> Option<&FactorOffer> {
         match self {
             Self::FactorNeeded(offer) | Self::WrongFactor(offer) => Some(offer),
             _ => None,

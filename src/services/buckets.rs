@@ -60,10 +60,10 @@ impl BucketService {
 
     pub async fn create(&self, principal: &Principal, name: &BucketName, new: NewBucket) -> Result<()> {
         // A drive is created at its first use, and this request counts as one.
-        if name.is_of_drive() && !drive::bucket_names(principal).contains(&name.to_string()) {
+        if name.is_drive() && !drive::bucket_names(principal).contains(&name.to_string()) {
             return Err(Error::InvalidBucketName("the suffix --drive is reserved for the buckets of drives"));
         }
-        if name.is_of_drive() && (new.object_lock || new.ownership != Ownership::Unset || new.acl.is_some()) {
+        if name.is_drive() && (new.object_lock || new.ownership != Ownership::Unset || new.acl.is_some()) {
             return Err(Error::Refused(Refusal::WrongBucketKind));
         }
         if new.acl.is_some() {
@@ -71,7 +71,7 @@ impl BucketService {
         }
         self.metadata.require_level(BucketSetting::OwnershipControls(new.ownership).needed_level()).await?;
         self.metadata.create_bucket(principal.user, name, new).await?;
-        if self.ignores_public_acls && !name.is_of_drive() {
+        if self.ignores_public_acls && !name.is_drive() {
             let block = PublicAccessBlock { ignore_public_acls: true, ..PublicAccessBlock::default() };
             self.set_bucket_setting(principal, name, BucketSetting::PublicAccessBlock(Some(block))).await?;
         }
@@ -79,7 +79,7 @@ impl BucketService {
     }
 
     /// Returns the bucket if it has all settings of `new`, so that creating it again would change nothing.
-    pub async fn existing(
+    pub async fn find_with_settings(
         &self,
         principal: &Principal,
         name: &BucketName,
@@ -104,12 +104,12 @@ impl BucketService {
     }
 
     /// Deletes a bucket of the caller with all its content.
-    pub async fn drop_own(&self, principal: &Principal, name: &BucketName) -> Result<()> {
+    pub async fn force_delete_own(&self, principal: &Principal, name: &BucketName) -> Result<()> {
         self.metadata.drop_bucket(principal.user, name).await
     }
 
     /// Deletes a bucket of any user with all its content. For operators.
-    pub async fn drop(&self, name: &BucketName) -> Result<()> {
+    pub async fn force_delete(&self, name: &BucketName) -> Result<()> {
         self.metadata.drop_bucket(self.owner(name).await?, name).await
     }
 
@@ -134,8 +134,8 @@ impl BucketService {
     }
 
     /// Returns the names of all spread buckets by their keys, as far as this node knows them. For operators.
-    pub async fn spread(&self) -> Result<BTreeMap<OwnerKey, String>> {
-        let read = self.metadata.read_system_as_known_here(|view| bucket::query::bucket_names(view, None, usize::MAX));
+    pub async fn spread_buckets(&self) -> Result<BTreeMap<OwnerKey, String>> {
+        let read = self.metadata.read_system_local_copy(|view| bucket::query::bucket_names(view, None, usize::MAX));
         let names = read.await?.into_iter().filter(|(_, named)| named.spread.is_some());
         Ok(names.map(|(name, named)| (named.key(), name)).collect())
     }
@@ -220,13 +220,13 @@ impl BucketService {
         mut setting: BucketSetting,
     ) -> Result<()> {
         if let BucketSetting::Policy(document) = setting {
-            setting = BucketSetting::Policy(self.policies.check_new(principal, name, document).await?);
+            setting = BucketSetting::Policy(self.policies.validate_new_policy(principal, name, document).await?);
         }
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
         self.metadata.require_level(setting.needed_level()).await?;
         let change = OwnerChange::SetBucketSetting { bucket: bucket.id, setting };
         self.metadata.commit(owner, change).await?;
-        self.policies.forget_owners();
+        self.policies.clear_owner_cache();
         Ok(())
     }
 

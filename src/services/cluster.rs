@@ -68,8 +68,8 @@ impl ClusterService {
     }
 
     /// Returns the layout from this node's own copy, which may be stale. It serves requests while no majority answers.
-    pub async fn layout_as_known_here(&self) -> Result<Layout> {
-        self.metadata.read_system_as_known_here(read_layout).await
+    pub async fn layout_from_local_copy(&self) -> Result<Layout> {
+        self.metadata.read_system_local_copy(read_layout).await
     }
 
     pub async fn node(&self, node: NodeId) -> Result<NodeRecord> {

@@ -59,7 +59,7 @@ use super::error::{Error, Result};
 use super::metadata_access::MetadataAccess;
 use crate::access::principal::Principal;
 use crate::accounts::teams::TeamService;
-use crate::drive::actor::{Member, Reach};
+use crate::drive::actor::{Member, TreeScope};
 use crate::drive::content_hash::LateHashes;
 use crate::drive::feed::ChangeNotifier;
 use crate::objects::found::ContentReader;
@@ -89,15 +89,15 @@ impl DriveService {
     async fn read_within<T, Q>(&self, actor: &Actor, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, &Reach) -> onggi_cluster::Result<T> + Clone + Send + Sync + 'static,
+        Q: Fn(&dyn MetadataView, &TreeScope) -> onggi_cluster::Result<T> + Clone + Send + Sync + 'static,
     {
         let Some(member) = actor.member.clone() else {
-            return self.read(actor, move |view, tree| query(view, &Reach::own(tree))).await;
+            return self.read(actor, move |view, tree| query(view, &TreeScope::whole_tree(tree))).await;
         };
         self.check_team(&member).await?;
         let found = self
             .read_existing(actor, move |view, tree| {
-                let reach = Reach::of_member(view, tree, &member)?;
+                let reach = TreeScope::for_member(view, tree, &member)?;
                 reach.map(|reach| query(view, &reach)).transpose()
             })
             .await?;
@@ -127,7 +127,7 @@ impl DriveService {
         if let Some(found) = self.read_existing(actor, query.clone()).await? {
             return Ok(found);
         }
-        self.make_tree(actor).await?;
+        self.create_tree(actor).await?;
         self.read_existing(actor, query).await?.ok_or(Error::Vanished)
     }
 
@@ -149,7 +149,7 @@ impl DriveService {
             .await
     }
 
-    async fn make_tree(&self, actor: &Actor) -> Result<()> {
+    async fn create_tree(&self, actor: &Actor) -> Result<()> {
         let user = actor.principal.user;
         for name in new_drive_bucket_names(user, &actor.principal.name) {
             match self.metadata.create_tree(user, name).await {
@@ -177,7 +177,7 @@ impl DriveService {
         };
         let bucket = bucket.ok_or(Error::Refused(Refusal::NotAMember))?;
         if let TreeChange::Move { from: At::Path(path), .. } | TreeChange::Copy { from: At::Path(path), .. } = &change {
-            actor.notes(&path.iter().fold(String::new(), |text, name| format!("{text}/{}", name.name)));
+            actor.audit_path(&path.iter().fold(String::new(), |text, name| format!("{text}/{}", name.name)));
         }
         let (author, quota_bytes) = (actor.author(), actor.principal.quota_bytes);
         let change = match (&actor.member, top) {
@@ -199,17 +199,17 @@ impl DriveService {
         let outcome = self.metadata.commit(actor.principal.owner_key(), change).await?;
         self.notifier.changed(actor.principal.owner_key());
         if let Outcome::EntryChanged(changed) = &outcome {
-            actor.notes(&changed.path);
+            actor.audit_path(&changed.path);
         }
         Ok(outcome)
     }
 
     async fn change_entry(&self, actor: &Actor, change: TreeChange) -> Result<EntryChanged> {
-        changed(self.change(actor, change).await?)
+        expect_entry_changed(self.change(actor, change).await?)
     }
 }
 
-fn changed(outcome: Outcome) -> Result<EntryChanged> {
+fn expect_entry_changed(outcome: Outcome) -> Result<EntryChanged> {
     match outcome {
         Outcome::EntryChanged(changed) => Ok(changed),
         outcome => Err(Error::unexpected(outcome)),

@@ -157,7 +157,7 @@ impl From<KeyFault> for Error {
 impl Error {
     /// Converts a body error for a body that was read from stored data. If such a body breaks off, that is not the
     /// client's fault.
-    pub(crate) fn of_source(self) -> Self {
+    pub(crate) fn into_source_error(self) -> Self {
         match self {
             Self::Body(source) => match source.downcast::<onggi_cluster::Error>() {
                 Ok(cluster) => Self::Cluster(*cluster),

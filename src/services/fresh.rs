@@ -65,12 +65,12 @@ const UPPER: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 /// Returns a random id for an IAM identity, in the form that AWS uses.
 pub(super) fn iam_id(prefix: &str) -> String {
-    format!("{prefix}{}", text(UPPER, 17))
+    format!("{prefix}{}", random_text(UPPER, 17))
 }
 
 impl KeyPair {
     /// Validates a key that an operator has chosen. The error says which part is invalid.
-    pub fn chosen(access_key: String, secret: String) -> Result<Self, KeyPart> {
+    pub fn validated(access_key: String, secret: String) -> Result<Self, KeyPart> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.+=@".contains(c);
         if !(3..=128).contains(&access_key.len()) || !access_key.chars().all(is_allowed) {
             return Err(KeyPart::AccessKey);
@@ -83,11 +83,11 @@ impl KeyPair {
 
     pub fn generate() -> Self {
         const MIXED: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-        Self { access_key: format!("OG{}", text(UPPER, 18)), secret: Secret::new(text(MIXED, 40)) }
+        Self { access_key: format!("OG{}", random_text(UPPER, 18)), secret: Secret::new(random_text(MIXED, 40)) }
     }
 }
 
-fn text(alphabet: &[u8], length: usize) -> String {
+fn random_text(alphabet: &[u8], length: usize) -> String {
     let mut rng = rand::rng();
     (0..length).map(|_| char::from(alphabet[rng.random_range(0..alphabet.len())])).collect()
 }

@@ -18,7 +18,7 @@ use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_mail::letter::{Note, line};
+use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Smtp;
 use onggi_storage_engine::format::Level;
 use parking_lot::Mutex;
@@ -42,7 +42,7 @@ const LINK_BYTES_MAX: usize = 1000;
 const NOT_IN_LINKS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
 
 /// The most requests for a forgotten password that a node processes concurrently.
-const FORGOTTEN_MAX: usize = 64;
+const PASSWORD_RESETS_MAX: usize = 64;
 
 /// The operator's mail settings. By default, there is no mail server.
 #[derive(Clone, Default)]
@@ -94,7 +94,7 @@ impl MailService {
         master_key: &MasterKeys,
     ) -> Self {
         let secrets = Arc::new(SecretBox::new(master_key.derived("onggi mail v1")));
-        let forgotten = Arc::new(Semaphore::new(FORGOTTEN_MAX));
+        let forgotten = Arc::new(Semaphore::new(PASSWORD_RESETS_MAX));
         Self { options, metadata, accounts, secrets, forgotten, gauges: Arc::default() }
     }
 
@@ -108,11 +108,11 @@ impl MailService {
         if !self.has_server() {
             return Ok(());
         }
-        let (kind, by, note) = notice.bounded();
+        let (kind, by, note) = notice.into_note();
         if read_recipient(&self.metadata, to).await?.is_none_or(|to| to.address_for(kind).is_none()) {
             return Ok(());
         }
-        let note = MailNote { by: line(&by, USER_NAME_CHARACTERS), sealed: self.seal(&note)? };
+        let note = MailNote { by: sanitize_line(&by, USER_NAME_CHARACTERS), sealed: self.seal(&note)? };
         commit(&self.metadata, MailChange::QueueNote { to, kind, note }).await
     }
 
@@ -127,7 +127,7 @@ impl MailService {
     }
 
     pub async fn own_mail(&self, caller: &Caller) -> accounts::Result<OwnMail> {
-        let user = by_mail::manager(caller)?;
+        let user = by_mail::managing_user(caller)?;
         let now = self.metadata.latest_time();
         let own = self.metadata.read_system(move |view| {
             let Some(recipient) = query::recipient(view, user)? else { return Ok(None) };
@@ -139,19 +139,19 @@ impl MailService {
     }
 
     /// Sets the caller's mail language and muted kinds of mail. `None` leaves a preference unchanged.
-    pub async fn choose(
+    pub async fn set_preferences(
         &self,
         caller: &Caller,
         language: Option<MailLanguage>,
         muted: Option<Vec<MailKind>>,
     ) -> accounts::Result<()> {
-        let user = by_mail::manager(caller)?;
+        let user = by_mail::managing_user(caller)?;
         Ok(commit(&self.metadata, MailChange::ChooseMail { user, language, muted }).await?)
     }
 
     /// Sets the user's mail language to the language of the web page, unless the user has chosen one. Writes nothing if
     /// the language is unchanged, if there is no mail server, or while some node has an older release.
-    pub async fn follow_language(&self, user: UserId, language: MailLanguage) -> Result<()> {
+    pub async fn sync_language(&self, user: UserId, language: MailLanguage) -> Result<()> {
         if !self.has_server() {
             return Ok(());
         }
@@ -175,7 +175,7 @@ impl MailService {
 
 /// Stores the address that an identity provider or a directory has for a person, who then cannot change it. Writes
 /// nothing if the address is unchanged or invalid, or while some node has an older release.
-pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, address: &str) -> Result<()> {
+pub(crate) async fn sync_address(metadata: &MetadataAccess, user: UserId, address: &str) -> Result<()> {
     let Ok(address) = MailAddress::parse(address) else { return Ok(()) };
     let address = Some(address.text());
     let known = read_recipient(metadata, user).await?;
@@ -186,19 +186,19 @@ pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, addr
     commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
 }
 
-/// Like `follow_address`, for all addresses that a directory has. The current address is kept as long as it is among
+/// Like `sync_address`, for all addresses that a directory has. The current address is kept as long as it is among
 /// them.
-pub(crate) async fn follow_addresses(metadata: &MetadataAccess, user: UserId, addresses: &[String]) -> Result<()> {
+pub(crate) async fn sync_addresses(metadata: &MetadataAccess, user: UserId, addresses: &[String]) -> Result<()> {
     let valid: Vec<String> =
         addresses.iter().filter_map(|address| Some(MailAddress::parse(address).ok()?.text())).collect();
-    let Some(first) = valid.first() else { return forget_followed_address(metadata, user).await };
+    let Some(first) = valid.first() else { return remove_synced_address(metadata, user).await };
     let present = read_recipient(metadata, user).await?.and_then(|known| known.contact.address);
     let kept = valid.iter().find(|address| present.as_ref() == Some(*address));
-    follow_address(metadata, user, kept.unwrap_or(first)).await
+    sync_address(metadata, user, kept.unwrap_or(first)).await
 }
 
 /// Removes the address of a person for whom the directory no longer has one. An address that was set in Onggi stays.
-async fn forget_followed_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
+async fn remove_synced_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
     if !read_recipient(metadata, user).await?.is_some_and(|known| known.contact.is_managed) {
         return Ok(());
     }
@@ -216,8 +216,8 @@ async fn commit(metadata: &MetadataAccess, change: MailChange) -> Result<()> {
 
 impl Notice {
     /// Returns the notice's kind, who caused it, and a note that is truncated to fit the outbox.
-    fn bounded(self) -> (MailKind, String, Note) {
-        let name = |name: &str| line(name, FILE_CHARS_MAX);
+    fn into_note(self) -> (MailKind, String, Note) {
+        let name = |name: &str| sanitize_line(name, FILE_CHARS_MAX);
         match self {
             Self::Share { by, file } => {
                 let note = Note::Share { by: name(&by), file: name(&file) };
@@ -226,11 +226,11 @@ impl Notice {
             Self::Space { by, space } => (MailKind::Shares, by, Note::Space { name: name(&space) }),
             // Visitors have no names, so all uploads to one folder count together.
             Self::Upload { folder, file, link } => {
-                let note = Note::Upload { folder: name(&folder), file: name(&file), link: own_link(&link) };
+                let note = Note::Upload { folder: name(&folder), file: name(&file), link: sanitize_link(&link) };
                 (MailKind::Uploads, folder, note)
             }
             Self::Mention { by, file, text, link } => {
-                let (text, link) = (line(&text, TEXT_CHARS_MAX), own_link(&link));
+                let (text, link) = (sanitize_line(&text, TEXT_CHARS_MAX), sanitize_link(&link));
                 let note = Note::Mention { by: name(&by), file: name(&file), text, link };
                 (MailKind::Mentions, by, note)
             }
@@ -240,18 +240,18 @@ impl Notice {
 
 /// Returns the link as an encoded path, or `/` if it is too long or lacks its leading slash. Without the slash, a path
 /// would extend the host name.
-fn own_link(link: &str) -> String {
+fn sanitize_link(link: &str) -> String {
     let link = utf8_percent_encode(link, NOT_IN_LINKS).to_string();
     if link.starts_with('/') && link.len() <= LINK_BYTES_MAX { link } else { "/".to_owned() }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::mail::own_link;
+    use crate::mail::sanitize_link;
 
     #[test]
     fn a_link_stays_on_this_server() {
-        assert_eq!(own_link("/drive/a b%20é?preview=/x"), "/drive/a%20b%20%C3%A9?preview=/x");
-        assert_eq!([".other.example/", "@other.example", &"/a".repeat(501)].map(own_link), ["/"; 3]);
+        assert_eq!(sanitize_link("/drive/a b%20é?preview=/x"), "/drive/a%20b%20%C3%A9?preview=/x");
+        assert_eq!([".other.example/", "@other.example", &"/a".repeat(501)].map(sanitize_link), ["/"; 3]);
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::user_keys::ListBuckets;
-use onggi_cluster::client::user_removal::Removal;
+use onggi_cluster::client::user_removal::UserRemovalOutcome;
 use onggi_cluster::id::{GroupId, OwnerKey, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord};
@@ -90,7 +90,7 @@ impl MetadataAccess {
 
     /// Fails if some node has an older release. Required for changes that older releases do not know.
     pub async fn require_level(&self, level: Level) -> Result<()> {
-        match self.client.reaches(level).await {
+        match self.client.has_reached_level(level).await {
             true => Ok(()),
             false => Err(Error::Cluster(onggi_cluster::Error::new(
                 onggi_cluster::ErrorKind::Unavailable,
@@ -144,7 +144,7 @@ impl MetadataAccess {
 
     /// Returns the options as the cluster can store them; `None` if there are none. While some node has an older release,
     /// what restricted callers write belongs to the owner of the bucket, and other options are refused.
-    pub async fn storable(&self, mut options: VersionOptions) -> Result<Option<VersionOptions>> {
+    pub async fn storable_options(&self, mut options: VersionOptions) -> Result<Option<VersionOptions>> {
         if self.level() < Level(2) {
             options.acl = options.acl.filter(|acl| *acl != Acl::private(acl.owner));
         }
@@ -228,21 +228,21 @@ impl MetadataAccess {
 
     /// Returns the owner key under which the user has the bucket, if there is such a bucket.
     fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
-        let (is_drive, name) = (name.is_of_drive(), name.as_str().to_owned());
+        let (is_drive, name) = (name.is_drive(), name.as_str().to_owned());
         Box::pin(async move {
             let (now, sought) = (Instant::now(), name.clone());
             let key = match is_drive {
                 true => user.owner_key(),
                 false => self.read_system(move |view| bucket::query::key_of_name(view, user, &sought)).await?,
             };
-            self.note_key(now, name, user, key);
+            self.cache_owner_key(now, name, user, key);
             Ok(key)
         })
     }
 
     /// Caches a bucket's owner key, so that the next requests need not read its name. `read_at` is when the read of the
     /// name began.
-    pub fn note_key(&self, read_at: Instant, name: String, user: UserId, key: OwnerKey) {
+    pub fn cache_owner_key(&self, read_at: Instant, name: String, user: UserId, key: OwnerKey) {
         self.keys.put(read_at, name, (user, key));
     }
 
@@ -268,7 +268,7 @@ impl MetadataAccess {
 
     /// Returns the bytes that the principal's user stores under all owner keys except that of `bucket`, or that of the
     /// drive if it is `None`.
-    pub fn bytes_beside<'a>(
+    pub fn bytes_under_other_keys<'a>(
         &'a self,
         principal: &'a Principal,
         bucket: Option<&'a BucketName>,
@@ -278,20 +278,29 @@ impl MetadataAccess {
                 Some(name) => self.key_of_name(principal.user, name).await?,
                 None => principal.user.owner_key(),
             };
-            Ok(self.client.bytes_beside(principal.user.owner_key(), owner, principal.quota_bytes.unwrap_or(0)).await?)
+            Ok(self
+                .client
+                .bytes_under_other_keys(principal.user.owner_key(), owner, principal.quota_bytes.unwrap_or(0))
+                .await?)
         })
     }
 
     /// Prepares the early quota check of a body for a bucket, or for the drive if `bucket` is `None`.
-    pub async fn incoming(&self, principal: &Principal, bucket: Option<&BucketName>, bytes: Option<u64>) -> Incoming {
+    pub async fn incoming_body(
+        &self,
+        principal: &Principal,
+        bucket: Option<&BucketName>,
+        bytes: Option<u64>,
+    ) -> EarlyQuotaCheck {
         let mut quota_bytes = principal.quota_bytes;
         if let Some(quota_bytes) = &mut quota_bytes
             && bytes.is_some_and(|bytes| bytes > SMALL_BODY_BYTES)
         {
             // A split may make this read fail. The error is ignored, because the early check only saves work.
-            *quota_bytes = quota_bytes.saturating_sub(self.bytes_beside(principal, bucket).await.unwrap_or(0));
+            *quota_bytes =
+                quota_bytes.saturating_sub(self.bytes_under_other_keys(principal, bucket).await.unwrap_or(0));
         }
-        Incoming { bytes, quota_bytes }
+        EarlyQuotaCheck { bytes, quota_bytes }
     }
 
     /// Returns the record of a name, unless the name is only reserved for a bucket that does not exist yet.
@@ -303,39 +312,41 @@ impl MetadataAccess {
 
     pub async fn create_bucket(&self, owner: UserId, name: &BucketName, new: NewBucket) -> Result<()> {
         check_text("CreateBucket.location", new.location.len())?;
-        standing::confirm().await?;
-        let _step = access::proposes();
-        decided(self.client.create_bucket_with(owner, name.as_str().to_owned(), new).await?).map(drop)
+        standing::repeat_stale_checks().await?;
+        let _step = access::commit_step();
+        refusal_to_error(self.client.create_bucket_with(owner, name.as_str().to_owned(), new).await?).map(drop)
     }
 
     /// Creates the bucket of a drive. Its name determines that it is one.
     pub async fn create_tree(&self, owner: UserId, name: String) -> Result<()> {
-        decided(self.client.create_bucket(owner, name, String::new()).await?).map(drop)
+        refusal_to_error(self.client.create_bucket(owner, name, String::new()).await?).map(drop)
     }
 
     pub async fn delete_bucket(&self, owner: UserId, name: &BucketName) -> Result<()> {
-        let _step = access::proposes();
-        decided(self.client.delete_bucket(owner, name.as_str().to_owned()).await?).map(drop)
+        let _step = access::commit_step();
+        refusal_to_error(self.client.delete_bucket(owner, name.as_str().to_owned()).await?).map(drop)
     }
 
     /// Deletes a bucket with all its content.
     pub async fn drop_bucket(&self, owner: UserId, name: &BucketName) -> Result<()> {
-        let _step = access::proposes();
+        let _step = access::commit_step();
         match self.client.drop_bucket(owner, name.as_str().to_owned()).await? {
             Outcome::Refused(refusal @ (Refusal::VersionLocked | Refusal::TooManyToCheck { .. })) => {
                 Err(Error::BucketNotDeletable { bucket: name.to_string(), refusal })
             }
-            outcome => decided(outcome).map(drop),
+            outcome => refusal_to_error(outcome).map(drop),
         }
     }
 
     /// Deletes a user. With `with_files`, also deletes the user's buckets and their content.
     pub async fn remove_user(&self, user: UserId, with_files: bool) -> Result<()> {
-        let _step = access::proposes();
+        let _step = access::commit_step();
         match self.client.remove_user(user, with_files).await? {
-            Removal::Done => Ok(()),
-            Removal::Refused { bucket: None, refusal } => Err(Error::Refused(refusal)),
-            Removal::Refused { bucket: Some(bucket), refusal } => Err(Error::BucketNotDeletable { bucket, refusal }),
+            UserRemovalOutcome::Done => Ok(()),
+            UserRemovalOutcome::Refused { bucket: None, refusal } => Err(Error::Refused(refusal)),
+            UserRemovalOutcome::Refused { bucket: Some(bucket), refusal } => {
+                Err(Error::BucketNotDeletable { bucket, refusal })
+            }
         }
     }
 
@@ -358,8 +369,8 @@ impl MetadataAccess {
     }
 
     /// Returns a consistent snapshot of the owner's records, which can be read page by page.
-    pub async fn hold(&self, owner: OwnerKey) -> Result<HeldView> {
-        Ok(self.client.hold(Route::Owner(owner)).await?)
+    pub async fn snapshot(&self, owner: OwnerKey) -> Result<HeldView> {
+        Ok(self.client.hold_view(Route::Owner(owner)).await?)
     }
 
     pub async fn read_system<T, Q>(&self, query: Q) -> Result<T>
@@ -372,7 +383,7 @@ impl MetadataAccess {
     }
 
     /// Reads this node's own copy, which may be stale.
-    pub async fn read_system_as_known_here<T, Q>(&self, query: Q) -> Result<T>
+    pub async fn read_system_local_copy<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + Sync + 'static,
@@ -416,17 +427,17 @@ impl MetadataAccess {
     ) -> BoxFuture<'a, Result<Outcome>> {
         Box::pin(async move {
             if needs_standing {
-                standing::confirm().await?;
+                standing::repeat_stale_checks().await?;
             }
-            let _step = access::proposes();
+            let _step = access::commit_step();
             check_change(&change)?;
-            decided(self.client.commit_for(request, change).await?)
+            refusal_to_error(self.client.commit_for(request, change).await?)
         })
     }
 }
 
 /// Converts refusals to errors.
-fn decided(outcome: Outcome) -> Result<Outcome> {
+fn refusal_to_error(outcome: Outcome) -> Result<Outcome> {
     match outcome {
         Outcome::Refused(Refusal::CopySourceGone) => Err(Error::Vanished),
         Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
@@ -440,14 +451,14 @@ fn decided(outcome: Outcome) -> Result<Outcome> {
 
 /// A body that is about to arrive.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct EarlyQuotaCheck {
     /// `None` for a chunked body without a declared length, which only `apply` can check.
     bytes: Option<u64>,
     /// The bytes that the user may store under the bucket's owner key. The bucket's own quota applies as well.
     quota_bytes: Option<u64>,
 }
 
-impl Incoming {
+impl EarlyQuotaCheck {
     /// Refuses a body that would exceed a quota. `bucket` is `None` for a drive, which has no quota of its own.
     /// `replaced_bytes` is the size of the version or part that the body replaces, which will no longer be counted.
     pub fn check_early(

@@ -18,7 +18,7 @@ impl BucketName {
     }
 
     /// Returns whether this is the bucket of a drive, which can only be created together with the drive.
-    pub fn is_of_drive(&self) -> bool {
+    pub fn is_drive(&self) -> bool {
         self.0.ends_with(DRIVE_SUFFIX)
     }
 

@@ -43,12 +43,12 @@ use super::fresh;
 use super::metadata_access::{InBucket, MetadataAccess};
 use super::name::{BucketName, ObjectKey, ObjectTarget};
 use crate::access::principal::Principal;
-use crate::buckets::lifecycle::{Expiry, of_written};
+use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::buckets::live_events::LiveEvents;
 use crate::drive::drive_bucket::DriveBucket;
 use crate::metadata_access;
 use crate::objects::body::{Body, BodyClaims};
-use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, Place};
+use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, TargetBucket};
 use crate::objects::found::ContentReader;
 use crate::objects::found::{FoundObject, ObjectBytes};
 
@@ -143,18 +143,18 @@ impl ObjectService {
         body: Body,
     ) -> Result<Written> {
         let InBucket { owner, bucket, found: rules } = admitted;
-        let mut encryption = options.encryption.in_bucket(&bucket);
+        let mut encryption = options.encryption.or_bucket_default(&bucket);
         let (acl, storage_class, origin) = (options.acl, options.storage_class, options.origin);
         let mut of_version = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
-        let place = Place { user: principal.user, bucket: &bucket };
-        let own_key = self.encryption.begin(&encryption, place, &mut of_version).await?;
-        let of_version = self.metadata.storable(of_version).await?;
-        let expiry = of_written(rules, key.as_str(), &options.tags);
+        let place = TargetBucket { user: principal.user, bucket: &bucket };
+        let own_key = self.encryption.key_for_new_object(&encryption, place, &mut of_version).await?;
+        let of_version = self.metadata.storable_options(of_version).await?;
+        let expiry = expiry_after_write(rules, key.as_str(), &options.tags);
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, owner, encryption == Encryption::Cluster, own_key).await?;
-        let mut taken = Box::pin(body::take(body, writer, None)).await?;
+        let mut taken = Box::pin(body::receive(body, writer, None)).await?;
         if matches!(encryption, Encryption::None | Encryption::Cluster) {
-            encryption = Encryption::of_stored(taken.content.content.is_encrypted(), None, None);
+            encryption = Encryption::from_stored(taken.content.content.is_encrypted(), None, None);
         }
         if matches!(encryption, Encryption::Customer(_)) {
             // Replace the MD5 by random bytes. It would let anybody who may list the bucket confirm a guess of the
@@ -185,7 +185,7 @@ impl ObjectService {
                 self.write(principal, (owner, &bucket), OwnerChange::PutObjectWith { options, event, put }).await?
             }
         };
-        self.live.written(options.event, (principal, &bucket), watched, &written);
+        self.live.record_write(options.event, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: origin.and_then(Origin::alias) })
     }
 
@@ -199,7 +199,7 @@ impl ObjectService {
         bytes: Option<u64>,
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
         self.metadata.require_condition(condition).await?;
-        let incoming = self.metadata.incoming(principal, Some(&target.bucket), bytes).await;
+        let incoming = self.metadata.incoming_body(principal, Some(&target.bucket), bytes).await;
         let (key, condition) = (target.key.as_str().to_owned(), condition.clone());
         let admitted = self
             .metadata
@@ -269,7 +269,7 @@ impl ObjectService {
         let named = selector != VersionSelector::Latest;
         let is_refused = match (&version.kind, principal.needs) {
             (_, None) => false,
-            (VersionKind::Object(_), Some(needed)) => !needed.is_in(version.options.acl.as_ref()),
+            (VersionKind::Object(_), Some(needed)) => !needed.is_granted_by(version.options.acl.as_ref()),
             // Delete markers have no ACL. For the latest version, the error is that of a missing key.
             (VersionKind::DeleteMarker, Some(_)) => named,
         };
@@ -313,7 +313,7 @@ impl ObjectService {
     /// Reads the data of a version. Returns `Vanished` if the version was replaced since it was found.
     pub async fn read(&self, found: &FoundObject, range: Range<u64>) -> Result<ObjectBytes> {
         CustomerKey::check(found.customer_key.as_ref(), found.customer_key_check.as_ref())?;
-        let own_key = self.encryption.open(found.sealed_key.as_ref(), found.customer_key.as_ref()).await?;
+        let own_key = self.encryption.key_for_stored(found.sealed_key.as_ref(), found.customer_key.as_ref()).await?;
         self.content.read_with(own_key, &found.stored(), range).await
     }
 
@@ -371,10 +371,10 @@ impl ObjectService {
                 .await?;
         }
         let place = (principal, &in_bucket.bucket);
-        self.live.written(EventKind::Copy, place, watched_target, &written);
+        self.live.record_write(EventKind::Copy, place, watched_target, &written);
         // The outcome does not have the id of the source's delete marker.
         let deleted = ObjectDeleted { version: None, is_null: false, delete_marker: written.versioned };
-        self.live.deleted(place, watched_source, &deleted, VersionSelector::Latest);
+        self.live.record_delete(place, watched_source, &deleted, VersionSelector::Latest);
         Ok(written)
     }
 
@@ -434,7 +434,7 @@ impl ObjectService {
                     for (delete, result) in deletes.drain(..decided.len()).zip(&decided) {
                         let Ok(deleted) = result else { continue };
                         let watched = self.live.key_if_watched(&in_bucket.bucket, &delete.key);
-                        self.live.deleted((principal, &in_bucket.bucket), watched, deleted, delete.version);
+                        self.live.record_delete((principal, &in_bucket.bucket), watched, deleted, delete.version);
                     }
                     results.extend(decided);
                 }
@@ -524,7 +524,7 @@ fn key_to_be_locked(
 /// Fails if the object will be locked and its body has no checksum (`is_proven`), because a locked version cannot be
 /// deleted for years. `apply` makes the final decision on the lock.
 fn check_lock(bucket: &BucketRecord, asked: ObjectLock, is_proven: bool) -> Result<()> {
-    let lock = object::lock::of_new(bucket, asked, fresh::unix_ms()).map_err(Error::Refused)?;
+    let lock = object::lock::for_new_version(bucket, asked, fresh::unix_ms()).map_err(Error::Refused)?;
     match lock != ObjectLock::NONE && !is_proven {
         true => Err(Error::LockedWithoutChecksum),
         false => Ok(()),

@@ -32,8 +32,8 @@ impl RateLimitService {
     }
 
     /// Returns the limits in this node's own copy of the records, which needs no other node.
-    pub async fn as_known_here(&self) -> Result<Vec<RateLimitRecord>> {
-        self.metadata.read_system_as_known_here(rate_limit::rate_limits).await
+    pub async fn list_from_local_copy(&self) -> Result<Vec<RateLimitRecord>> {
+        self.metadata.read_system_local_copy(rate_limit::rate_limits).await
     }
 }
 

@@ -44,10 +44,10 @@ pub struct PeerAddress(pub IpAddr);
 /// Authenticates the caller from the head of a request, before any of its body is read, and counts the request against
 /// the caller's limits.
 pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Caller> {
-    let address = PeerAddress::of(head)?.ip();
+    let address = PeerAddress::from_parts(head)?.ip();
     let basic;
     let cookie;
-    let proof = match sole(&head.headers, AUTHORIZATION)? {
+    let proof = match single_header(&head.headers, AUTHORIZATION)? {
         Some(authorization) => match split_scheme(authorization) {
             ("bearer", token) => Proof::Bearer(token),
             ("basic", encoded) => {
@@ -60,12 +60,12 @@ pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Cal
             cookie = session_cookie(&head.headers)?.ok_or(AccountError::NoProof)?;
             refuse_other_pages(&head.headers)?;
             let is_safe = matches!(head.method, Method::GET | Method::HEAD);
-            let csrf = if is_safe { None } else { Some(sole(&head.headers, CSRF_HEADER)?.unwrap_or("")) };
+            let csrf = if is_safe { None } else { Some(single_header(&head.headers, CSRF_HEADER)?.unwrap_or("")) };
             Proof::Console { cookie: &cookie, csrf }
         }
     };
     let caller = accounts.caller(proof, address).await?;
-    access::is_asked_by(&caller.principal.name);
+    access::note_user(&caller.principal.name);
     ticket::admit(Sender::User(caller.principal.user)).await?;
     Ok(caller)
 }
@@ -84,14 +84,14 @@ fn refuse_other_pages(headers: &HeaderMap) -> Result<()> {
 
 /// The token of `Authorization: Bearer …`, if there is one.
 pub fn bearer(headers: &HeaderMap) -> Option<&str> {
-    match split_scheme(sole(headers, AUTHORIZATION).ok()??) {
+    match split_scheme(single_header(headers, AUTHORIZATION).ok()??) {
         ("bearer", token) => Some(token),
         _ => None,
     }
 }
 
 impl PeerAddress {
-    pub fn of(head: &Parts) -> Result<Self> {
+    pub fn from_parts(head: &Parts) -> Result<Self> {
         Ok(*head.extensions.get().ok_or(AccountError::Invalid("the client's address is unknown"))?)
     }
 
@@ -104,7 +104,7 @@ impl<S: Sync> FromRequestParts<S> for PeerAddress {
     type Rejection = AuthError;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self> {
-        Self::of(head)
+        Self::from_parts(head)
     }
 }
 
@@ -127,7 +127,7 @@ pub fn cookie(headers: &HeaderMap, name: &str) -> Result<Option<String>> {
     Ok(found)
 }
 
-fn sole(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>> {
+fn single_header(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>> {
     let mut values = headers.get_all(name).iter();
     let value = values.next();
     if values.next().is_some() {
@@ -174,7 +174,7 @@ impl From<Overload> for AuthError {
 }
 
 impl AuthError {
-    pub fn answer(&self) -> (StatusCode, &'static str) {
+    pub fn status_and_code(&self) -> (StatusCode, &'static str) {
         match &self.0 {
             AccountError::NoProof
             | AccountError::InvalidToken
@@ -208,7 +208,7 @@ impl AuthError {
 
     /// The message for people. Details of internal errors are only logged.
     pub fn message(&self) -> String {
-        let (status, _) = self.answer();
+        let (status, _) = self.status_and_code();
         match status {
             StatusCode::INTERNAL_SERVER_ERROR => "an internal error occurred: see the server's log".into(),
             StatusCode::SERVICE_UNAVAILABLE if matches!(self.0, AccountError::Service(_)) => {
@@ -219,7 +219,7 @@ impl AuthError {
     }
 
     pub fn retry_after(&self) -> Option<Duration> {
-        match (&self.0, self.answer().0) {
+        match (&self.0, self.status_and_code().0) {
             (AccountError::TooManyAttempts { retry_after }, _) => Some(*retry_after),
             (_, StatusCode::TOO_MANY_REQUESTS) => Some(RATE_LIMITED_FOR),
             (_, StatusCode::SERVICE_UNAVAILABLE) => Some(UNAVAILABLE_FOR),
@@ -232,13 +232,13 @@ impl AuthError {
         if let AccountError::Service(error) = &self.0 {
             error.log_if_unavailable();
         }
-        if self.answer().0 == StatusCode::INTERNAL_SERVER_ERROR {
+        if self.status_and_code().0 == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::error!(error = %self.0, "account request failed");
         }
     }
 
     /// Adds the headers that all forms of the response have.
-    pub fn stamp(&self, response: &mut Response) {
+    pub fn add_common_headers(&self, response: &mut Response) {
         let headers = response.headers_mut();
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Some(wait) = self.retry_after() {
@@ -255,8 +255,8 @@ pub fn whole_seconds(wait: Duration) -> HeaderValue {
 impl IntoResponse for AuthError {
     fn into_response(self) -> Response {
         self.log();
-        let (status, code) = self.answer();
-        access::fails_with(code);
+        let (status, code) = self.status_and_code();
+        access::note_error_code(code);
         let mut fields = Map::new();
         if let Some(offer) = self.0.offer() {
             fields.insert("authenticator".to_owned(), offer.has_authenticator.into());
@@ -268,7 +268,7 @@ impl IntoResponse for AuthError {
             let challenge = HeaderValue::from_static("Bearer realm=\"onggi\"");
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         }
-        self.stamp(&mut response);
+        self.add_common_headers(&mut response);
         response
     }
 }
@@ -281,7 +281,7 @@ mod tests {
     use http::header::{AUTHORIZATION, COOKIE, RETRY_AFTER};
     use http::{HeaderMap, HeaderValue};
 
-    use crate::auth::{AuthError, decode_basic, session_cookie, sole, split_scheme};
+    use crate::auth::{AuthError, decode_basic, session_cookie, single_header, split_scheme};
     use onggi_services::Error;
     use onggi_services::accounts::AccountError;
 
@@ -319,18 +319,18 @@ mod tests {
     #[test]
     fn one_proof_at_most() {
         let mut headers = HeaderMap::new();
-        assert_eq!(sole(&headers, AUTHORIZATION).unwrap(), None);
+        assert_eq!(single_header(&headers, AUTHORIZATION).unwrap(), None);
         headers.append(AUTHORIZATION, HeaderValue::from_static("Bearer a"));
-        assert_eq!(sole(&headers, AUTHORIZATION).unwrap(), Some("Bearer a"));
+        assert_eq!(single_header(&headers, AUTHORIZATION).unwrap(), Some("Bearer a"));
         headers.append(AUTHORIZATION, HeaderValue::from_static("Bearer b"));
-        assert!(sole(&headers, AUTHORIZATION).is_err());
+        assert!(single_header(&headers, AUTHORIZATION).is_err());
     }
 
     #[test]
     fn a_fault_of_ours_is_never_theirs() {
         let answer = |error: AccountError| {
             let error = AuthError(error);
-            (error.answer().0.as_u16(), error.retry_after().map(|wait| wait.as_millis()))
+            (error.status_and_code().0.as_u16(), error.retry_after().map(|wait| wait.as_millis()))
         };
         assert_eq!(answer(AccountError::Service(Error::Vanished)), (503, Some(2000)));
         assert_eq!(answer(AccountError::Busy), (503, Some(2000)));

@@ -26,7 +26,7 @@ pub struct Page<'a> {
 
 impl Page<'_> {
     pub fn response(&self, status: StatusCode) -> Response {
-        self.allowing(status, "")
+        self.render(status, "")
     }
 
     /// Returns a page whose script submits its form into a frame. The frame may show the sources in `form_action`.
@@ -34,7 +34,7 @@ impl Page<'_> {
         let hash = STANDARD.encode(Sha256::digest(script));
         let body = format!("{}<script>{script}</script>", self.body);
         let allowed = format!("; script-src 'sha256-{hash}'; frame-src {}", self.form_action);
-        let mut response = Page { body: &body, ..*self }.allowing(StatusCode::OK, &allowed);
+        let mut response = Page { body: &body, ..*self }.render(StatusCode::OK, &allowed);
         // Without a referrer, the form would come from the origin `null`.
         response.headers_mut().insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
         response
@@ -43,11 +43,11 @@ impl Page<'_> {
     pub fn with_script(&self, status: StatusCode, script: &str) -> Response {
         let hash = STANDARD.encode(Sha256::digest(script));
         let body = format!("{}<script>{script}</script>", self.body);
-        Page { body: &body, ..*self }.allowing(status, &format!("; script-src 'sha256-{hash}'"))
+        Page { body: &body, ..*self }.render(status, &format!("; script-src 'sha256-{hash}'"))
     }
 
     /// Renders the page, with `more` appended to the content security policy.
-    fn allowing(&self, status: StatusCode, more: &str) -> Response {
+    fn render(&self, status: StatusCode, more: &str) -> Response {
         let Self { title, style, form_action, body } = self;
         let html = format!(
             "<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\"><title>{}</title>\

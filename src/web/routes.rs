@@ -77,6 +77,8 @@ pub fn with_operation<S: Clone + Send + Sync + 'static>(
 }
 
 /// Makes a router from a table of operations.
-pub fn routed<S: Clone + Send + Sync + 'static>(operations: Vec<UtoipaMethodRouter<S>>) -> OpenApiRouter<S> {
+pub fn router_from_operations<S: Clone + Send + Sync + 'static>(
+    operations: Vec<UtoipaMethodRouter<S>>,
+) -> OpenApiRouter<S> {
     operations.into_iter().fold(OpenApiRouter::default(), OpenApiRouter::routes)
 }

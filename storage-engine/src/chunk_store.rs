@@ -34,7 +34,7 @@ use crate::chunk_store::index_store::RocksIndexStore;
 use crate::chunk_store::prefetch::PrefetchQueue;
 use crate::chunk_store::reader::Caching;
 use crate::chunk_store::store::{Store, on_blocking_thread};
-use crate::disk::{Health, Work};
+use crate::disk::{DiskWorkKind, Health};
 use crate::env::{Environment, spawn_blocking};
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
@@ -105,7 +105,7 @@ impl ChunkStore {
             Ok(appended) => self.sync_early(appended),
             Err(error) if error.kind == ErrorKind::Full => {
                 let frame_bytes = layout::frame_bytes(u32::try_from(bytes).unwrap_or(u32::MAX));
-                self.disk.refused(layout::EXTENT_HEADER_BYTES + frame_bytes);
+                self.disk.record_refused_write(layout::EXTENT_HEADER_BYTES + frame_bytes);
                 self.wake.garbage.notify_one();
             }
             Err(_) => {}
@@ -117,7 +117,7 @@ impl ChunkStore {
     /// the page cache. The cache would accept far more than a hard disk can write in time.
     async fn wait_if_far_ahead(&self, appended: &Appended) {
         let options = &self.store.options;
-        let cached_bytes = appended.end.saturating_sub(appended.extent.handed_over());
+        let cached_bytes = appended.end.saturating_sub(appended.extent.written_back_through());
         if options.rotates && cached_bytes >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
             drop(appended.extent.queue.lock().await);
         }
@@ -147,10 +147,10 @@ impl ChunkStore {
 
     /// Returns after the chunks are durable. Callers that wait at the same time share an fdatasync.
     pub async fn sync(&self, appended: &[Appended]) -> Result<()> {
-        self.store.poison.unless_it_hangs(self.sync_in_turn(appended)).await
+        self.store.poison.unless_it_hangs(self.group_sync(appended)).await
     }
 
-    async fn sync_in_turn(&self, appended: &[Appended]) -> Result<()> {
+    async fn group_sync(&self, appended: &[Appended]) -> Result<()> {
         for one in appended {
             if one.is_synced() {
                 continue;
@@ -168,15 +168,19 @@ impl ChunkStore {
 
     /// Returns the verified payload bytes of a range of a chunk. Cached data is read directly on the calling thread.
     pub async fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        let caching = match self.store.recent_reads.note(chunk, &range, self.store.environment.clock.unix_ms()) {
+        let caching = match self.store.recent_reads.record_and_choose_caching(
+            chunk,
+            &range,
+            self.store.environment.clock.unix_ms(),
+        ) {
             Caching::Only => match self.store.read_cached(chunk, range.clone()) {
                 Some(bytes) => return Ok(bytes),
                 None => Caching::Keep,
             },
             caching => caching,
         };
-        self.blocking_as(Work::ChunkRead, move |store| {
-            let _reading = store.poison.reading();
+        self.blocking_as(DiskWorkKind::ChunkRead, move |store| {
+            let _reading = store.poison.track_read();
             store.read_with(chunk, range, caching)
         })
         .await
@@ -186,7 +190,7 @@ impl ChunkStore {
     /// each chunk once.
     pub async fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
         self.wake.was_read_by_repair.store(true, Ordering::Relaxed);
-        self.blocking_as(Work::ChunkRead, move |store| store.read_from(chunk, start)).await
+        self.blocking_as(DiskWorkKind::ChunkRead, move |store| store.read_from(chunk, start)).await
     }
 
     /// Returns the number and payload bytes of the durable chunks of each blob, in order. Replicas compare them with
@@ -228,7 +232,7 @@ impl ChunkStore {
     }
 
     /// Returns whether this is a hard disk.
-    pub fn rotates(&self) -> bool {
+    pub fn is_rotational(&self) -> bool {
         self.store.options.rotates
     }
 
@@ -246,15 +250,15 @@ impl ChunkStore {
     }
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Store) -> Result<T> + Send + 'static) -> Result<T> {
-        self.blocking_as(Work::ChunkWrite, work).await
+        self.blocking_as(DiskWorkKind::ChunkWrite, work).await
     }
 
     async fn blocking_as<T: Send + 'static>(
         &self,
-        kind: Work,
+        kind: DiskWorkKind,
         work: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = self.store.poison.turn(kind).await;
+        let turn = self.store.poison.acquire_thread(kind).await;
         let store = self.store.clone();
         on_blocking_thread(move || {
             let _turn = turn;

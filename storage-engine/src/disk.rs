@@ -14,12 +14,12 @@ use std::sync::Arc;
 use crate::env::{Environment, OpenMode, ProcessLock};
 use crate::error::{Context, DiskFault, Error, ErrorKind, Result};
 
-pub use calls::{Activity, Pending};
+pub use calls::{Activity, IoGuard};
 pub(crate) use health::JournalSpace;
-pub use health::{Health, HealthStatus, Reserve, WriteFor};
-pub use kind::rotates;
+pub use health::{Health, HealthStatus, Reserve, WritePurpose};
+pub use kind::is_rotational;
 pub use poison::Poison;
-pub use threads::{Turn, Work};
+pub use threads::{DiskThreadPermit, DiskWorkKind};
 
 pub struct Disk {
     identity: Identity,
@@ -67,7 +67,7 @@ impl Disk {
     }
 
     /// Checks whether a write is allowed. Fails with `Full` or `DiskFailed` if not. Costs two atomic loads.
-    pub fn admit(&self, write: WriteFor) -> Result<()> {
+    pub fn admit(&self, write: WritePurpose) -> Result<()> {
         self.health.admit(write)
     }
 }
@@ -128,7 +128,7 @@ impl Identity {
                     environment.fs.remove(&path).context("remove unfinished drive.json")?;
                 }
                 Err(error) => return Err(error),
-                Ok(identity) => return identity.of_cluster(cluster, &path),
+                Ok(identity) => return identity.check_cluster(cluster, &path),
             }
         } else if in_use {
             return Err(Error::new(
@@ -139,7 +139,7 @@ impl Identity {
         Self::create(&path, directory, environment, cluster)
     }
 
-    fn of_cluster(self, wanted: Option<ClusterId>, path: &Path) -> Result<Self> {
+    fn check_cluster(self, wanted: Option<ClusterId>, path: &Path) -> Result<Self> {
         match wanted {
             Some(wanted) if wanted != self.cluster => {
                 let context = format!("{}: the disk belongs to cluster {}", path.display(), hex(&self.cluster));

@@ -67,11 +67,11 @@ impl StorageEngine {
             let directory = &options.data_dir;
             let disk = Disk::open(directory, &environment, options.cluster, options.reserve.clone())?;
             rocks::check_not_lost(directory)?;
-            let rotates = options.rotates.or_else(|| disk::rotates(directory)).unwrap_or(false);
+            let rotates = options.rotates.or_else(|| disk::is_rotational(directory)).unwrap_or(false);
             (options.rocks.rotates, options.log_store.rotates, options.chunk_store.rotates) =
                 (rotates, rotates, rotates);
             let (poison, lock) = (disk.poison().clone(), disk.lock.clone());
-            let rocks = Rocks::open_holding(&directory.join("rocks"), &options.rocks, poison, lock)?;
+            let rocks = Rocks::open_with_lock(&directory.join("rocks"), &options.rocks, poison, lock)?;
             if let Some(journal) = rocks.journal_space() {
                 disk.health().set_journal(journal);
             }
@@ -85,7 +85,7 @@ impl StorageEngine {
     pub fn replace_database(options: &EngineOptions, environment: &Environment, lost: &[LostLog]) -> Result<()> {
         let directory = &options.data_dir;
         let _lock = disk::lock(directory)?;
-        rocks::replace(directory, &options.rocks, |rocks| log_store::write_lost(rocks, lost))?;
+        rocks::replace(directory, &options.rocks, |rocks| log_store::write_lost_logs(rocks, lost))?;
         remove_snapshots(&*environment.fs, &directory.join(SNAPSHOTS))?;
         // Until it is removed, the mark makes the new database look damaged.
         log_store::remove_mark(&*environment.fs, directory)
@@ -114,7 +114,7 @@ impl StorageEngine {
         lost: &[LostLog],
     ) -> Result<crate::rocks::MemoryDatabase> {
         let database = crate::rocks::MemoryDatabase::default();
-        log_store::write_lost(&Rocks::in_memory(database.clone(), disk::Poison::default()), lost)?;
+        log_store::write_lost_logs(&Rocks::in_memory(database.clone(), disk::Poison::default()), lost)?;
         log_store::remove_mark(&*environment.fs, data_dir)?;
         Ok(database)
     }
@@ -131,7 +131,7 @@ impl StorageEngine {
         let health = self.disk.health().clone();
         let clock = self.environment.clock.clone();
         self.watches.spawn_resumable("disk health", health.clone(), move |health| health.watch(clock.clone()));
-        self.log_store.spawn_watch(&self.watches);
+        self.log_store.spawn_watchdog(&self.watches);
         self.jobs.spawn("chunk store", self.chunk_store.background(), |background, stop| background.run(stop));
         // This job ends when the disk has failed.
         self.jobs.spawn_finite("compaction", self.rocks.clone(), move |rocks, stop| {

@@ -54,7 +54,7 @@ impl DiskFault {
         match error.downcast_ref::<io::Error>() {
             Some(error) => match error.get_ref() {
                 Some(inner) => Self::find(inner),
-                None => Self::from_kind(kind_of(error)),
+                None => Self::from_kind(classify_io_error(error)),
             },
             None => Self::find(error.source()?),
         }
@@ -113,22 +113,22 @@ impl Error {
     /// Wraps an I/O error, and chooses the kind by its code. Errors other than a missing file, a full disk, wrong data
     /// or exhausted resources count as a failed disk.
     pub fn io(context: impl Into<String>, source: io::Error) -> Self {
-        Self::new(kind_of(&source), context).with_source(source)
+        Self::new(classify_io_error(&source), context).with_source(source)
     }
 }
 
-fn kind_of(error: &io::Error) -> ErrorKind {
+fn classify_io_error(error: &io::Error) -> ErrorKind {
     match error.kind() {
         io::ErrorKind::NotFound => ErrorKind::NotFound,
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::Full,
         io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => ErrorKind::Corrupt,
-        _ if is_shortage(error) => ErrorKind::Exhausted,
+        _ if is_resource_exhaustion(error) => ErrorKind::Exhausted,
         _ => ErrorKind::DiskFailed,
     }
 }
 
 /// Returns whether the process or the machine has run out of file descriptors, memory or threads.
-pub(crate) fn is_shortage(error: &io::Error) -> bool {
+pub(crate) fn is_resource_exhaustion(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EAGAIN))
 }
 

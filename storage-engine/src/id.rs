@@ -10,11 +10,11 @@ pub struct OwnerKey(pub u64);
 
 impl OwnerKey {
     /// Spreads user numbers evenly over the key space. A bijection, so two users never share a key.
-    pub fn of_user(user: u64) -> Self {
+    pub fn for_user(user: u64) -> Self {
         Self(mix64(user))
     }
 
-    /// The inverse of `of_user`.
+    /// The inverse of `for_user`.
     pub fn user_number(self) -> u64 {
         let mut z = self.0;
         z = (z ^ (z >> 31) ^ (z >> 62)).wrapping_mul(0x3196_42B2_D24D_8EC3);
@@ -102,7 +102,7 @@ impl BlobId {
 
     /// Returns the ID of a chunked blob without its volume, which is the only part that a restore changes. The result
     /// is as unique as the ID.
-    pub fn lasting(self) -> Self {
+    pub fn without_volume(self) -> Self {
         self.moved_to(VolumeId(0))
     }
 
@@ -154,7 +154,7 @@ impl BlobId {
     }
 
     /// Returns a well-mixed hash that differs between the blobs of an owner.
-    pub fn spread(&self) -> u64 {
+    pub fn spread_hash(&self) -> u64 {
         let mut last = [0; 8];
         last.copy_from_slice(&self.0[14..]);
         mix64(u64::from_be_bytes(last))
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn parts_of_an_id_come_back() {
-        let owner = OwnerKey::of_user(7);
+        let owner = OwnerKey::for_user(7);
         let blob = BlobId::new(owner, 1_790_000_000_123, 42);
         assert_eq!((blob.owner(), blob.created_ms()), (owner, 1_790_000_000_123));
         let chunk = blob.chunk(9);
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_blob_knows_its_volume() {
-        let owner = OwnerKey::of_user(7);
+        let owner = OwnerKey::for_user(7);
         for volume in [VolumeId(1), VolumeId(70_000), VolumeId::MAX] {
             let blob = BlobId::in_volume(owner, 1_790_000_000_123, volume, u64::MAX);
             assert_eq!((blob.owner(), blob.created_ms(), blob.volume()), (owner, 1_790_000_000_123, Some(volume)));

@@ -50,7 +50,7 @@ struct VitalFailure {
 
 /// When a job may return.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum ExpectedEnd {
     AtStop,
     WhenDone,
 }
@@ -76,7 +76,7 @@ impl Jobs {
         F: Future<Output = ()> + Send + 'static,
     {
         let stop = self.stop.clone();
-        self.spawn_restarted(name, End::AtStop, Box::new(move || Box::pin(run(state.clone(), stop.clone()))));
+        self.spawn_restarted(name, ExpectedEnd::AtStop, Box::new(move || Box::pin(run(state.clone(), stop.clone()))));
     }
 
     /// Like `spawn`, for a job that is safe to interrupt at any point, as a crash would. Its future is simply dropped
@@ -105,7 +105,7 @@ impl Jobs {
         F: Future<Output = ()> + Send + 'static,
     {
         let stop = self.stop.clone();
-        self.spawn_restarted(name, End::WhenDone, Box::new(move || Box::pin(run(state.clone(), stop.clone()))));
+        self.spawn_restarted(name, ExpectedEnd::WhenDone, Box::new(move || Box::pin(run(state.clone(), stop.clone()))));
     }
 
     /// Starts a job that cannot be started twice, such as a listener that owns its socket. If it panics or returns before
@@ -140,7 +140,12 @@ impl Jobs {
         }
     }
 
-    fn spawn_restarted(&self, name: &'static str, end: End, mut start: Box<dyn FnMut() -> BoxFuture<'static> + Send>) {
+    fn spawn_restarted(
+        &self,
+        name: &'static str,
+        end: ExpectedEnd,
+        mut start: Box<dyn FnMut() -> BoxFuture<'static> + Send>,
+    ) {
         let stop = self.stop.clone();
         self.push(Box::pin(async move { run_restarted(name, end, &stop, &mut *start).await }));
     }
@@ -164,7 +169,7 @@ pub async fn supervise<'a, F>(name: &'static str, stop: &CancellationToken, mut 
 where
     F: Future<Output = ()> + Send + 'a,
 {
-    run_restarted(name, End::AtStop, stop, &mut || -> BoxFuture<'a> { Box::pin(start()) }).await;
+    run_restarted(name, ExpectedEnd::AtStop, stop, &mut || -> BoxFuture<'a> { Box::pin(start()) }).await;
 }
 
 /// Like `Jobs::spawn_finite`, but in the caller's task.
@@ -175,7 +180,7 @@ pub async fn supervise_finite<'a, F>(
 ) where
     F: Future<Output = ()> + Send + 'a,
 {
-    run_restarted(name, End::WhenDone, stop, &mut || -> BoxFuture<'a> { Box::pin(start()) }).await;
+    run_restarted(name, ExpectedEnd::WhenDone, stop, &mut || -> BoxFuture<'a> { Box::pin(start()) }).await;
 }
 
 /// Wraps a task that a job starts and restarts itself. A panic in the task is counted as a failure of the job, and then
@@ -216,7 +221,7 @@ pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
 
 async fn run_restarted<'a>(
     name: &'static str,
-    end: End,
+    end: ExpectedEnd,
     stop: &CancellationToken,
     start: &mut (dyn FnMut() -> BoxFuture<'a> + Send + '_),
 ) {
@@ -241,7 +246,7 @@ async fn run_restarted<'a>(
 
 async fn run_vital(name: &'static str, work: BoxFuture<'static>, stop: CancellationToken, failure: Arc<VitalFailure>) {
     register(name);
-    if let Err(why) = run_once(work, End::AtStop, &stop).await {
+    if let Err(why) = run_once(work, ExpectedEnd::AtStop, &stop).await {
         record_failure(name, &why);
         failure.message.get_or_init(|| format!("the job \"{name}\" failed and cannot be started again: {why}"));
         failure.has_happened.cancel();
@@ -249,10 +254,10 @@ async fn run_vital(name: &'static str, work: BoxFuture<'static>, stop: Cancellat
 }
 
 /// Runs a job once. Returns an error with the reason if it panics or ends too early.
-async fn run_once(mut work: BoxFuture<'_>, end: End, stop: &CancellationToken) -> Result<(), String> {
+async fn run_once(mut work: BoxFuture<'_>, end: ExpectedEnd, stop: &CancellationToken) -> Result<(), String> {
     let ended = poll_fn(|context| catch_poll(|| work.as_mut().poll(context))).await;
     ended.map_err(|panic| describe_panic(&*panic))?;
-    if end == End::AtStop && !stop.is_cancelled() {
+    if end == ExpectedEnd::AtStop && !stop.is_cancelled() {
         return Err(UNEXPECTED_END.to_owned());
     }
     Ok(())

@@ -46,7 +46,7 @@ use crate::log_store::writer::Writer;
 use crate::rocks::Rocks;
 
 pub use lost::LostLog;
-pub(crate) use lost::write_lost;
+pub(crate) use lost::write_lost_logs;
 pub(crate) use sync_mark::remove_mark;
 
 pub use group_log::LogState;
@@ -75,7 +75,7 @@ struct Shared {
 
 const QUEUE_UNIT_BYTES: usize = 1024;
 
-const FAIL_AGAIN: Duration = Duration::from_secs(1);
+const WATCHDOG_REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl LogStore {
     /// Reads and checks the state of all logs. `directory` is the data directory of the disk.
@@ -108,7 +108,7 @@ impl LogStore {
     pub async fn append(&self, group: u32, entries: Vec<(u64, Bytes)>, done: impl FnOnce(Result<()>) + Send + 'static) {
         let completion = Completion::new(done);
         let bytes: usize = entries.iter().map(|(_, entry)| entry.len()).sum();
-        let room = self.room(bytes).await;
+        let room = self.reserve_capacity(bytes).await;
         let queued = room.and_then(|room| {
             self.change(group, room, completion.clone(), |log, sequence| {
                 log.append(&entries, sequence)?;
@@ -133,7 +133,7 @@ impl LogStore {
     /// Saves the committed position, and returns when the change is queued. It does not wait for a sync, so an older
     /// value may come back after a power loss.
     pub async fn save_committed(&self, group: u32, committed: Bytes) -> Result<()> {
-        let room = self.room(committed.len()).await?;
+        let room = self.reserve_capacity(committed.len()).await?;
         self.change(group, room, Completion::ignored(), |log, _| {
             log.committed = Some(committed.clone());
             Ok(Some(Change::Committed(committed)))
@@ -189,7 +189,7 @@ impl LogStore {
 
     /// Starts a watchdog job. Once the disk hangs, and the writer with it, the job fails all changes that wait for the
     /// writer.
-    pub(crate) fn spawn_watch(&self, jobs: &Jobs) {
+    pub(crate) fn spawn_watchdog(&self, jobs: &Jobs) {
         let state = (self.shared.poison.clone(), Arc::downgrade(&self.queue));
         jobs.spawn_finite("log watchdog", state, |(poison, queue), stop| async move {
             let watch = async {
@@ -198,7 +198,7 @@ impl LogStore {
                     queue.fail_all(error);
                     drop(queue);
                     // Repeat, because a change that passed the poison check earlier may reach the queue only now.
-                    tokio::time::sleep(FAIL_AGAIN).await;
+                    tokio::time::sleep(WATCHDOG_REPEAT_INTERVAL).await;
                 }
             };
             stop.run_until_cancelled(watch).await;
@@ -217,7 +217,7 @@ impl LogStore {
         bytes: usize,
         change: impl FnOnce(&mut GroupLog) -> Result<Option<Change>>,
     ) -> Result<()> {
-        let room = self.room(bytes).await?;
+        let room = self.reserve_capacity(bytes).await?;
         let (sender, receiver) = oneshot::channel();
         let completion = Completion::new(move |result| {
             // The caller may have gone away. The change takes effect anyway.
@@ -247,7 +247,7 @@ impl LogStore {
 
     /// Waits until the queue has capacity for `bytes`. A request that is larger than the whole queue waits until the
     /// queue is empty.
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
+    async fn reserve_capacity(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
         let units = u32::try_from(bytes.div_ceil(QUEUE_UNIT_BYTES)).unwrap_or(u32::MAX).clamp(1, self.room_max);
         self.room.clone().acquire_many_owned(units).await.map_err(|_| queue::writer_stopped())
     }

@@ -61,7 +61,7 @@ impl Md5State {
         let (blocks, rest) = self.complete_partial(input).as_chunks();
         compress(&mut self.state, blocks);
         self.bytes += (blocks.len() * BLOCK_BYTES) as u64;
-        self.keep(rest);
+        self.append_partial(rest);
     }
 
     fn finish(mut self) -> [u8; 16] {
@@ -88,7 +88,7 @@ impl Md5State {
             return input;
         }
         let (head, rest) = input.split_at(input.len().min(BLOCK_BYTES - used));
-        self.keep(head);
+        self.append_partial(head);
         if self.partial_bytes() == 0 {
             compress(&mut self.state, &[self.partial]);
         }
@@ -96,7 +96,7 @@ impl Md5State {
     }
 
     /// Appends `input` to the partial block, into which it must fit.
-    fn keep(&mut self, input: &[u8]) {
+    fn append_partial(&mut self, input: &[u8]) {
         let used = self.partial_bytes();
         self.partial[used..used + input.len()].copy_from_slice(input);
         self.bytes += input.len() as u64;
@@ -113,13 +113,13 @@ pub struct Md5Stream {
 }
 
 struct Body {
-    work: Mutex<Work>,
+    work: Mutex<BodyHashState>,
     /// Permits for batches that wait or are being hashed. Closed if a thread panicked.
     room: Semaphore,
 }
 
 #[derive(Default)]
-struct Work {
+struct BodyHashState {
     md5: Md5State,
     /// Batches that are not hashed yet. A thread may be hashing the first. Unless this is empty, the body is either
     /// held by a thread or in the queue.
@@ -127,7 +127,7 @@ struct Work {
     has_ended: bool,
 }
 
-impl Work {
+impl BodyHashState {
     fn is_due(&self) -> bool {
         self.batches.len() >= if self.has_ended { 1 } else { BATCHES_DUE }
     }
@@ -140,12 +140,12 @@ impl Default for Md5Stream {
             // Lanes only fill if bodies wait for a thread. The other cores serve connections and disks.
             Hashers::start(if lanes::are_available() { cores.div_ceil(2) } else { cores })
         });
-        Self::with(HASHERS.clone())
+        Self::with_hashers(HASHERS.clone())
     }
 }
 
 impl Md5Stream {
-    fn with(hashers: Arc<Hashers>) -> Self {
+    fn with_hashers(hashers: Arc<Hashers>) -> Self {
         let body = Arc::new(Body { work: Mutex::default(), room: Semaphore::new(BATCHES_MAX as usize) });
         Self { hashers, body, batch: Vec::new(), batch_bytes: 0, bytes: 0 }
     }
@@ -158,7 +158,7 @@ impl Md5Stream {
             self.batch_bytes += part.len();
             self.batch.push(part);
             if self.batch_bytes == BATCH_BYTES {
-                self.hand_over().await?;
+                self.submit_batch().await?;
             }
         }
         Ok(())
@@ -166,7 +166,7 @@ impl Md5Stream {
 
     pub async fn finish(mut self) -> Result<[u8; 16]> {
         if self.bytes > IN_PLACE_BYTES_MAX as u64 && self.batch_bytes > 0 {
-            self.hand_over().await?;
+            self.submit_batch().await?;
         }
         self.end();
         let _all_hashed = self.body.room.acquire_many(BATCHES_MAX).await.map_err(|_closed| failed())?;
@@ -175,7 +175,7 @@ impl Md5Stream {
         Ok(md5.finish())
     }
 
-    async fn hand_over(&mut self) -> Result<()> {
+    async fn submit_batch(&mut self) -> Result<()> {
         // The thread returns the permit when it has hashed the batch.
         self.body.room.acquire().await.map_err(|_closed| failed())?.forget();
         self.batch_bytes = 0;
@@ -331,27 +331,27 @@ impl Job {
     }
 
     /// Consumes bytes that do not fill a whole block, and returns the number of contiguous whole blocks that follow.
-    fn blocks(&mut self) -> usize {
+    fn advance_to_whole_blocks(&mut self) -> usize {
         while let Some(piece) = self.pieces.get(self.piece) {
             let rest = self.md5.complete_partial(&piece[self.done..]);
             if rest.len() >= BLOCK_BYTES {
                 self.done = piece.len() - rest.len();
                 return rest.len() / BLOCK_BYTES;
             }
-            self.md5.keep(rest);
+            self.md5.append_partial(rest);
             (self.piece, self.done) = (self.piece + 1, 0);
         }
         0
     }
 
-    fn next(&self, blocks: usize) -> &[[u8; BLOCK_BYTES]] {
+    fn peek_blocks(&self, blocks: usize) -> &[[u8; BLOCK_BYTES]] {
         match self.pieces.get(self.piece) {
             Some(piece) => &piece[self.done..].as_chunks().0[..blocks],
             None => &[],
         }
     }
 
-    fn hashed(&mut self, blocks: usize, state: [u32; 4]) {
+    fn record_hashed(&mut self, blocks: usize, state: [u32; 4]) {
         self.md5.state = state;
         self.md5.bytes += (blocks * BLOCK_BYTES) as u64;
         self.done += blocks * BLOCK_BYTES;
@@ -363,22 +363,25 @@ fn hash(jobs: &mut [Job]) {
     loop {
         let mut active: Vec<(&mut Job, usize)> = Vec::with_capacity(LANES);
         active.extend(
-            jobs.iter_mut().map(|job| (job.blocks(), job)).filter(|(blocks, _)| *blocks > 0).map(|(b, j)| (j, b)),
+            jobs.iter_mut()
+                .map(|job| (job.advance_to_whole_blocks(), job))
+                .filter(|(blocks, _)| *blocks > 0)
+                .map(|(b, j)| (j, b)),
         );
         let Some(blocks) = active.iter().map(|(_, blocks)| *blocks).min() else { return };
         if active.len() == 1 || !lanes::are_available() {
             let (job, blocks) = &mut active[0];
             let mut state = job.md5.state;
-            compress(&mut state, job.next(*blocks));
-            job.hashed(*blocks, state);
+            compress(&mut state, job.peek_blocks(*blocks));
+            job.record_hashed(*blocks, state);
             continue;
         }
         // A lane without a job repeats the first one, and its result is dropped.
         let job_of = |lane: usize| &*active[if lane < active.len() { lane } else { 0 }].0;
         let mut states: [[u32; 4]; LANES] = std::array::from_fn(|lane| job_of(lane).md5.state);
-        lanes::compress(&mut states, std::array::from_fn(|lane| job_of(lane).next(blocks)));
+        lanes::compress(&mut states, std::array::from_fn(|lane| job_of(lane).peek_blocks(blocks)));
         for ((job, _), state) in active.iter_mut().zip(states) {
-            job.hashed(blocks, state);
+            job.record_hashed(blocks, state);
         }
     }
 }
@@ -465,7 +468,7 @@ mod tests {
         let sizes = [0, 1, IN_PLACE_BYTES_MAX, IN_PLACE_BYTES_MAX + 1, BATCH_BYTES, 4 * BATCH_BYTES + 17];
         let mut bodies = tokio::task::JoinSet::new();
         for (number, size) in sizes.into_iter().cycle().take(48).enumerate() {
-            let (mut md5, body) = (Md5Stream::with(hashers.clone()), bytes(size, number as u64));
+            let (mut md5, body) = (Md5Stream::with_hashers(hashers.clone()), bytes(size, number as u64));
             bodies.spawn(async move {
                 for piece in body.chunks(1000 + number * 30_011) {
                     md5.update(body.slice_ref(piece)).await.expect("hashes");
@@ -481,7 +484,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_that_breaks_off_is_let_go_without_another_one() {
-        let mut md5 = Md5Stream::with(Hashers::start(1));
+        let mut md5 = Md5Stream::with_hashers(Hashers::start(1));
         md5.update(bytes(BATCH_BYTES, 1)).await.expect("hashes");
         let body = md5.body.clone();
         drop(md5);

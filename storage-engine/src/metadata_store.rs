@@ -62,7 +62,7 @@ impl MetadataStore {
 
     /// Returns the value that a crash at this moment would leave. For the applied position of a group, this is how far
     /// its log may be purged.
-    pub async fn persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
+    pub async fn get_persisted(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let key = Bytes::copy_from_slice(key);
         let value = self.rocks.blocking(move |rocks| rocks.get_persisted(ColumnFamily::Metadata, &key)).await;
         value.context("read flushed metadata")
@@ -78,7 +78,7 @@ impl MetadataStore {
     }
 
     /// Returns blobs after `after` that were noted as freed, and not forgotten since.
-    pub async fn freed(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<BlobId>> {
+    pub async fn list_freed(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<BlobId>> {
         let from = after.map_or(vec![TABLE_FREED], |blob| [freed_key(blob), vec![0]].concat());
         let list = move |rocks: &Rocks| {
             let range = KeyRange::new(&from[..], &[TABLE_FREED + 1][..]);

@@ -31,7 +31,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::ReadTier;
 
-use crate::disk::{Poison, Work};
+use crate::disk::{DiskWorkKind, Poison};
 use crate::env::{ProcessLock, spawn_blocking};
 use crate::error::{Error, ErrorKind, Result};
 
@@ -54,7 +54,7 @@ pub use fault::Scan;
 pub(crate) use fault::as_damage;
 pub use options::{BlockCache, RocksOptions};
 pub(crate) use replacement::{check_not_lost, replace};
-pub use replacement::{has_replaced, remove_replaced};
+pub use replacement::{remove_replaced, replaced_database_bytes};
 pub use scan::{Direction, KeyRange};
 #[cfg(any(test, feature = "simulation"))]
 pub use simulated::MemoryDatabase;
@@ -111,15 +111,15 @@ impl Rocks {
     /// Writes the whole batch or nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         let (deletes, bytes) = (batch.deletes, batch.bytes());
-        let (changes, for_overlay) = batch.checked(durability);
+        let (changes, for_overlay) = batch.into_checked_changes(durability);
         self.inner.poison.check()?;
         match &self.inner.degraded {
             Some(degraded) => degraded.write(for_overlay, durability).map_err(|error| self.write_failed(error))?,
-            None => self.written(self.inner.database.write(changes, durability != Durability::Unlogged))?,
+            None => self.check_write_result(self.inner.database.write(changes, durability != Durability::Unlogged))?,
         }
-        self.inner.activity.wrote(&deletes);
+        self.inner.activity.record_write(&deletes);
         if let Some(zeros) = self.inner.zeros.as_ref().filter(|_| durability != Durability::Unlogged) {
-            zeros.lock().wrote(bytes);
+            zeros.lock().record_write(bytes);
         }
         // This does not use `set_sync`, because RocksDB holds its write queue during such a sync, and every state
         // machine would wait for every sync of the log. Other writes can proceed during a separate sync.
@@ -153,11 +153,11 @@ impl Rocks {
         if self.is_degraded() {
             return Err(Error::new(ErrorKind::Full, "the disk is too full to write its database"));
         }
-        self.written(self.inner.database.flush())
+        self.check_write_result(self.inner.database.flush())
     }
 
     pub fn get(&self, cf: ColumnFamily, key: &[u8]) -> Result<Option<Bytes>> {
-        match self.get_changed(cf, key) {
+        match self.get_from_overlay(cf, key) {
             Lookup::Unchanged => self.get_from(cf, key, ReadTier::All),
             Lookup::Deleted => Ok(None),
             Lookup::Value(value) => Ok(Some(value)),
@@ -186,7 +186,7 @@ impl Rocks {
         self.inner.degraded.as_ref().map(|degraded| &degraded.overlay)
     }
 
-    fn get_changed(&self, cf: ColumnFamily, key: &[u8]) -> Lookup {
+    fn get_from_overlay(&self, cf: ColumnFamily, key: &[u8]) -> Lookup {
         self.overlay().map_or(Lookup::Unchanged, |overlay| overlay.get(cf, key, overlay.version()))
     }
 
@@ -196,7 +196,7 @@ impl Rocks {
 
     /// Checks the result of a write, and poisons the disk if it failed, because the state is then unknown. This
     /// includes a full disk: how much of the batch RocksDB has written is unknown until the database is opened again.
-    fn written(&self, result: std::result::Result<(), rocksdb::Error>) -> Result<()> {
+    fn check_write_result(&self, result: std::result::Result<(), rocksdb::Error>) -> Result<()> {
         result.map_err(|error| self.write_failed(fault("write to rocksdb", error)))
     }
 }
@@ -242,7 +242,7 @@ impl Rocks {
         }
         let key = Bytes::copy_from_slice(key);
         self.blocking(move |rocks| {
-            let _reading = rocks.inner.poison.reading();
+            let _reading = rocks.inner.poison.track_read();
             rocks.get(cf, &key)
         })
         .await
@@ -251,7 +251,7 @@ impl Rocks {
     /// Reads a value without blocking. The outer `None` means that the answer needs the disk, or that there was an
     /// error, which a blocking read meets again and reports.
     pub fn get_in_memory(&self, cf: ColumnFamily, key: &[u8]) -> Option<Option<Bytes>> {
-        match self.get_changed(cf, key) {
+        match self.get_from_overlay(cf, key) {
             Lookup::Unchanged => self.inner.database.get(cf, key, ReadTier::BlockCache).ok(),
             Lookup::Deleted => Some(None),
             Lookup::Value(value) => Some(Some(value)),
@@ -263,7 +263,7 @@ impl Rocks {
         &self,
         work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = self.inner.poison.turn(Work::Database).await;
+        let turn = self.inner.poison.acquire_thread(DiskWorkKind::Database).await;
         let rocks = self.clone();
         let task = spawn_blocking(move || {
             let _turn = turn;

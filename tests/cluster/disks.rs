@@ -11,7 +11,7 @@ const HARMS: [Kind; 6] =
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_processes_with_two_disks_each_under_faults() {
-    let mut proof = Proof::begin(|| Fleet::of_three(FleetOptions { disks: 2, ..FleetOptions::EQUIPPED })).await;
+    let mut proof = Proof::begin(|| Fleet::three_nodes(FleetOptions { disks: 2, ..FleetOptions::EQUIPPED })).await;
     proof.each_fault(&HARMS).await;
     proof.judge().await;
 }

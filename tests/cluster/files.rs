@@ -44,7 +44,7 @@ const LAST_CHANGES: Duration = Duration::from_secs(12);
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_drive_under_faults_keeps_what_it_acknowledged() {
     let mut random = seeded();
-    let mut fleet = block_in_place(|| Fleet::of_three(FleetOptions::PLAIN));
+    let mut fleet = block_in_place(|| Fleet::three_nodes(FleetOptions::PLAIN));
     let client = Client::sign_up(&fleet, "ana").await;
     let begin = client.latest_cursor().await;
     let (stop, steps) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));

@@ -47,7 +47,7 @@ impl Fleet {
         fleet
     }
 
-    pub fn of_three(options: FleetOptions) -> Self {
+    pub fn three_nodes(options: FleetOptions) -> Self {
         Self::founded(options).grown_to_three()
     }
 

@@ -54,7 +54,7 @@ async fn one_node_becomes_five_and_three_again_under_load() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn groups_that_move_while_nodes_fail() {
     let found = || {
-        let mut fleet = Fleet::of_three(FleetOptions::PLAIN);
+        let mut fleet = Fleet::three_nodes(FleetOptions::PLAIN);
         fleet.join();
         fleet
     };

@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_that_is_cut_off_is_not_ready_and_the_others_are() {
-    let mut fleet = block_in_place(|| Fleet::of_three(FleetOptions::PLAIN));
+    let mut fleet = block_in_place(|| Fleet::three_nodes(FleetOptions::PLAIN));
     // Each node in turn, so that the leader of the system group is among them.
     for number in fleet.numbers() {
         if !block_in_place(|| Fault::CutOff(number).inject(&mut fleet)) {

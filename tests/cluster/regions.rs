@@ -289,7 +289,7 @@ fn end(mut regions: Vec<Region>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn two_regions_end_with_the_same_versions() {
     let mut random = seeded();
-    let home = block_in_place(|| Fleet::of_three(FleetOptions::EQUIPPED));
+    let home = block_in_place(|| Fleet::three_nodes(FleetOptions::EQUIPPED));
     let away = block_in_place(|| Fleet::beside(&home, FleetOptions::EQUIPPED));
     let mut regions = regions_of(vec![home, away]).await;
     prove(&mut regions, &mut random, |_, _| {}).await;
@@ -313,7 +313,7 @@ async fn two_regions_end_with_the_same_versions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_regions_end_with_the_same_versions() {
     let mut random = seeded();
-    let home = block_in_place(|| Fleet::of_three(FleetOptions { groups: 1, ..FleetOptions::EQUIPPED }));
+    let home = block_in_place(|| Fleet::three_nodes(FleetOptions { groups: 1, ..FleetOptions::EQUIPPED }));
     block_in_place(|| (0..8).for_each(|user| _ = home.ask(&["user", "create", &format!("user-{user}")])));
     let fleets =
         block_in_place(|| [Fleet::beside(&home, FleetOptions::EQUIPPED), Fleet::beside(&home, FleetOptions::EQUIPPED)]);

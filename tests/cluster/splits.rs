@@ -11,7 +11,7 @@ const HARMS: [Kind; 6] = [Kind::Kill, Kind::CutOff, Kind::LosePowerAll, Kind::Pa
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn groups_that_are_split_while_nodes_fail() {
     let options = FleetOptions { groups: 1, ..FleetOptions::EQUIPPED };
-    let mut proof = Proof::begin(|| Fleet::of_three(options)).await;
+    let mut proof = Proof::begin(|| Fleet::three_nodes(options)).await;
     for (round, kind) in HARMS.into_iter().cycle().take(rounds(HARMS.len())).enumerate() {
         let groups = tokio::task::block_in_place(|| proof.fleet.groups());
         let Some((group, _)) = groups.iter().copied().find(|(_, users)| *users > 1) else { break };

@@ -7,14 +7,14 @@ use crate::proof::{Proof, rounds};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_nodes_under_faults_are_linearizable() {
-    let mut proof = Proof::begin(|| Fleet::of_three(FleetOptions::EQUIPPED)).await;
+    let mut proof = Proof::begin(|| Fleet::three_nodes(FleetOptions::EQUIPPED)).await;
     proof.each_fault(&KINDS).await;
     proof.judge().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn nodes_that_restart_one_after_the_other_and_a_disk_that_is_replaced() {
-    let mut proof = Proof::begin(|| Fleet::of_three(FleetOptions::PLAIN)).await;
+    let mut proof = Proof::begin(|| Fleet::three_nodes(FleetOptions::PLAIN)).await;
     for round in 0..rounds(1) {
         for number in proof.fleet.numbers() {
             proof.next_round().await;

@@ -93,7 +93,7 @@ async fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
     // Disks of their own, because nothing moves to one that is nearly full, as that of the tests may be.
     const COUNTED_SOON: FleetOptions =
         FleetOptions { groups: 4, flags: &["--set", "storage.repair_interval=5s"], ..FleetOptions::EQUIPPED };
-    let mut fleet = block_in_place(|| Fleet::of_three(COUNTED_SOON));
+    let mut fleet = block_in_place(|| Fleet::three_nodes(COUNTED_SOON));
     let user = User::create(&fleet).await;
     let mut stored = Stored::new();
     for number in 0..3 * OBJECTS {

@@ -10,7 +10,7 @@ use onggi_cluster::Route;
 use onggi_cluster::id::{GroupId, OwnerKey};
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, PasswordRecord, UserRecord};
 use onggi_cluster::metadata::bucket::{BucketPolicyRecord, BucketRecord};
-use onggi_cluster::metadata::contents::Naming;
+use onggi_cluster::metadata::contents::ReferencingRecord;
 use onggi_cluster::metadata::key::table::{Regions, Table};
 use onggi_cluster::metadata::key::{
     self, BucketKey, BucketSpace, GroupSpace, Key, OwnerSpace, OwnerTableKey, Referent, ReplicationKey, SystemKey,
@@ -101,13 +101,13 @@ impl Store {
         let map: PartitionMap = self.read_system(|view| record(view, &SystemSpace.partition_map())).await.unwrap();
         for partition in map.partitions() {
             let owners = map.range_of(partition.group).unwrap();
-            let range = OwnerSpace::of_range(owners.first, owners.last);
+            let range = OwnerSpace::owners_between(owners.first, owners.last);
             stored.extend(self.scan(Route::Owner(owners.first), partition.group, range).await);
         }
         let mut rows = BTreeMap::new();
         for (group, mut key, value) in stored {
             if let Key::Owner(owner, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&key).unwrap() {
-                key = OwnerSpace(owner).reference(&Referent::Blob(blob.lasting()));
+                key = OwnerSpace(owner).reference(&Referent::Blob(blob.without_volume()));
             }
             let row = self.row(group, &key, value).await;
             rows.insert(key, row);
@@ -142,14 +142,14 @@ impl Store {
             _ => value,
         };
         let mut row = Row { group, key, value, bytes: 0, is_in_blobs: false, contents: String::new() };
-        let Some(mut naming) = Naming::read(stored_key, &row.value).unwrap() else { return row };
+        let Some(mut naming) = ReferencingRecord::read(stored_key, &row.value).unwrap() else { return row };
         let Some((content, bytes)) = naming.content() else { return row };
         let pieces = self.pieces(OwnerSpace::owner_of(stored_key).unwrap(), content, bytes).await;
         row.bytes = bytes;
         row.is_in_blobs = pieces.iter().any(|(content, _)| matches!(content, Content::Blob { .. }));
         row.contents = self.digest(&pieces).await.unwrap_or_else(|error| format!("cannot be read: {error}"));
         if let Content::Blob { blob, .. } = content {
-            *blob = blob.lasting();
+            *blob = blob.without_volume();
         }
         row.value = naming.to_bytes_at(Level::NEWEST);
         row

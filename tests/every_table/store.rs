@@ -64,7 +64,7 @@ impl Store {
         let config = Config::load(&Inputs { flags, ..Inputs::default() }).unwrap();
         let node = Node::start(config, None, &[], None).await.unwrap();
         let cluster = node.cluster().unwrap();
-        assert!(cluster.metadata().reaches(Level::NEWEST).await);
+        assert!(cluster.metadata().has_reached_level(Level::NEWEST).await);
         let nodes = cluster.metadata().read(Route::System, membership::query::nodes).await.unwrap();
         let url = format!("https://{}", nodes[0].web_address);
         Self { node, cluster, url, data_dir, _directory: directory }

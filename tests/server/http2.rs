@@ -215,7 +215,7 @@ async fn a_body_that_never_comes_is_not_waited_for() {
 #[tokio::test]
 async fn an_upload_whose_client_leaves_changes_nothing() {
     let node = Node::start(&["--tls"]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.call("/files/create_folder", json!({ "path": "/inbox" })).await.ok();
     let link = share(&ana, json!({ "path": "/inbox", "role": "edit" })).await;
     let to_link = format!("/s/{}/upload?path=/new", link["url"].as_str().unwrap().rsplit_once('/').unwrap().1);
@@ -254,7 +254,7 @@ async fn in_flight(node: &Node) -> u32 {
 #[tokio::test]
 async fn downloads_that_nobody_reads_cost_little() {
     let node = Node::start(&PATIENT);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/large", "", &vec![7; 8 << 20]).await.ok();
     ana.get("/large").await;
     let proof = format!("Bearer {}", ana.token);

@@ -47,7 +47,7 @@ async fn the_access_log_names_who_asked() {
     let node = Node::run(command, &data_dir);
     assert_eq!(status_line(&mut put_bucket(&node, ANNOUNCED, "wrong")), "HTTP/1.1 403 Forbidden");
     assert_eq!(status_line(&mut put_bucket(&node, ANNOUNCED, SECRET_KEY)), "HTTP/1.1 200 OK");
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let headers = [("x-forwarded-for", "203.0.113.1, 192.0.2.8")];
     ana.send(Method::POST, "/files/upload?path=/a.txt", &headers, Bytes::from_static(b"hello")).await.ok();
     let missing = ana.send(Method::POST, "/files/metadata", &headers, Bytes::from_static(br#"{"path":"/b"}"#)).await;

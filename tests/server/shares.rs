@@ -21,7 +21,7 @@ struct Ana<'n> {
 
 impl<'n> Ana<'n> {
     /// The user must exist.
-    async fn of(node: &'n Node) -> Self {
+    async fn for_node(node: &'n Node) -> Self {
         let key = node.admin_json(&["key", "create", "ana"]);
         let text = |name: &str| key[name].as_str().unwrap().to_owned();
         let ana = Self { node, access_key: text("access_key"), secret_key: text("secret_key") };
@@ -58,7 +58,7 @@ async fn metric(node: &Node, name: &str) -> u64 {
 async fn slow_uploads_of_one_user_leave_a_slot_to_another() {
     let node = Node::start(&["--set", "gateway.requests_max=8"]);
     node.admin_ok(&["user", "create", "ana"]);
-    let ana = Ana::of(&node).await;
+    let ana = Ana::for_node(&node).await;
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     let body = [5; 1000];
     let slow: Vec<_> = (0..7).map(|at| begin_put_until_asked(&node, &format!("/bucket/{at}"), &body)).collect();
@@ -75,7 +75,7 @@ async fn slow_uploads_of_one_user_leave_a_slot_to_another() {
 async fn unfinished_documents_of_one_user_leave_memory_to_another() {
     let node = Node::start(&["--set", "memory_bytes=512MiB"]);
     node.admin_ok(&["user", "create", "ana"]);
-    let ana = Ana::of(&node).await;
+    let ana = Ana::for_node(&node).await;
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     let document = vec![b' '; 4 << 20];
     let unfinished: Vec<_> = (0..10).map(|_| begin_put(&node, "/bucket?lifecycle=", &document)).collect();
@@ -91,7 +91,7 @@ async fn unfinished_documents_of_one_user_leave_memory_to_another() {
 async fn a_stalled_request_of_the_heaviest_user_gives_way_to_a_large_upload() {
     let node = Node::start(&["--set", "memory_bytes=512MiB"]);
     node.admin_ok(&["user", "create", "ana"]);
-    let ana = Ana::of(&node).await;
+    let ana = Ana::for_node(&node).await;
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
     let document = vec![b' '; 4 << 20];
     let mut stalled: Vec<_> = (0..6).map(|_| begin_put_until_asked(&node, "/bucket?lifecycle=", &document)).collect();
@@ -106,8 +106,8 @@ async fn a_stalled_request_of_the_heaviest_user_gives_way_to_a_large_upload() {
 #[tokio::test]
 async fn a_members_own_rate_limit_holds_in_a_team_space() {
     let node = Node::start(&[]);
-    let drive = Client::of(&node, "ana").await;
-    let ana = Ana::of(&node).await;
+    let drive = Client::for_user(&node, "ana").await;
+    let ana = Ana::for_node(&node).await;
     node.admin_ok(&["space", "create", "market"]);
     node.admin_ok(&["space", "add", "market", "ana"]);
     let root = drive.call("/shared/list", json!({})).await.ok()["folders"][0]["root"].take();
@@ -124,8 +124,8 @@ async fn a_members_own_rate_limit_holds_in_a_team_space() {
 #[tokio::test]
 async fn rate_limits_hold_at_each_door_and_go_with_their_subject() {
     let node = Node::start(&[]);
-    let drive = Client::of(&node, "ana").await;
-    let ana = Ana::of(&node).await;
+    let drive = Client::for_user(&node, "ana").await;
+    let ana = Ana::for_node(&node).await;
     drive.put("/a.txt", "", b"a").await.ok();
     let link = drive.call("/links/create", json!({ "path": "/a.txt" })).await.ok();
     let link = format!("{}/s/{}/download", node.web, link["url"].as_str().unwrap().rsplit_once('/').unwrap().1);

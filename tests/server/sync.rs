@@ -24,8 +24,8 @@ const ARRIVES_MAX: Duration = Duration::from_secs(120);
 #[tokio::test]
 async fn both_sides_follow_each_other() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    let ana = Client::for_user(&node, "ana").await;
+    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
     one.write("A/B/deep.txt", b"deep");
     one.write("Ä.txt", b"accents");
     one.write("zero", b"");
@@ -67,8 +67,8 @@ async fn both_sides_follow_each_other() {
 #[tokio::test]
 async fn who_changes_the_same_loses_nothing() {
     let node = Node::start(&[]);
-    let _ana = Client::of(&node, "ana").await;
-    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    let _ana = Client::for_user(&node, "ana").await;
+    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
     for name in ["both.txt", "gone.txt", "same.txt"] {
         one.write(name, b"first");
     }
@@ -95,8 +95,8 @@ async fn who_changes_the_same_loses_nothing() {
 #[tokio::test]
 async fn what_cannot_be_seen_is_not_deleted() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     one.write("a.txt", b"a");
     one.write("F/b.txt", b"b");
     one.sync();
@@ -127,8 +127,8 @@ async fn what_cannot_be_seen_is_not_deleted() {
 #[tokio::test]
 async fn a_file_that_is_saved_under_other_names_stays_the_same_file() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     let stored = ana.put("/Docs/plan.txt", "", b"old").await.ok();
     one.sync();
     one.write("plan.txt.tmp", b"new");
@@ -144,8 +144,8 @@ async fn a_file_that_is_saved_under_other_names_stays_the_same_file() {
 #[tokio::test]
 async fn a_link_leads_nowhere() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     let outside = one.dir().with_extension("outside");
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("private.txt"), "private").unwrap();
@@ -165,8 +165,8 @@ async fn a_link_leads_nowhere() {
 #[tokio::test]
 async fn dates_come_along_and_temporary_files_do_not() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     let stored = ana.put("/Docs/there.txt", "", b"without a date of its own").await.ok();
     ana.put("/Docs/Thumbs.db", "", b"of another program").await.ok();
     for name in [".~lock.report.odt#", "film.mkv.part", "F/.notes.txt.swp", "F/notes.txt", "build/main.o", "disk.iso"] {
@@ -185,8 +185,8 @@ async fn it_waits_for_a_drive_that_does_not_answer_yet() {
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
     let one = {
-        let _ana = Client::of(&node, "ana").await;
-        Machine::of(&node, "ana", "one")
+        let _ana = Client::for_user(&node, "ana").await;
+        Machine::for_user(&node, "ana", "one")
     };
     one.write("a.txt", b"a");
     let web = node.web.trim_start_matches("https://").to_owned();
@@ -209,8 +209,8 @@ async fn it_waits_for_a_drive_that_does_not_answer_yet() {
 #[tokio::test]
 async fn a_changed_byte_of_a_large_file_sends_little() {
     let node = Node::start(&[]);
-    let _ana = Client::of(&node, "ana").await;
-    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    let _ana = Client::for_user(&node, "ana").await;
+    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
     let mut contents = random_bytes(1, 48 << 20);
     one.write("large.bin", &contents);
     one.sync();
@@ -226,8 +226,8 @@ async fn a_changed_byte_of_a_large_file_sends_little() {
 #[tokio::test]
 async fn changes_arrive_while_both_watch() {
     let node = Node::start(&[]);
-    let _ana = Client::of(&node, "ana").await;
-    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    let _ana = Client::for_user(&node, "ana").await;
+    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
     let (_first, _second) = (one.watch(), two.watch());
     let arrives = |what: &dyn Fn() -> bool, name: &str| {
         let begun = Instant::now();

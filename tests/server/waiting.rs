@@ -36,7 +36,7 @@ async fn long_poll(client: &Client<'_>, path: &str, cursor: &Value, seconds: u64
 #[tokio::test]
 async fn who_waits_keeps_nobody_from_working() {
     let node = Node::start(&["--set", "gateway.requests_max=4", "--set", "gateway.waiting_per_user_max=6"]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
     let cursor = ana.call("/files/list/latest_cursor", json!({})).await.ok()["cursor"].clone();
     let of_dropbox = ana.call("/2/files/list_folder/get_latest_cursor", json!({ "path": "" })).await.ok();
     let mut events = ana.begin_download(&format!("/files/events?cursor={}", cursor.as_str().unwrap())).await;
@@ -65,7 +65,7 @@ async fn who_waits_keeps_nobody_from_working() {
 #[tokio::test]
 async fn monitoring_sees_a_node_that_is_busy() {
     let node = Node::start(&["--set", "gateway.requests_max=1"]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let (requests, _connection) = http2::client(&node, &node.web).await;
     let begin_upload = || {
         let upload = Request::post(format!("{}/files/upload?path=/never", node.web));

@@ -72,7 +72,7 @@ enum Phase {
 
 pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     let wants = |phase: Phase| options.phase.is_empty() || options.phase.contains(&phase);
-    let mut figures = Figures::of(Vec::new())?;
+    let mut figures = Figures::from_rows(Vec::new())?;
     let mut nodes = Nodes::kept(&options.binary, &options.dir, &options.set)?;
     let note = options.dir.join("objects");
     if wants(Phase::Fill) {

@@ -55,11 +55,11 @@ struct Node {
 
 impl Nodes {
     /// Starts the requested number of nodes and waits until every group is in its place.
-    pub async fn of(options: &ClusterOptions, settings: &[String]) -> anyhow::Result<Self> {
+    pub async fn from_options(options: &ClusterOptions, settings: &[String]) -> anyhow::Result<Self> {
         Self::temporary(&options.binary, &options.folder, usize::from(options.nodes), COPIES, settings).await
     }
 
-    /// Like `of`, for groups with so many copies.
+    /// Like `from_options`, for groups with so many copies.
     pub async fn temporary(
         binary: &Path,
         folder: &Path,

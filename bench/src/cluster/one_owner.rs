@@ -54,7 +54,7 @@ pub struct OneOwnerOptions {
 }
 
 pub async fn run(options: &OneOwnerOptions) -> anyhow::Result<Figures> {
-    let mut figures = Figures::of(Vec::new())?;
+    let mut figures = Figures::from_rows(Vec::new())?;
     let mut settings = vec![format!("storage.failures_to_tolerate={}", options.failures)];
     settings.extend(options.set.iter().cloned());
     let (count, copies) = (usize::from(options.nodes), 2 * usize::from(options.failures) + 1);

@@ -25,13 +25,13 @@ pub struct Rebuilt {
 pub async fn lose_disk_and_wait(server: &Server) -> anyhow::Result<Rebuilt> {
     match server.product {
         Product::Onggi => {
-            of_onggi(server, server.monitor.as_ref().context("this release does not report its copies")?).await
+            rebuild_onggi(server, server.monitor.as_ref().context("this release does not report its copies")?).await
         }
-        Product::Minio => of_minio(server).await,
+        Product::Minio => rebuild_minio(server).await,
     }
 }
 
-async fn of_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Rebuilt> {
+async fn rebuild_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Rebuilt> {
     let mut before = stored_bytes_at_rest(monitor).await?;
     let lost_bytes = before.pop().context("the server has no disk")?;
     let written = async || {
@@ -68,7 +68,7 @@ pub async fn stored_bytes_at_rest(monitor: &Monitor) -> anyhow::Result<Vec<u64>>
 }
 
 /// MinIO moves the files of an object into the directory of its bucket when they are complete.
-async fn of_minio(server: &Server) -> anyhow::Result<Rebuilt> {
+async fn rebuild_minio(server: &Server) -> anyhow::Result<Rebuilt> {
     let bucket = server.last_data_dir()?.join(BUCKET);
     let lost_bytes = bytes_in(&bucket);
     ensure!(lost_bytes > 0, "{} is empty", bucket.display());

@@ -35,7 +35,7 @@ pub struct SearchOptions {
 
 pub async fn run(options: &SearchOptions) -> anyhow::Result<Figures> {
     let (endpoint, token) = options.account.sign_in().await?;
-    let (mut figures, run) = (Figures::of(Vec::new())?, time::OffsetDateTime::now_utc().unix_timestamp());
+    let (mut figures, run) = (Figures::from_rows(Vec::new())?, time::OffsetDateTime::now_utc().unix_timestamp());
     let (folder, mut uploads, begun) = (format!("/search-{run}"), Vec::new(), Instant::now());
     for connection in 0..CONNECTIONS {
         uploads.push(upload(Client::connect(&endpoint, &token).await?, options, &folder, connection));

@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn shuffled_first_gets_take_each_object_once() {
-        let puts = Workload::new(&LoadOptions::of_puts("bucket".into(), 1, 1, 1.0));
+        let puts = Workload::new(&LoadOptions::for_puts("bucket".into(), 1, 1, 1.0));
         puts.next_put.store(100, Ordering::Relaxed);
         let gets = puts.shuffled_first_gets();
         let mut taken: Vec<u64> = std::iter::from_fn(|| gets.take_once()).collect();

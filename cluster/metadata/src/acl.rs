@@ -65,7 +65,7 @@ impl Acl {
     }
 
     /// Returns whether the ACL grants anything to somebody who is not in `users`.
-    pub fn admits_others_than(&self, users: &[UserId]) -> bool {
+    pub fn grants_to_others_than(&self, users: &[UserId]) -> bool {
         let is_other = |grant: &Grant| !matches!(grant.grantee, Grantee::User(user) if users.contains(&user));
         self.grants.iter().any(is_other)
     }

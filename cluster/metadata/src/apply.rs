@@ -16,13 +16,13 @@ use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
 use crate::notification::{self, EventKind};
 use crate::object::VersionOptions;
-use crate::object::lock::Locked;
+use crate::object::lock::LockTarget;
 use crate::object::rename::Rename;
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
-use crate::tree::apply::{Begin, member};
-use crate::upload::apply::{At, NewUpload};
+use crate::tree::apply::{PathOrigin, member};
+use crate::upload::apply::{NewUpload, UploadLocator};
 use crate::view::MetadataView;
 use crate::{
     account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, volume,
@@ -244,11 +244,13 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::AddRegion { region } => region::apply::add(draft, region),
         SystemChange::UpdateRegion { name, update } => region::apply::update(draft, name, update),
         SystemChange::RemoveRegion { name } => region::apply::remove(draft, name),
-        SystemChange::AgreeAccounts { region, sends, takes } => region::accounts::agree(draft, region, *sends, *takes),
+        SystemChange::AgreeAccounts { region, sends, takes } => {
+            region::accounts::set_agreement(draft, region, *sends, *takes)
+        }
         SystemChange::ReportAccounts { region, agreement, report } => {
             region::accounts::report(draft, region, *agreement, report)
         }
-        SystemChange::HearAccounts { from } => region::accounts::hear(draft, *from),
+        SystemChange::HearAccounts { from } => region::accounts::accept_revision(draft, *from),
         SystemChange::MirrorUser(change) => region::accounts::mirror_user(draft, change),
         SystemChange::ForgetUser { from, number } => region::accounts::forget_user(draft, *from, *number),
         SystemChange::IdentifyHome { home, founded_ms } => region::succession::identify_home(draft, home, *founded_ms),
@@ -304,11 +306,11 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             object::apply::set_object_tags(draft, owner, *bucket, key, *version, tags)
         }
         OwnerChange::SetRetention { bucket, key, version, retention, bypass_governance } => {
-            let at = Locked { bucket: *bucket, key, version: *version };
+            let at = LockTarget { bucket: *bucket, key, version: *version };
             object::lock::set_retention(draft, owner, &at, *retention, *bypass_governance)
         }
         OwnerChange::SetLegalHold { bucket, key, version, is_on } => {
-            let at = Locked { bucket: *bucket, key, version: *version };
+            let at = LockTarget { bucket: *bucket, key, version: *version };
             object::lock::set_legal_hold(draft, owner, &at, *is_on)
         }
         OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock } => {
@@ -368,25 +370,31 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             };
             upload::apply::create_upload(draft, owner, *bucket, &new)
         }
-        OwnerChange::PutPart { bucket, key, upload, part, quota_bytes } => {
-            upload::apply::put_part(draft, owner, *bucket, At { key, upload: *upload }, part, None, *quota_bytes)
-        }
+        OwnerChange::PutPart { bucket, key, upload, part, quota_bytes } => upload::apply::put_part(
+            draft,
+            owner,
+            *bucket,
+            UploadLocator { key, upload: *upload },
+            part,
+            None,
+            *quota_bytes,
+        ),
         OwnerChange::PutSealedPart { sealed_key, bucket, key, upload, part, quota_bytes } => {
-            let at = At { key, upload: *upload };
+            let at = UploadLocator { key, upload: *upload };
             upload::apply::put_part(draft, owner, *bucket, at, part, Some(sealed_key), *quota_bytes)
         }
         OwnerChange::CompleteUpload(complete) => upload::complete::complete_upload(draft, owner, complete),
         OwnerChange::AbortUpload { bucket, key, upload } => {
-            upload::apply::abort_upload(draft, owner, *bucket, At { key, upload: *upload })
+            upload::apply::abort_upload(draft, owner, *bucket, UploadLocator { key, upload: *upload })
         }
         OwnerChange::CreateTree { name } => tree::apply::create(draft, owner, name),
         OwnerChange::Tree { bucket, author, quota_bytes, change } => {
-            let (quota_bytes, begin) = (*quota_bytes, Begin::Root);
+            let (quota_bytes, begin) = (*quota_bytes, PathOrigin::Root);
             let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
             tree::apply::change(draft, owner, &change)
         }
         OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change } => {
-            let (quota_bytes, begin) = (*quota_bytes, Begin::Below(below));
+            let (quota_bytes, begin) = (*quota_bytes, PathOrigin::Below(below));
             tree::apply::change(
                 draft,
                 owner,
@@ -398,13 +406,13 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
                 bucket: *bucket,
                 author,
                 quota_bytes: *quota_bytes,
-                begin: Begin::Shared { folder: *folder, holder: author.user },
+                begin: PathOrigin::Shared { folder: *folder, holder: author.user },
                 change,
             };
             tree::apply::change(draft, owner, &change)
         }
         OwnerChange::TreeThroughTeam { team, folder, bucket, author, quota_bytes, change } => {
-            let (quota_bytes, begin) = (*quota_bytes, Begin::Shared { folder: *folder, holder: *team });
+            let (quota_bytes, begin) = (*quota_bytes, PathOrigin::Shared { folder: *folder, holder: *team });
             let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
             tree::apply::change(draft, owner, &change)
         }

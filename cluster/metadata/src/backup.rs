@@ -13,7 +13,7 @@ use onggi_storage_engine::format::{self, Level};
 use crate::account::{self, ClusterRecord};
 use crate::apply::{Decision, Draft};
 use crate::bucket::{self, BucketNameRecord, OwnerRecord};
-use crate::contents::Naming;
+use crate::contents::ReferencingRecord;
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId, VolumeId};
@@ -113,7 +113,7 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
     let (range, mut found) = (KeyRange { from: key(blob.moved_to(VolumeId(1))), to }, None);
     view.scan(range.bounds(), &mut |key, _| {
         if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(named)))) = key::parse(key)
-            && named.lasting() == blob.lasting()
+            && named.without_volume() == blob.without_volume()
         {
             found = Some(named);
             return ControlFlow::Break(());
@@ -132,7 +132,7 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
             return Err(Error::new(ErrorKind::Conflict, "the records are not those of this user"));
         }
         if let Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&row.key)?
-            && let Some(restored) = id_here(view, blob)?
+            && let Some(restored) = remapped_blob_id(view, blob)?
         {
             row.key = OwnerSpace(owner).reference(&Referent::Blob(restored)).into();
         }
@@ -143,12 +143,12 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
                 row.value = format::Record::to_bytes_at(&tree, level.max(Level(3)));
             }
         }
-        let Some(mut naming) = Naming::read(&row.key, &row.value)? else { continue };
-        if let Naming::Version(version) = &naming {
+        let Some(mut naming) = ReferencingRecord::read(&row.key, &row.value)? else { continue };
+        if let ReferencingRecord::Version(version) = &naming {
             clock = clock.max(version.version.clock());
         }
         if let Some((Content::Blob { blob, .. }, _)) = naming.content()
-            && let Some(restored) = id_here(view, *blob)?
+            && let Some(restored) = remapped_blob_id(view, *blob)?
         {
             *blob = restored;
             row.value = naming.to_bytes_at(level);
@@ -158,8 +158,8 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
 }
 
 /// Returns the ID that the blob has in this cluster, or `None` if it keeps its ID, as inline payloads do.
-fn id_here(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
-    Ok(restored_blob(view, blob)?.or_else(|| blob.volume().map(|_| blob.lasting())))
+fn remapped_blob_id(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
+    Ok(restored_blob(view, blob)?.or_else(|| blob.volume().map(|_| blob.without_volume())))
 }
 
 /// Returns the records that the system group must have about the buckets under one key of a user.
@@ -216,7 +216,7 @@ fn has_any(view: &dyn MetadataView, range: &KeyRange) -> Result<bool> {
 // ---- decisions ----
 
 /// Refuses the command if a restore is under way.
-pub(crate) fn check_idle(draft: &Draft<'_>) -> Decision<()> {
+pub(crate) fn check_not_restoring(draft: &Draft<'_>) -> Decision<()> {
     match draft.exists(&SystemSpace.restore())? {
         true => Err(Refusal::Restoring.into()),
         false => Ok(()),
@@ -321,7 +321,7 @@ pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &Rest
             Content::Blob { blob, .. } if blob.owner() == owner && blob.volume().is_some() => {
                 // The blob of a second attempt stays unreferenced, and the sweep frees it.
                 if restored_blob(draft.view(), blob)?.is_none() {
-                    references::name_new(draft, owner, content)?;
+                    references::add_first_reference(draft, owner, content)?;
                 }
             }
             _ => return Err(Refusal::InvalidRestore.into()),
@@ -333,7 +333,7 @@ pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &Rest
             }
             rows.iter().for_each(|row| draft.put_stored(row.key.to_vec(), row.value.clone()));
             payloads.iter().for_each(|inline| draft.put_inline(inline.blob, inline.payload.clone()));
-            draft.has_seen(*clock);
+            draft.observe_clock(*clock);
             // Root may have had a total in this cluster.
             bucket::quota::forget_total(draft, owner)?;
         }

@@ -90,7 +90,7 @@ pub enum DefaultKey {
     None,
     #[tag(1)]
     Cluster,
-    /// The id of a named key as the client wrote it (`named_key::name_in`).
+    /// The id of a named key as the client wrote it (`named_key::name_from_key_id`).
     #[tag(2)]
     Named(String),
 }
@@ -99,7 +99,7 @@ impl BucketEncryption {
     /// Returns the name of the default key, if it is a named one.
     pub fn named_key(&self) -> Option<&str> {
         match &self.default_key {
-            DefaultKey::Named(id) => Some(crate::named_key::name_in(id)),
+            DefaultKey::Named(id) => Some(crate::named_key::name_from_key_id(id)),
             DefaultKey::None | DefaultKey::Cluster => None,
         }
     }

@@ -12,7 +12,7 @@ use crate::tree::{EntryKind, EntryRecord, RevisionRecord, TrashRecord};
 use crate::upload::PartRecord;
 
 /// A record of a kind that can reference bytes.
-pub enum Naming {
+pub enum ReferencingRecord {
     Version(VersionRecord),
     Part(PartRecord),
     Entry(EntryRecord),
@@ -20,7 +20,7 @@ pub enum Naming {
     Revision(RevisionRecord),
 }
 
-impl Naming {
+impl ReferencingRecord {
     /// Decodes a stored row. Returns `None` if records of its table cannot reference bytes.
     pub fn read(key: &[u8], value: &[u8]) -> Result<Option<Self>> {
         Ok(Some(match key::parse(key)?.table().bytes {
@@ -63,5 +63,8 @@ impl Naming {
 
 /// Returns the content that a record references, and its plain size.
 pub fn referenced_by(key: &[u8], value: &[u8]) -> Result<Option<(Content, u64)>> {
-    Ok(Naming::read(key, value)?.as_mut().and_then(Naming::content).map(|(content, bytes)| (content.clone(), bytes)))
+    Ok(ReferencingRecord::read(key, value)?
+        .as_mut()
+        .and_then(ReferencingRecord::content)
+        .map(|(content, bytes)| (content.clone(), bytes)))
 }

@@ -18,7 +18,7 @@ impl UserId {
 
     /// Returns the key of the user's drive and sign-ins. For a bucket, use `key_of`.
     pub fn owner_key(self) -> OwnerKey {
-        OwnerKey::of_user(self.0)
+        OwnerKey::for_user(self.0)
     }
 }
 
@@ -52,7 +52,7 @@ pub struct HostId(pub u64);
 
 impl HostId {
     /// Returns the host of a node that joined by itself, and so is the first one on its host.
-    pub fn begun_by(node: NodeId) -> Self {
+    pub fn from_first_node(node: NodeId) -> Self {
         Self(node.0)
     }
 }
@@ -152,11 +152,11 @@ impl VersionId {
     }
 
     /// Returns the version ID of a file's revision: S3 clients see revisions as versions.
-    pub fn of_revision(rev: u64, entry: EntryId) -> Self {
+    pub fn from_revision(rev: u64, entry: EntryId) -> Self {
         Self::new(rev, entry.0)
     }
 
-    /// Returns the revision and the entry of a version ID that `of_revision` made.
+    /// Returns the revision and the entry of a version ID that `from_revision` made.
     pub fn revision(self) -> (u64, EntryId) {
         let number = u128::from_be_bytes(self.0);
         ((number >> 64) as u64, EntryId(number as u64))

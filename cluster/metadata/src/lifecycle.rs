@@ -31,16 +31,16 @@ pub struct ObjectTraits<'a> {
 
 /// Position of a version among those of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum VersionPosition {
     /// `is_alone`: the key has no other version.
     Latest { is_alone: bool },
     /// `since_ms`: when the next newer version was written. `newer`: number of newer versions, without the latest one.
     Noncurrent { since_ms: u64, newer: u32 },
 }
 
-impl Place {
+impl VersionPosition {
     /// Returns the position of the next older version. `modified_ms` is the time of the version at this position.
-    pub fn behind(self, modified_ms: u64) -> Self {
+    pub fn next_older(self, modified_ms: u64) -> Self {
         let newer = match self {
             Self::Latest { .. } => 0,
             Self::Noncurrent { newer, .. } => newer + 1,
@@ -59,34 +59,38 @@ impl LifecycleRecord {
 
     /// Returns when an object expires that is the latest version of its key.
     pub fn object_expiry(&self, key: &str, object: ObjectTraits<'_>, modified_ms: u64) -> Option<Expiry<'_>> {
-        self.first(key, Some(object), |rule| rule.object_ends(modified_ms, self.day_ms()))
+        self.earliest_expiry(key, Some(object), |rule| rule.object_expires_ms(modified_ms, self.day_ms()))
     }
 
     /// Returns when an upload in progress expires.
     pub fn upload_expiry(&self, key: &str, initiated_ms: u64) -> Option<Expiry<'_>> {
-        self.first(key, None, |rule| rule.upload_days.map(|days| midnight_after(initiated_ms, days, self.day_ms())))
+        self.earliest_expiry(key, None, |rule| {
+            rule.upload_days.map(|days| midnight_after(initiated_ms, days, self.day_ms()))
+        })
     }
 
     /// Returns whether the version has expired and may be deleted.
-    pub(crate) fn lets_go(&self, key: &str, version: &VersionRecord, place: Place, now_ms: u64) -> bool {
+    pub(crate) fn may_delete(&self, key: &str, version: &VersionRecord, place: VersionPosition, now_ms: u64) -> bool {
         let object = match &version.kind {
             VersionKind::Object(object) => Some(ObjectTraits { bytes: object.bytes, tags: &object.tags }),
             VersionKind::DeleteMarker => None,
         };
         let expiry = match (place, object) {
-            (Place::Latest { .. }, Some(object)) => self.object_expiry(key, object, version.modified_ms),
-            (Place::Latest { is_alone: true }, None) => {
-                self.first(key, None, |rule| rule.marker_ends(version.modified_ms, self.day_ms()))
+            (VersionPosition::Latest { .. }, Some(object)) => self.object_expiry(key, object, version.modified_ms),
+            (VersionPosition::Latest { is_alone: true }, None) => {
+                self.earliest_expiry(key, None, |rule| rule.marker_expires_ms(version.modified_ms, self.day_ms()))
             }
-            (Place::Latest { is_alone: false }, None) => None,
-            (Place::Noncurrent { since_ms, newer }, object) => {
-                self.first(key, object, |rule| rule.noncurrent_ends(since_ms, newer, self.day_ms()))
+            (VersionPosition::Latest { is_alone: false }, None) => None,
+            (VersionPosition::Noncurrent { since_ms, newer }, object) => {
+                self.earliest_expiry(key, object, |rule| rule.noncurrent_expires_ms(since_ms, newer, self.day_ms()))
             }
         };
         // The latest object is only hidden by a delete marker, so its lock does not matter.
         let is_locked =
-            matches!(place, Place::Noncurrent { .. }) && check_removal(&version.lock, false, now_ms).is_err();
-        expiry.is_some_and(|expiry| expiry.at_ms <= now_ms) && !is_locked && !is_awaited(version.replication.state)
+            matches!(place, VersionPosition::Noncurrent { .. }) && check_removal(&version.lock, false, now_ms).is_err();
+        expiry.is_some_and(|expiry| expiry.at_ms <= now_ms)
+            && !is_locked
+            && !awaits_replication(version.replication.state)
     }
 
     /// Returns the largest number of noncurrent versions that a rule keeps. No more versions of a key have to be
@@ -106,7 +110,7 @@ impl LifecycleRecord {
     }
 
     /// Returns the earliest expiry by a matching rule, where `end` is the time that a rule gives.
-    fn first(
+    fn earliest_expiry(
         &self,
         key: &str,
         object: Option<ObjectTraits<'_>>,
@@ -128,7 +132,7 @@ impl LifecycleRecord {
 }
 
 impl LifecycleRule {
-    fn object_ends(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
+    fn object_expires_ms(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
         match self.expiration? {
             Expiration::Days(days) => Some(midnight_after(modified_ms, days, day_ms)),
             Expiration::Date(at_ms) => Some(at_ms),
@@ -137,14 +141,14 @@ impl LifecycleRule {
     }
 
     /// Returns when a delete marker expires that is the only version of its key.
-    fn marker_ends(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
+    fn marker_expires_ms(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
         match self.expiration? {
             Expiration::DeleteMarkers(wanted) => wanted.then_some(modified_ms),
-            Expiration::Days(_) | Expiration::Date(_) => self.object_ends(modified_ms, day_ms),
+            Expiration::Days(_) | Expiration::Date(_) => self.object_expires_ms(modified_ms, day_ms),
         }
     }
 
-    fn noncurrent_ends(&self, since_ms: u64, newer: u32, day_ms: u64) -> Option<u64> {
+    fn noncurrent_expires_ms(&self, since_ms: u64, newer: u32, day_ms: u64) -> Option<u64> {
         let noncurrent = self.noncurrent?;
         let is_kept = noncurrent.kept.is_some_and(|kept| newer < kept);
         (!is_kept).then(|| midnight_after(since_ms, noncurrent.days, day_ms))
@@ -175,7 +179,7 @@ fn midnight_after(from_ms: u64, days: u32, day_ms: u64) -> u64 {
 
 /// Returns whether replication still has to send the version, or has given up on it. In both cases this may be the only
 /// copy.
-fn is_awaited(state: ReplicationState) -> bool {
+fn awaits_replication(state: ReplicationState) -> bool {
     matches!(state, ReplicationState::Sent { rows: 1.., .. } | ReplicationState::Sent { dead_letters: 1.., .. })
 }
 

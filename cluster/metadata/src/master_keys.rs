@@ -68,13 +68,13 @@ fn mac(key: &KeyBytes, purpose: &str) -> KeyBytes {
 /// The master keys as a process knows them, or keys that are derived from them. Clones see every change. Never printed.
 #[derive(Clone)]
 pub struct MasterKeys {
-    known: Arc<RwLock<Known>>,
+    known: Arc<RwLock<KnownKeys>>,
     purpose: Option<&'static str>,
     has_earlier: bool,
 }
 
 #[derive(Clone)]
-struct Known {
+struct KnownKeys {
     newest: KeyBytes,
     /// Oldest first.
     earlier: Vec<KeyBytes>,
@@ -98,7 +98,7 @@ impl MasterKeys {
         Self { has_earlier: false, ..self }
     }
 
-    fn read<T>(&self, read: impl FnOnce(&Known) -> T) -> T {
+    fn read<T>(&self, read: impl FnOnce(&KnownKeys) -> T) -> T {
         read(&self.known.read().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -126,12 +126,12 @@ impl MasterKeys {
     }
 
     /// Marks the key as possibly not the cluster's. Learning a record that the key decrypts clears the mark.
-    pub fn doubt(&self) {
+    pub fn mark_suspect(&self) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         known.is_doubted = known.step == 0;
     }
 
-    pub fn is_doubted(&self) -> bool {
+    pub fn is_suspect(&self) -> bool {
         self.read(|known| known.is_doubted)
     }
 
@@ -146,13 +146,13 @@ impl MasterKeys {
         let newest = handed.and_then(|key| key.try_into().ok()).unwrap_or(known.newest);
         let Ok(earlier) = SecretBox::new(&newest).open(EARLIER, &record.earlier) else { return false };
         let (earlier, is_changing) = (earlier.as_chunks().0.to_vec(), record.handover.is_some());
-        *known = Known { newest, earlier, is_changing, step: record.step, is_doubted: false };
+        *known = KnownKeys { newest, earlier, is_changing, step: record.step, is_doubted: false };
         true
     }
 
     /// Returns the record that begins a change to `new`. The stored record must have been passed to `learn` first.
     pub fn changed_to(&self, new: &MasterKey) -> Result<MasterKeysRecord> {
-        let Known { newest, mut earlier, step, .. } = self.read(Known::clone);
+        let KnownKeys { newest, mut earlier, step, .. } = self.read(KnownKeys::clone);
         earlier.push(newest);
         Ok(MasterKeysRecord {
             step: step + 1,
@@ -165,7 +165,7 @@ impl MasterKeys {
 
 impl From<&KeyBytes> for MasterKeys {
     fn from(key: &KeyBytes) -> Self {
-        let known = Known { newest: *key, earlier: Vec::new(), is_changing: false, step: 0, is_doubted: false };
+        let known = KnownKeys { newest: *key, earlier: Vec::new(), is_changing: false, step: 0, is_doubted: false };
         Self { known: Arc::new(RwLock::new(known)), purpose: None, has_earlier: true }
     }
 }
@@ -202,7 +202,7 @@ pub fn on_record(view: &dyn MetadataView) -> Result<Option<MasterKeysRecord>> {
 
 /// Stores the record. Refused unless its `step` is one more than that of the stored record.
 pub(crate) fn set(draft: &mut Draft<'_>, record: &MasterKeysRecord) -> Decision<Outcome> {
-    backup::check_idle(draft)?;
+    backup::check_not_restoring(draft)?;
     if record.step != on_record(draft.view())?.map_or(0, |standing| standing.step) + 1 {
         return Err(Refusal::StaleGroup.into());
     }

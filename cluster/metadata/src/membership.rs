@@ -131,7 +131,7 @@ impl Field for NodeRecord {
         let node = Field::read(decoder)?;
         Ok(Self {
             node,
-            host: HostId::begun_by(node),
+            host: HostId::from_first_node(node),
             disk: Field::read(decoder)?,
             peer_address: Field::read(decoder)?,
             web_address: Field::read(decoder)?,
@@ -187,7 +187,7 @@ pub struct LevelsRecord {
 
 impl LevelsRecord {
     /// Returns the newest level that the node can write.
-    pub fn of(&self, node: NodeId) -> Level {
+    pub fn newest_level(&self, node: NodeId) -> Level {
         let found = self.nodes.iter().find(|(other, _)| *other == node);
         found.map_or(Level::FIRST, |(_, newest)| *newest)
     }

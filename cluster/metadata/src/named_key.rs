@@ -81,7 +81,7 @@ pub fn is_key_name(name: &str) -> bool {
 
 /// Returns the name in the id of a key, as clients write it for AWS and MinIO: `NAME`, `alias/NAME`, `arn:aws:kms:NAME`,
 /// or a whole ARN that ends in `:key/NAME` or `:alias/NAME`.
-pub fn name_in(id: &str) -> &str {
+pub fn name_from_key_id(id: &str) -> &str {
     let last = id.strip_prefix("arn:aws:kms:").and_then(|arn| arn.rsplit(':').next()).unwrap_or(id);
     match last {
         "" | "alias/aws/s3" => DEFAULT_KEY,
@@ -165,12 +165,12 @@ mod tests {
     #[test]
     fn ids_of_keys() {
         for id in ["k", "alias/k", "arn:aws:kms:k", "arn:aws:kms:eu-west-1:000000000002:alias/k", &arn_of("k")] {
-            assert_eq!(name_in(id), "k", "{id}");
+            assert_eq!(name_from_key_id(id), "k", "{id}");
         }
         for id in ["", "alias/aws/s3", "arn:aws:kms:eu-west-1:000000000002:alias/aws/s3"] {
-            assert_eq!(name_in(id), DEFAULT_KEY, "{id}");
+            assert_eq!(name_from_key_id(id), DEFAULT_KEY, "{id}");
         }
-        assert!(!is_key_name(name_in("arn:aws:s3:::k")) && !is_key_name(name_in("alias/")));
+        assert!(!is_key_name(name_from_key_id("arn:aws:s3:::k")) && !is_key_name(name_from_key_id("alias/")));
     }
 
     #[test]

@@ -45,12 +45,12 @@ impl EventKind {
     }
 
     pub fn is_named_by(self, pattern: &str) -> bool {
-        names_event(pattern, self.name())
+        pattern_matches_event(pattern, self.name())
     }
 }
 
 /// Returns whether `pattern` is the name of the event, or the name of its family with `*` at the end.
-pub fn names_event(pattern: &str, event: &str) -> bool {
+pub fn pattern_matches_event(pattern: &str, event: &str) -> bool {
     match pattern.strip_suffix(":*") {
         Some(wanted) => event.rsplit_once(':').is_some_and(|(family, _)| family == wanted),
         None => event == pattern,
@@ -74,16 +74,16 @@ impl NotificationRule {
         }
     }
 
-    pub fn wants(&self, kind: EventKind, key: &str) -> bool {
-        self.wants_named(kind.name(), key)
+    pub fn matches(&self, kind: EventKind, key: &str) -> bool {
+        self.matches_event_name(kind.name(), key)
     }
 
-    pub fn wants_named(&self, event: &str, key: &str) -> bool {
-        self.names(event) && key.starts_with(self.prefix()) && key.ends_with(self.suffix())
+    pub fn matches_event_name(&self, event: &str, key: &str) -> bool {
+        self.includes_event(event) && key.starts_with(self.prefix()) && key.ends_with(self.suffix())
     }
 
-    fn names(&self, event: &str) -> bool {
-        self.events.iter().any(|pattern| names_event(pattern, event))
+    fn includes_event(&self, event: &str) -> bool {
+        self.events.iter().any(|pattern| pattern_matches_event(pattern, event))
     }
 
     /// Returns whether an event can match both rules.
@@ -92,7 +92,9 @@ impl NotificationRule {
         let prefixes_meet = a.starts_with(b) || b.starts_with(a);
         let (a, b) = (self.suffix(), other.suffix());
         let suffixes_meet = a.ends_with(b) || b.ends_with(a);
-        prefixes_meet && suffixes_meet && event_names().any(|event| self.names(event) && other.names(event))
+        prefixes_meet
+            && suffixes_meet
+            && event_names().any(|event| self.includes_event(event) && other.includes_event(event))
     }
 
     fn prefix(&self) -> &str {
@@ -269,9 +271,9 @@ mod tests {
     #[test]
     fn prefix_and_suffix_choose() {
         let jpg = rule(&["s3:ObjectCreated:*"], "in/", ".jpg");
-        assert!(jpg.wants(EventKind::Copy, "in/a.jpg"));
-        assert!(!jpg.wants(EventKind::Delete, "in/a.jpg"));
-        assert!(!jpg.wants(EventKind::Copy, "in/a.png") && !jpg.wants(EventKind::Copy, "out/a.jpg"));
+        assert!(jpg.matches(EventKind::Copy, "in/a.jpg"));
+        assert!(!jpg.matches(EventKind::Delete, "in/a.jpg"));
+        assert!(!jpg.matches(EventKind::Copy, "in/a.png") && !jpg.matches(EventKind::Copy, "out/a.jpg"));
     }
 
     #[test]

@@ -109,7 +109,7 @@ pub fn buckets(view: &dyn MetadataView, user: UserId, prefix: &str, after: Optio
 
 /// Returns the keys in a range that have any record.
 pub fn keys_in(view: &dyn MetadataView, range: RangeRecord) -> Result<Vec<OwnerKey>> {
-    let KeyRange { mut from, to } = OwnerSpace::of_range(range.first, range.last);
+    let KeyRange { mut from, to } = OwnerSpace::owners_between(range.first, range.last);
     let mut keys = Vec::new();
     while from < to {
         let mut next = None;
@@ -125,7 +125,7 @@ pub fn keys_in(view: &dyn MetadataView, range: RangeRecord) -> Result<Vec<OwnerK
 }
 
 /// Returns the part of `window` that this group has, for the user of a bucket.
-pub(crate) fn keys_here(draft: &Draft<'_>, space: BucketSpace) -> RangeRecord {
+pub(crate) fn user_keys_in_group(draft: &Draft<'_>, space: BucketSpace) -> RangeRecord {
     let window = window(space.bucket.user_key(space.owner));
     draft.range.and_then(|range| range.intersection(&window)).unwrap_or(window)
 }

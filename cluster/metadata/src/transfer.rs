@@ -13,11 +13,11 @@ use crate::outcome::{Outcome, Refusal};
 use crate::tree::{EntryName, Totals};
 use crate::view::{MetadataView, record};
 
-/// The most transfer records in the cluster. At this limit or at `OF_ONE_MAX`, a new transfer evicts the oldest one
+/// The most transfer records in the cluster. At this limit or at `PER_DRIVE_MAX`, a new transfer evicts the oldest one
 /// that has ended.
 const TRANSFERS_MAX: usize = 10_000;
 /// The most transfer records of one source drive.
-const OF_ONE_MAX: usize = 20;
+const PER_DRIVE_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("transfer record")]
@@ -144,7 +144,7 @@ pub fn link_holder(view: &dyn MetadataView, link: LinkId) -> Result<Option<UserI
 pub(crate) fn change(draft: &mut Draft<'_>, change: &TransferChange) -> Decision<Outcome> {
     match change {
         TransferChange::Create(new) => {
-            make_room(draft, new)?;
+            evict_ended_transfer(draft, new)?;
             store(draft, new);
         }
         TransferChange::Replace(next) => {
@@ -175,13 +175,13 @@ fn store(draft: &mut Draft<'_>, transfer: &TransferRecord) {
     draft.put(SystemSpace.transfer(stored.id), &stored);
 }
 
-fn make_room(draft: &mut Draft<'_>, new: &TransferRecord) -> Decision<()> {
+fn evict_ended_transfer(draft: &mut Draft<'_>, new: &TransferRecord) -> Decision<()> {
     let all = transfers(draft.view())?;
     let is_rival = |old: &TransferRecord| old.from == new.from && old.folder == new.folder && !old.state.has_ended();
     if all.iter().any(|old| old.id == new.id || is_rival(old)) {
         return Err(Refusal::TransferExists.into());
     }
-    let is_own_limit = all.iter().filter(|old| old.from == new.from).count() >= OF_ONE_MAX;
+    let is_own_limit = all.iter().filter(|old| old.from == new.from).count() >= PER_DRIVE_MAX;
     if is_own_limit || all.len() >= TRANSFERS_MAX {
         let oldest = all.iter().find(|old| old.state.has_ended() && (!is_own_limit || old.from == new.from));
         let oldest = oldest.ok_or(Refusal::TooManyTransfers)?;

@@ -67,7 +67,7 @@ impl History {
 }
 
 /// Adds the history of a key that has lost its bucket to the `DeletedUsageRecord` under `to`, which may be the same key.
-pub(crate) fn hand_over(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey) -> Result<()> {
+pub(crate) fn merge_into_deleted_usage(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey) -> Result<()> {
     let History { first_day, bytes, .. } = history(draft.view(), from, draft.time_ms, DAYS)?;
     forget(draft, from)?;
     if bytes.iter().all(|bytes| *bytes == 0) {
@@ -84,7 +84,7 @@ pub(crate) fn hand_over(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey) -> 
 
 /// Deletes the history under a key.
 pub(crate) fn forget(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
-    draft.delete_step(&OwnerSpace(owner).usages())?;
+    draft.delete_batch(&OwnerSpace(owner).usages())?;
     draft.delete_if_present(OwnerSpace(owner).deleted_usage())
 }
 

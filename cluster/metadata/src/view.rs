@@ -60,7 +60,7 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// Returns the range of all keys that begin with `prefix`.
-    pub fn of_prefix(prefix: Vec<u8>) -> Self {
+    pub fn from_prefix(prefix: Vec<u8>) -> Self {
         // No key begins with 0xFF (docs/internals/data-layout.md), so every prefix has an upper bound.
         let to = after_prefix(&prefix).unwrap_or_default();
         Self { from: prefix, to }
@@ -141,7 +141,7 @@ impl<'a> Cursor<'a> {
 
     /// Advances past all keys that begin with `prefix`.
     pub(crate) fn skip_prefix(&mut self, prefix: Vec<u8>) {
-        self.skip_to(KeyRange::of_prefix(prefix).to);
+        self.skip_to(KeyRange::from_prefix(prefix).to);
     }
 
     /// Goes forward past `key`.

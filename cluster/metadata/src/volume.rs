@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{GroupId, NodeId, OwnerKey, VolumeId};
 use crate::key::SystemSpace;
-use crate::membership::apply::places;
+use crate::membership::apply::replica_capacity;
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{self, GroupRecord, NodeRecord, NodeState, RangeRecord};
 use crate::outcome::{Outcome, Refusal};
@@ -187,7 +187,7 @@ pub(crate) fn set_target(
     target: &[NodeId],
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let standing = standing(draft, volume, expected_step)?;
+    let standing = volume_at_step(draft, volume, expected_step)?;
     let has_shards = standing.data_shards > 0;
     check_placement(draft, target, standing.parity_shards().max(1))?;
     if has_shards && target.len() != standing.holders.len() {
@@ -208,7 +208,7 @@ pub(crate) fn join_placement(
     node: NodeId,
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let mut standing = standing(draft, volume, expected_step)?;
+    let mut standing = volume_at_step(draft, volume, expected_step)?;
     if !standing.newcomers().any(|newcomer| newcomer == node) {
         return Err(Refusal::StaleVolume.into());
     }
@@ -251,10 +251,10 @@ pub fn domains_missing<'a>(
     let usable: Vec<&NodeRecord> = nodes.iter().copied().filter(is_usable).collect();
     let known: BTreeSet<NodeId> = usable.iter().map(|node| node.node).collect();
     let waiting = volumes.into_iter().filter(|volume| volume.nodes().any(|node| !known.contains(&node)));
-    domains_needed(waiting).saturating_sub(places(&nodes, &usable)) as u64
+    domains_needed(waiting).saturating_sub(replica_capacity(&nodes, &usable)) as u64
 }
 
-fn standing(draft: &Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<VolumeRecord> {
+fn volume_at_step(draft: &Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<VolumeRecord> {
     let standing: Option<VolumeRecord> = draft.get(&SystemSpace.volume(volume))?;
     let standing = standing.filter(|standing| standing.step == expected_step);
     Ok(standing.ok_or(Refusal::StaleVolume)?)

@@ -90,7 +90,7 @@ impl RegionComparison {
             let Some((owner, bucket)) = self.metadata.find_bucket(user, &destination.bucket).await? else {
                 return Ok(ComparedVersions { versions: Vec::new(), more: false });
             };
-            let read = move |view: &dyn MetadataView| standing(view, owner, bucket.id, after.clone());
+            let read = move |view: &dyn MetadataView| destination_versions(view, owner, bucket.id, after.clone());
             return self.metadata.read(Route::Owner(owner), read).await;
         }
         let target = Target { owner: compared.owner_name.clone(), bucket: destination.bucket.clone() };
@@ -114,8 +114,8 @@ fn local_versions(
     let page = list(view, owner, bucket, after)?;
     let with_wish = |listed: ListedVersion| {
         let is_sent = listed.record.options.customer_key.is_none();
-        let is_wanted = is_sent && rules.want_at(number, &listed.key, &listed.record.kind);
-        (known(listed), is_wanted)
+        let is_wanted = is_sent && rules.sends_to(number, &listed.key, &listed.record.kind);
+        (to_known_version(listed), is_wanted)
     };
     let alias =
         |listed: &ListedVersion| Some(((listed.key.clone(), listed.record.version), listed.record.options.alias()?));
@@ -125,14 +125,17 @@ fn local_versions(
 }
 
 /// Returns a page of the versions in a destination bucket, for the comparison with the source.
-pub(crate) fn standing(
+pub(crate) fn destination_versions(
     view: &dyn MetadataView,
     owner: OwnerKey,
     bucket: BucketId,
     after: Option<NamedVersion>,
 ) -> Result<ComparedVersions> {
     let page = list(view, owner, bucket, after)?;
-    Ok(ComparedVersions { more: page.next.is_some(), versions: page.versions.into_iter().map(known).collect() })
+    Ok(ComparedVersions {
+        more: page.next.is_some(),
+        versions: page.versions.into_iter().map(to_known_version).collect(),
+    })
 }
 
 fn list(
@@ -145,7 +148,7 @@ fn list(
     object::query::list_versions(view, owner, bucket, &ListVersions { after, limit: PAGE, ..ListVersions::default() })
 }
 
-fn known(listed: ListedVersion) -> KnownVersion {
+fn to_known_version(listed: ListedVersion) -> KnownVersion {
     let content = match &listed.record.kind {
         VersionKind::Object(object) => Some((object.bytes, object.etag)),
         VersionKind::DeleteMarker => None,
@@ -155,17 +158,17 @@ fn known(listed: ListedVersion) -> KnownVersion {
 }
 
 fn compare(here: LocalVersions, there: ComparedVersions) -> ComparisonPage {
-    let end_here = here.versions.last().filter(|_| here.more).map(|(last, _)| place(last));
-    let end_there = there.versions.last().filter(|_| there.more).map(place);
+    let end_here = here.versions.last().filter(|_| here.more).map(|(last, _)| listing_order(last));
+    let end_there = there.versions.last().filter(|_| there.more).map(listing_order);
     let end = end_here.into_iter().chain(end_there).min();
-    let is_on_page = |version: &KnownVersion| end.as_ref().is_none_or(|end| place(version) <= *end);
+    let is_on_page = |version: &KnownVersion| end.as_ref().is_none_or(|end| listing_order(version) <= *end);
 
     let there = there.versions.into_iter().filter(is_on_page);
-    let mut there: BTreeMap<_, _> = there.map(|copy| (place(&copy), copy)).collect();
+    let mut there: BTreeMap<_, _> = there.map(|copy| (listing_order(&copy), copy)).collect();
     let mut page = ComparisonPage::default();
     for (version, is_wanted) in here.versions.into_iter().filter(|(version, _)| is_on_page(version)) {
         page.seen += 1;
-        match there.remove(&place(&version)) {
+        match there.remove(&listing_order(&version)) {
             None if is_wanted => page.missing.push((version.key, version.version)),
             Some(copy) if copy.content != version.content || (is_wanted && copy.tags_clock < version.tags_clock) => {
                 page.different.push((version.key, version.version));
@@ -179,7 +182,7 @@ fn compare(here: LocalVersions, there: ComparedVersions) -> ComparisonPage {
 }
 
 /// Returns the sort key by which both sides list versions: by key, then newest first.
-fn place(version: &KnownVersion) -> (String, Reverse<VersionId>) {
+fn listing_order(version: &KnownVersion) -> (String, Reverse<VersionId>) {
     (version.key.clone(), Reverse(version.version))
 }
 

@@ -31,7 +31,7 @@ use onggi_metadata::tree::twins::MarkRecord;
 use crate::message::{DriveChange, DriveChanged, DriveQuery, DriveSnapshot, DriveUpload, UploadSource};
 
 pub use remote::DriveReceiver;
-pub use status::{DriveInRegion, drive_in_regions, followed};
+pub use status::{DriveInRegion, drive_in_regions, mirrored_regions_and_users};
 pub use sync_job::{DriveSyncJob, sequences_there};
 
 pub trait DriveAccess: Send + Sync {

@@ -46,7 +46,7 @@ pub fn check_region_name(name: &str) -> Result<(), String> {
 
 /// Returns the most similar region name for the name of a cluster, which may have any characters. The result may be
 /// empty.
-pub fn region_name_of(cluster_name: &str) -> String {
+pub fn default_region_name(cluster_name: &str) -> String {
     let letters = cluster_name.chars().map(|letter| match letter.to_ascii_lowercase() {
         letter if letter.is_ascii_alphanumeric() => letter,
         _ => '-',
@@ -59,7 +59,7 @@ pub fn region_name_of(cluster_name: &str) -> String {
 mod tests {
     use bytes::Bytes;
 
-    use crate::introduction::{check_new_region, check_region_name, host_port_of, region_name_of};
+    use crate::introduction::{check_new_region, check_region_name, default_region_name, host_port_of};
     use onggi_cluster::peer::authority::Authority;
     use onggi_metadata::region::NewRegion;
 
@@ -103,7 +103,7 @@ mod tests {
             assert!(check_region_name(bad).is_err(), "{bad}");
         }
         for (cluster, region) in [("Jar 7", "jar-7"), ("eu.west_1", "eu-west-1"), ("옹기", ""), ("_a_", "a")] {
-            assert_eq!(region_name_of(cluster), region);
+            assert_eq!(default_region_name(cluster), region);
         }
     }
 }

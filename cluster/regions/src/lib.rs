@@ -17,13 +17,13 @@ mod tls;
 mod verification;
 
 pub use comparison::{Compared, ComparisonPage, NamedVersion, RegionComparison};
-pub use drive::{DriveInRegion, DriveSyncJob, NameRules, drive_in_regions, followed};
+pub use drive::{DriveInRegion, DriveSyncJob, NameRules, drive_in_regions, mirrored_regions_and_users};
 pub use fault::RegionFault;
-pub use introduction::{REGION_NAME_BYTES_MAX, check_region_name, region_name_of};
+pub use introduction::{REGION_NAME_BYTES_MAX, check_region_name, default_region_name};
 pub use introduction::{REGION_URLS_MAX, check_new_region, host_port_of};
 pub use link::RegionFailure;
 pub use link::RegionMethod;
-pub use link::{LinkWithHome, RegionAnswers, RegionBody, RegionCall, RegionLink};
+pub use link::{LoopbackRegionLink, RegionBody, RegionCall, RegionCallHandler, RegionLink};
 pub use mirror::{MirrorSender, SentPolicy, TranslatePolicy, TranslatedPolicy};
 pub use policy::{PolicyProblem, PolicyProblems};
 pub use receiver::RegionReceiver;

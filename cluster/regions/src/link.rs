@@ -67,7 +67,7 @@ pub struct RegionBody {
 }
 
 /// Answers calls from other regions.
-pub trait RegionAnswers: Send + Sync + 'static {
+pub trait RegionCallHandler: Send + Sync + 'static {
     /// Answers a call. `region` is the name under which the caller is recorded here. The answer has at most
     /// `RegionMethod::HEAD_BYTES_MAX` bytes. A body that is interrupted ends with an error. The future is dropped when
     /// the caller disconnects, so anything that must not stop half-way has to run in its own task.
@@ -81,12 +81,12 @@ pub trait RegionAnswers: Send + Sync + 'static {
 }
 
 /// A link that routes calls for the region with the empty name to this cluster itself.
-pub struct LinkWithHome {
+pub struct LoopbackRegionLink {
     pub others: Arc<dyn RegionLink>,
-    pub home: Arc<dyn RegionAnswers>,
+    pub home: Arc<dyn RegionCallHandler>,
 }
 
-impl RegionLink for LinkWithHome {
+impl RegionLink for LoopbackRegionLink {
     fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
         if !region.is_empty() {
             return self.others.call(region, call);
@@ -242,7 +242,7 @@ pub struct RegionPermits {
 }
 
 impl RegionPermits {
-    pub fn of(&self, region: &str) -> Arc<CallPermits> {
+    pub fn for_region(&self, region: &str) -> Arc<CallPermits> {
         let mut regions = self.regions.lock();
         let new = || {
             Arc::new(CallPermits {

@@ -29,9 +29,9 @@ use onggi_metadata::upload::{self, NewPart, UploadRecord};
 use onggi_metadata::view::MetadataView;
 use onggi_storage_engine::format::{Level, Record};
 
-use crate::comparison::{NamedVersion, standing};
+use crate::comparison::{NamedVersion, destination_versions};
 use crate::drive::{DriveReceiver, NameRules};
-use crate::link::{RegionAnswers, RegionCall, RegionLink, RegionMethod};
+use crate::link::{RegionCall, RegionCallHandler, RegionLink, RegionMethod};
 use crate::marks::MarkReceiver;
 use crate::message::{
     CompareUsers, CompareVersions, ComparedVersions, FindVersions, FinishVersion, MatchBucket, OfferVersion,
@@ -60,12 +60,12 @@ pub(crate) struct VersionReceiver {
     pub metadata: MetadataClient,
     pub data: DataClient,
     pub keys: KeyRing,
-    pub protection: Protection,
+    pub protection: ReplicaEncryption,
 }
 
 /// How the bytes of new versions are encrypted.
 #[derive(Clone, PartialEq)]
-pub(crate) enum Protection {
+pub(crate) enum ReplicaEncryption {
     /// Under the named key of the destination, or else under the cluster's key.
     OfBucket,
     Plain,
@@ -74,7 +74,7 @@ pub(crate) enum Protection {
 }
 
 /// A bucket here that accepts versions of the other region.
-struct Place {
+struct ReplicaTargetBucket {
     user: UserId,
     /// The named key for new versions.
     key: Option<KeyChoice>,
@@ -83,7 +83,7 @@ struct Place {
     quota_bytes: Option<u64>,
 }
 
-impl RegionAnswers for RegionReceiver {
+impl RegionCallHandler for RegionReceiver {
     fn answer(
         &self,
         region: &str,
@@ -109,7 +109,7 @@ impl RegionReceiver {
         let mirror = MirrorReceiver::new(metadata.clone(), secrets, translate_policy);
         let drives = DriveReceiver::new(metadata.clone(), data.clone(), names);
         let marks = MarkReceiver { metadata: metadata.clone() };
-        let versions = VersionReceiver { metadata, data, keys, protection: Protection::OfBucket };
+        let versions = VersionReceiver { metadata, data, keys, protection: ReplicaEncryption::OfBucket };
         Self { versions, marks, mirror, drives }
     }
 
@@ -187,7 +187,7 @@ impl VersionReceiver {
 
     /// Finds the target by the name of the source's owner, as the other region states it. The bucket must have
     /// versioning, so the region can add versions but not remove any.
-    async fn place(&self, target: &Target) -> Result<Place> {
+    async fn resolve_target(&self, target: &Target) -> Result<ReplicaTargetBucket> {
         let name = target.owner.clone();
         let user = self.metadata.read(Route::System, move |view| account::query::user_by_name(view, &name)).await?;
         let missing = |what: String| Error::new(ErrorKind::NotFound, what);
@@ -200,27 +200,27 @@ impl VersionReceiver {
             return Err(Error::new(ErrorKind::Conflict, format!("bucket {} has no versioning here", target.bucket)));
         }
         let key = match &self.protection {
-            Protection::OfBucket => bucket.encryption.named_key().map(KeyChoice::new),
-            Protection::Named(choice) => Some(choice.clone()),
-            Protection::Plain | Protection::Cluster => None,
+            ReplicaEncryption::OfBucket => bucket.encryption.named_key().map(KeyChoice::new),
+            ReplicaEncryption::Named(choice) => Some(choice.clone()),
+            ReplicaEncryption::Plain | ReplicaEncryption::Cluster => None,
         };
-        Ok(Place { user: user.id, key, owner, bucket: bucket.id, quota_bytes: user.quota_bytes })
+        Ok(ReplicaTargetBucket { user: user.id, key, owner, bucket: bucket.id, quota_bytes: user.quota_bytes })
     }
 
     async fn put_versions(&self, put: PutVersions) -> Result<VersionsPut> {
-        let place = &self.place(&put.target).await?;
+        let place = &self.resolve_target(&put.target).await?;
         let written = stream::iter(put.versions).map(|version| self.put_version(place, version));
         Ok(VersionsPut { failures: written.buffered(WRITTEN_AT_ONCE_MAX).try_collect().await? })
     }
 
     async fn compare(&self, compare: CompareVersions) -> Result<ComparedVersions> {
-        let Place { owner, bucket, .. } = self.place(&compare.target).await?;
-        let read = move |view: &dyn MetadataView| standing(view, owner, bucket, compare.after.clone());
+        let ReplicaTargetBucket { owner, bucket, .. } = self.resolve_target(&compare.target).await?;
+        let read = move |view: &dyn MetadataView| destination_versions(view, owner, bucket, compare.after.clone());
         self.metadata.read(Route::Owner(owner), read).await
     }
 
     async fn find(&self, find: FindVersions) -> Result<VersionsFound> {
-        let Place { owner, bucket, .. } = self.place(&find.target).await?;
+        let ReplicaTargetBucket { owner, bucket, .. } = self.resolve_target(&find.target).await?;
         let read = move |view: &dyn MetadataView| {
             let stands = |((key, version), tags_clock): &(NamedVersion, u64)| {
                 let found = object::query::version(view, owner, bucket, key, VersionSelector::Id(*version))?;
@@ -232,19 +232,19 @@ impl VersionReceiver {
     }
 
     /// Stores one version. Returns the reason if this version is refused while others may still be accepted.
-    async fn put_version(&self, place: &Place, version: SentVersion) -> Result<Option<String>> {
+    async fn put_version(&self, place: &ReplicaTargetBucket, version: SentVersion) -> Result<Option<String>> {
         let (replica, payload) = match version {
             SentVersion::Whole { replica, payload } => (replica, payload),
             SentVersion::Tags { key, version, tags } => {
                 let set = SetReplicaTags { bucket: place.bucket, key, version, tags };
-                return self.decide(place, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
+                return self.commit_change(place, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
             }
             SentVersion::Alias { key, version, alias } => {
-                if !self.metadata.reaches(Level(3)).await {
+                if !self.metadata.has_reached_level(Level(3)).await {
                     return Ok(Some("an imported version's id requires the new release on all nodes".to_owned()));
                 }
                 let set = OwnerChange::SetReplicaAlias { bucket: place.bucket, key, version, alias };
-                return self.decide(place, set).await.map(|_| None);
+                return self.commit_change(place, set).await.map(|_| None);
             }
         };
         let content = match &replica.object {
@@ -261,7 +261,7 @@ impl VersionReceiver {
         self.keys.commit_under(sealed_key.as_ref(), Box::pin(self.commit(place, replica, content))).await
     }
 
-    async fn store(&self, place: &Place, payload: Bytes) -> Result<ReplicaContent> {
+    async fn store(&self, place: &ReplicaTargetBucket, payload: Bytes) -> Result<ReplicaContent> {
         let (key, sealed_key) = self.new_key(place).await?.unzip();
         let mut writer = self.writer(place, key)?;
         writer.push(payload).await?;
@@ -273,21 +273,21 @@ impl VersionReceiver {
     }
 
     /// Returns the key for a new version, if the bucket wants it under a named key.
-    async fn new_key(&self, place: &Place) -> Result<Option<(DataKey, SealedKey)>> {
+    async fn new_key(&self, place: &ReplicaTargetBucket) -> Result<Option<(DataKey, SealedKey)>> {
         let Some(choice) = place.key.clone() else { return Ok(None) };
         self.keys.generate(place.user, choice).await.map(Some).map_err(|fault| fault.into_error(ErrorKind::Conflict))
     }
 
-    fn writer(&self, place: &Place, key: Option<DataKey>) -> Result<BlobWriter> {
+    fn writer(&self, place: &ReplicaTargetBucket, key: Option<DataKey>) -> Result<BlobWriter> {
         match key {
             Some(key) => Ok(self.data.blob_writer_with(place.owner, key)),
-            None if self.protection == Protection::Plain => Ok(self.data.blob_writer(place.owner, false)),
+            None if self.protection == ReplicaEncryption::Plain => Ok(self.data.blob_writer(place.owner, false)),
             None => self.data.replica_writer(place.owner),
         }
     }
 
     async fn offer_version(&self, offer: OfferVersion) -> Result<VersionOffered> {
-        let place = &self.place(&offer.target).await?;
+        let place = &self.resolve_target(&offer.target).await?;
         // This command has no content: if the version exists, its tags may be updated, and if it does not, nothing
         // happens.
         let put = PutReplica {
@@ -296,7 +296,7 @@ impl VersionReceiver {
             content: ReplicaContent::None,
             quota_bytes: place.quota_bytes,
         };
-        match self.decide(place, OwnerChange::PutReplica(put)).await? {
+        match self.commit_change(place, OwnerChange::PutReplica(put)).await? {
             Outcome::ReplicaStands => Ok(VersionOffered::Stands),
             Outcome::ReplicaWanted => self.pieces(place, offer.replica).await,
             outcome => Err(unexpected(&outcome)),
@@ -304,8 +304,8 @@ impl VersionReceiver {
     }
 
     /// Returns the pieces of a version that have arrived. They are parts of an upload with the version's ID.
-    async fn pieces(&self, place: &Place, replica: Replica) -> Result<VersionOffered> {
-        let (owner, bucket, upload, key) = (place.owner, place.bucket, upload_of(replica.version), replica.key);
+    async fn pieces(&self, place: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
+        let (owner, bucket, upload, key) = (place.owner, place.bucket, upload_id_for(replica.version), replica.key);
         let (headers, tags, lock) = (ObjectHeaders::default(), UploadRecord::arrival_tags(), ObjectLock::NONE);
         let create = match self.new_key(place).await? {
             None => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum: None, lock },
@@ -322,7 +322,7 @@ impl VersionReceiver {
                 lock,
             },
         };
-        self.decide(place, create).await?;
+        self.commit_change(place, create).await?;
         let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, upload, 0, PIECES_MAX);
         let parts = self.metadata.read(Route::Owner(owner), read).await?;
         let pieces = parts.iter().map(|part| (part.number, (part.bytes, part.md5))).collect();
@@ -330,8 +330,8 @@ impl VersionReceiver {
     }
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
-        let place = &self.place(&put.target).await?;
-        let upload = upload_of(put.version);
+        let place = &self.resolve_target(&put.target).await?;
+        let upload = upload_id_for(put.version);
         let sealed_key = self.sealed_key_of(place, put.key.clone(), upload).await?;
         let key = match &sealed_key {
             Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
@@ -348,21 +348,29 @@ impl VersionReceiver {
             return Err(Error::new(ErrorKind::Unavailable, "a piece does not match the source"));
         }
         let part = NewPart { number: put.number, content: writer.finish().await?, md5, checksum: put.checksum };
-        self.decide(place, OwnerChange::put_part(sealed_key, place.bucket, put.key, upload, part, place.quota_bytes))
-            .await?;
+        self.commit_change(
+            place,
+            OwnerChange::put_part(sealed_key, place.bucket, put.key, upload, part, place.quota_bytes),
+        )
+        .await?;
         Ok(PieceStored { md5 })
     }
 
-    async fn sealed_key_of(&self, place: &Place, key: String, upload: UploadId) -> Result<Option<SealedKey>> {
-        let Place { owner, bucket, .. } = *place;
+    async fn sealed_key_of(
+        &self,
+        place: &ReplicaTargetBucket,
+        key: String,
+        upload: UploadId,
+    ) -> Result<Option<SealedKey>> {
+        let ReplicaTargetBucket { owner, bucket, .. } = *place;
         let read = move |view: &dyn MetadataView| upload::query::upload(view, owner, bucket, &key, upload);
         let record = self.metadata.read(Route::Owner(owner), read).await?;
         Ok(record.and_then(|record| record.options.sealed_key))
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
-        let place = &self.place(&finish.target).await?;
-        let upload = upload_of(finish.replica.version);
+        let place = &self.resolve_target(&finish.target).await?;
+        let upload = upload_id_for(finish.replica.version);
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
         let sealed_key = self.sealed_key_of(place, finish.replica.key.clone(), upload).await?;
         let commit = Box::pin(self.commit(place, finish.replica, content));
@@ -372,16 +380,21 @@ impl VersionReceiver {
         }
     }
 
-    async fn commit(&self, place: &Place, replica: Replica, content: ReplicaContent) -> Result<Option<String>> {
+    async fn commit(
+        &self,
+        place: &ReplicaTargetBucket,
+        replica: Replica,
+        content: ReplicaContent,
+    ) -> Result<Option<String>> {
         let put = PutReplica { bucket: place.bucket, replica, content, quota_bytes: place.quota_bytes };
-        match self.decide(place, OwnerChange::PutReplica(put)).await? {
+        match self.commit_change(place, OwnerChange::PutReplica(put)).await? {
             Outcome::ReplicaStands => Ok(None),
             Outcome::ReplicaWanted => Ok(Some("the version was sent without its content".to_owned())),
             outcome => Err(unexpected(&outcome)),
         }
     }
 
-    async fn decide(&self, place: &Place, change: OwnerChange) -> Result<Outcome> {
+    async fn commit_change(&self, place: &ReplicaTargetBucket, change: OwnerChange) -> Result<Outcome> {
         let change = Change::Owner { owner: place.owner, change };
         match self.metadata.commit(change).await? {
             Outcome::Refused(refusal) => Err(refused(&refusal)),
@@ -391,7 +404,7 @@ impl VersionReceiver {
 }
 
 /// Returns the ID of the upload for a version that is sent in pieces. It is the same as the version's.
-fn upload_of(version: VersionId) -> UploadId {
+fn upload_id_for(version: VersionId) -> UploadId {
     UploadId(version.0)
 }
 

@@ -47,7 +47,7 @@ pub use bucket_state::Lag;
 /// Maximum delay until a change is sent, if nothing is in its way.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Outboxes that are checked for rows at once.
-const LOOKS_AT_ONCE_MAX: usize = 64;
+const CHECKS_AT_ONCE_MAX: usize = 64;
 
 /// The job that sends the outboxes of replicated buckets. Cheap to clone.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ pub struct RegionSender {
 /// Identifies a bucket. Bucket numbers are only unique for one user.
 type Bucket = (UserId, BucketId);
 /// One destination of a bucket.
-type Place = (Bucket, DestinationId);
+type BucketDestination = (Bucket, DestinationId);
 
 impl RegionSender {
     pub fn new(metadata: MetadataClient, data: DataClient, keys: KeyRing, link: Arc<dyn RegionLink>) -> Self {
@@ -84,7 +84,7 @@ impl RegionSender {
             marks: MarkQueues::default(),
             permits: RegionPermits::default(),
             tasks: SenderTasks::default(),
-            looks: Arc::new(Semaphore::new(LOOKS_AT_ONCE_MAX)),
+            looks: Arc::new(Semaphore::new(CHECKS_AT_ONCE_MAX)),
             bucket_list: Arc::default(),
         }
     }
@@ -101,8 +101,8 @@ impl RegionSender {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                _ = interval.tick() => match self.look_up().await {
-                    Ok(bucket_list) => self.look_after(&bucket_list.buckets),
+                _ = interval.tick() => match self.refresh_bucket_list().await {
+                    Ok(bucket_list) => self.check_buckets(&bucket_list.buckets),
                     Err(error) => tracing::debug!(%error, "cannot list the replicated buckets"),
                 },
             }
@@ -113,18 +113,18 @@ impl RegionSender {
     }
 
     /// Checks these buckets, and stops all work for other ones, which other nodes are responsible for.
-    fn look_after(&self, buckets: &HashSet<Bucket>) {
+    fn check_buckets(&self, buckets: &HashSet<Bucket>) {
         self.lags.keep_only(buckets);
         self.marks.keep_only(buckets);
         self.settings.keep_only(buckets);
-        self.tasks.end(|task| !buckets.contains(&task.bucket()));
+        self.tasks.cancel_where(|task| !buckets.contains(&task.bucket()));
         for bucket in buckets {
             let outbox = Outbox { sender: self.clone(), bucket: *bucket };
-            self.tasks.begin(SenderTask::Check(*bucket), outbox.look());
+            self.tasks.begin(SenderTask::Check(*bucket), outbox.check());
         }
     }
 
-    async fn look_up(&self) -> Result<Arc<BucketList>> {
+    async fn refresh_bucket_list(&self) -> Result<Arc<BucketList>> {
         let metadata = self.metadata.clone();
         let read = move |view: &dyn MetadataView| BucketList::read(view, |owner| metadata.leads(owner));
         let bucket_list = Arc::new(self.metadata.read(Route::System, read).await?);

@@ -29,11 +29,11 @@ pub enum RegionCaller {
 
 impl RegionCaller {
     /// Returns whether the connection was made under this record, and not under an earlier one for the same cluster.
-    pub fn is(self, record: &RegionRecord) -> bool {
-        self == Self::of(record)
+    pub fn matches_record(self, record: &RegionRecord) -> bool {
+        self == Self::from_record(record)
     }
 
-    fn of(record: &RegionRecord) -> Self {
+    fn from_record(record: &RegionRecord) -> Self {
         Self::Region { cluster: record.region.cluster, added_ms: record.added_ms }
     }
 }
@@ -83,7 +83,7 @@ impl RegionTls {
 
     /// Returns the name in the TLS hello of a caller, which is also the name in the region's certificate.
     pub fn server_name(cluster: ClusterId) -> Result<ServerName<'static>> {
-        ServerName::try_from(RegionName::of(cluster).to_string())
+        ServerName::try_from(RegionName::for_cluster(cluster).to_string())
             .map_err(|cause| Error::caused_by(ErrorKind::Internal, "cannot make the TLS name of a region", cause))
     }
 
@@ -102,14 +102,14 @@ impl RegionTls {
             Some(_) => return None,
             None => {
                 let record = regions.iter().find(|record| record.region.cluster == name.cluster)?;
-                (&record.region.authority, RegionCaller::of(record))
+                (&record.region.authority, RegionCaller::from_record(record))
             }
         };
-        stands_for(authority, &certificate).then_some(caller)
+        is_issued_by(authority, &certificate).then_some(caller)
     }
 }
 
-fn stands_for(authority: &Bytes, certificate: &EndEntityCert<'_>) -> bool {
+fn is_issued_by(authority: &Bytes, certificate: &EndEntityCert<'_>) -> bool {
     let authority = CertificateDer::from(authority.as_ref());
     let Ok(anchor) = anchor_from_trusted_cert(&authority) else { return false };
     let algorithms = &[ECDSA_P256_SHA256, ECDSA_P384_SHA384];

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use onggi_storage_engine::disk::{Health, WriteFor};
+use onggi_storage_engine::disk::{Health, WritePurpose};
 
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,12 +22,12 @@ use crate::raft::Group;
 
 /// Checks proposals before they enter the log. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Admission {
+pub(crate) struct ProposalAdmission {
     disk: Arc<Health>,
     clock: ClusterClock,
 }
 
-impl Admission {
+impl ProposalAdmission {
     pub fn new(disk: Arc<Health>, clock: ClusterClock) -> Self {
         Self { disk, clock }
     }
@@ -49,13 +49,13 @@ impl Admission {
             // Measure the free space now, because whatever filled the disk may still be writing. The periodic
             // measurement would be too late, and a write-ahead log that began at the last flush has no space of its own
             // yet.
-            if self.disk.admit(WriteFor::Storing).is_err() {
+            if self.disk.admit(WritePurpose::Storing).is_err() {
                 self.disk.refresh()?;
             }
-            let write = write_for(change);
+            let write = write_purpose(change);
             self.disk.admit(write)?;
             // Disks without a journal refuse the entry themselves.
-            if write != WriteFor::Changing && self.disk.has_journal() && group.majority_lacks_reserve() {
+            if write != WritePurpose::Changing && self.disk.has_journal() && group.majority_lacks_reserve() {
                 return Err(Error::new(ErrorKind::Full, "the disks of too many voters are full"));
             }
             if let Change::Owner { owner, .. }
@@ -81,58 +81,58 @@ fn is_timely(command: &Command, now: TimeRange) -> bool {
 /// Classifies a change by the free space that it needs. A full disk refuses only changes that add user data to it. With
 /// even less space, it also refuses references to bytes that are stored already or on other disks. Deletes are accepted
 /// for longest.
-fn write_for(change: &Change) -> WriteFor {
+fn write_purpose(change: &Change) -> WritePurpose {
     match change {
         Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
-            of_owner(change)
+            owner_change_purpose(change)
         }
-        Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. } => WriteFor::Changing,
+        Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. } => WritePurpose::Changing,
     }
 }
 
-fn of_owner(change: &OwnerChange) -> WriteFor {
+fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
     match change {
         OwnerChange::PutObject(put) | OwnerChange::PutObjectAs { put, .. } | OwnerChange::PutObjectWith { put, .. } => {
-            of_content(&put.content)
+            content_purpose(&put.content)
         }
-        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WriteFor::Storing,
-        OwnerChange::CopyObject(_) | OwnerChange::CopyObjectWith { .. } => WriteFor::Naming,
-        OwnerChange::PutPart { part, .. } | OwnerChange::PutSealedPart { part, .. } => of_content(&part.content),
+        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WritePurpose::Storing,
+        OwnerChange::CopyObject(_) | OwnerChange::CopyObjectWith { .. } => WritePurpose::Naming,
+        OwnerChange::PutPart { part, .. } | OwnerChange::PutSealedPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
-            ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => of_content(content),
-            ReplicaContent::SameAs { .. } => WriteFor::Naming,
-            ReplicaContent::None | ReplicaContent::Upload { .. } => WriteFor::Changing,
+            ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => content_purpose(content),
+            ReplicaContent::SameAs { .. } => WritePurpose::Naming,
+            ReplicaContent::None | ReplicaContent::Upload { .. } => WritePurpose::Changing,
         },
         OwnerChange::Tree { change, .. }
         | OwnerChange::TreeBelow { change, .. }
         | OwnerChange::TreeThroughTeam { change, .. }
-        | OwnerChange::TreeShared { change, .. } => of_tree(change),
-        _ => WriteFor::Changing,
+        | OwnerChange::TreeShared { change, .. } => tree_change_purpose(change),
+        _ => WritePurpose::Changing,
     }
 }
 
-fn of_tree(change: &TreeChange) -> WriteFor {
+fn tree_change_purpose(change: &TreeChange) -> WritePurpose {
     match change {
-        TreeChange::PutFile(put) => of_content(&put.content),
-        TreeChange::Copy { .. } | TreeChange::BeginCopy { .. } | TreeChange::FillCopy { .. } => WriteFor::Naming,
-        TreeChange::Transfer { step: TransferStep::AddRevision { content, .. }, .. } => of_content(content),
-        TreeChange::Save(save) if !save.is_move => WriteFor::Naming,
+        TreeChange::PutFile(put) => content_purpose(&put.content),
+        TreeChange::Copy { .. } | TreeChange::BeginCopy { .. } | TreeChange::FillCopy { .. } => WritePurpose::Naming,
+        TreeChange::Transfer { step: TransferStep::AddRevision { content, .. }, .. } => content_purpose(content),
+        TreeChange::Save(save) if !save.is_move => WritePurpose::Naming,
         // An append without bytes closes a session that has all of them.
-        TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WriteFor::Changing,
-        TreeChange::AppendSession(append) => of_content(&append.part.content),
+        TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WritePurpose::Changing,
+        TreeChange::AppendSession(append) => content_purpose(&append.part.content),
         TreeChange::Comment {
             change: CommentChange::PostComment { .. } | CommentChange::EditComment { .. }, ..
-        } => WriteFor::Storing,
-        _ => WriteFor::Changing,
+        } => WritePurpose::Storing,
+        _ => WritePurpose::Changing,
     }
 }
 
-fn of_content(content: &NewContent) -> WriteFor {
+fn content_purpose(content: &NewContent) -> WritePurpose {
     match &content.content {
-        Content::Empty => WriteFor::Naming,
-        Content::Blob { blob, .. } if blob.volume().is_some() => WriteFor::Naming,
+        Content::Empty => WritePurpose::Naming,
+        Content::Blob { blob, .. } if blob.volume().is_some() => WritePurpose::Naming,
         // The bytes are in the command, or on the disks of the group.
-        Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => WriteFor::Storing,
+        Content::Inline { .. } | Content::Blob { .. } | Content::Parts { .. } => WritePurpose::Storing,
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     use crate::metadata::tree::command::{AppendSession, At, Below, CopiedEntry};
     use crate::metadata::upload::NewPart;
 
-    fn in_tree(change: TreeChange) -> [WriteFor; 2] {
+    fn in_tree(change: TreeChange) -> [WritePurpose; 2] {
         let (bucket, author) = (BucketId(1), Author { user: UserId::ROOT, device: String::new() });
         let below = OwnerChange::TreeBelow {
             below: Below { folder: EntryId(1), seen: None, kept: None },
@@ -156,7 +156,7 @@ mod tests {
             change: change.clone(),
         };
         let tree = OwnerChange::Tree { bucket, author, quota_bytes: None, change };
-        [tree, below].map(|change| write_for(&Change::Owner { owner: OwnerKey(1), change }))
+        [tree, below].map(|change| write_purpose(&Change::Owner { owner: OwnerKey(1), change }))
     }
 
     fn append(content: NewContent) -> TreeChange {
@@ -191,15 +191,15 @@ mod tests {
     fn what_a_tree_gets_is_stored_and_what_it_loses_is_not() {
         let copy = EntryId(2);
         let entries: Vec<CopiedEntry> = Vec::new();
-        assert_eq!(in_tree(TreeChange::FillCopy { copy, entries }), [WriteFor::Naming; 2]);
+        assert_eq!(in_tree(TreeChange::FillCopy { copy, entries }), [WritePurpose::Naming; 2]);
         assert_eq!(
             in_tree(append(NewContent::inline(BlobId::new(OwnerKey(1), 1, 1), Bytes::from_static(b"a")))),
-            [WriteFor::Storing; 2]
+            [WritePurpose::Storing; 2]
         );
-        assert_eq!(in_tree(append(NewContent::empty())), [WriteFor::Changing; 2], "a session is closed");
+        assert_eq!(in_tree(append(NewContent::empty())), [WritePurpose::Changing; 2], "a session is closed");
         let blob = BlobId::in_volume(OwnerKey(1), 1, VolumeId(1), 1);
-        assert_eq!(in_tree(append(NewContent::in_volume(blob, 1, 1))), [WriteFor::Naming; 2], "it is elsewhere");
-        assert_eq!(in_tree(TreeChange::DropCopy { copy, limit: 1 }), [WriteFor::Changing; 2]);
-        assert_eq!(in_tree(TreeChange::Trash { at: At::Entry(copy), expected_rev: None }), [WriteFor::Changing; 2]);
+        assert_eq!(in_tree(append(NewContent::in_volume(blob, 1, 1))), [WritePurpose::Naming; 2], "it is elsewhere");
+        assert_eq!(in_tree(TreeChange::DropCopy { copy, limit: 1 }), [WritePurpose::Changing; 2]);
+        assert_eq!(in_tree(TreeChange::Trash { at: At::Entry(copy), expected_rev: None }), [WritePurpose::Changing; 2]);
     }
 }

@@ -92,7 +92,7 @@ impl MetadataClient {
                 // Waiting for the level would hold up every creation during an upgrade.
                 disks > 1 && self.level() >= Level(3)
             }
-            SpreadBuckets::Always => self.reaches(Level(3)).await,
+            SpreadBuckets::Always => self.has_reached_level(Level(3)).await,
             SpreadBuckets::Never => false,
         }
     }
@@ -157,15 +157,15 @@ impl MetadataClient {
             // this reservation.
             Outcome::Refused(Refusal::RequestTooOld) => match self.bucket_id(owner, name).await? {
                 Some(bucket) => Outcome::BucketCreated { bucket },
-                None => return self.release(name, reservation).await,
+                None => return self.release_bucket_name(name, reservation).await,
             },
             refused => {
-                self.release(name, reservation).await?;
+                self.release_bucket_name(name, reservation).await?;
                 return Ok(refused);
             }
         };
         if let Outcome::BucketCreated { bucket } = created {
-            self.set_up(owner, bucket, new).await?;
+            self.apply_initial_settings(owner, bucket, new).await?;
         }
         let confirm = SystemChange::ConfirmBucketName { name: name.to_owned(), reservation };
         match self.commit(Change::System(confirm)).await? {
@@ -176,7 +176,7 @@ impl MetadataClient {
 
     /// Applies the settings of a new bucket, before its name is confirmed. After a crash, the client tries again, gets
     /// the same reservation and applies them. The janitor cannot, because it does not know them.
-    async fn set_up(&self, owner: OwnerKey, bucket: BucketId, new: &NewBucket) -> Result<()> {
+    async fn apply_initial_settings(&self, owner: OwnerKey, bucket: BucketId, new: &NewBucket) -> Result<()> {
         let tags = (!new.tags.is_empty()).then(|| BucketSetting::Tags(new.tags.clone()));
         let ownership = (new.ownership != Ownership::Unset).then_some(BucketSetting::OwnershipControls(new.ownership));
         let acl = new.acl.clone().map(|acl| BucketSetting::Acl(Some(acl)));
@@ -206,7 +206,7 @@ impl MetadataClient {
             self.finish_creation(&name, &record, &NewBucket::default(), true).await?;
         }
         let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
-            self.release(&name, record.reservation).await?;
+            self.release_bucket_name(&name, record.reservation).await?;
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
         self.commit(Change::System(SystemChange::MarkDropped { user: owner, bucket })).await?;
@@ -216,7 +216,7 @@ impl MetadataClient {
             // The mark stays until the bucket is gone, because another request may drop it at the same time.
             refused => return Ok(refused),
         }
-        self.release(&name, record.reservation).await?;
+        self.release_bucket_name(&name, record.reservation).await?;
         Ok(Outcome::Done)
     }
 
@@ -227,7 +227,7 @@ impl MetadataClient {
         };
         let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
             // An earlier deletion stopped after step 1.
-            self.release(&name, record.reservation).await?;
+            self.release_bucket_name(&name, record.reservation).await?;
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
         let change = Change::Owner { owner: record.key(), change: OwnerChange::DeleteBucket { bucket } };
@@ -239,13 +239,13 @@ impl MetadataClient {
                 refused => return Ok(refused),
             }
         }
-        self.release(&name, record.reservation).await?;
+        self.release_bucket_name(&name, record.reservation).await?;
         Ok(Outcome::Done)
     }
 
     /// Fails unless all nodes support dropped buckets, which came with format level 2.
     pub(crate) async fn check_level(&self) -> Result<()> {
-        match self.reaches(Level(2)).await {
+        match self.has_reached_level(Level(2)).await {
             true => Ok(()),
             false => {
                 let reason =
@@ -256,7 +256,7 @@ impl MetadataClient {
     }
 
     /// Releases the name. If this reservation does not exist, the name was released before.
-    async fn release(&self, name: &str, reservation: RequestId) -> Result<Outcome> {
+    async fn release_bucket_name(&self, name: &str, reservation: RequestId) -> Result<Outcome> {
         let release = SystemChange::ReleaseBucketName { name: name.to_owned(), reservation };
         self.commit(Change::System(release)).await
     }
@@ -323,10 +323,12 @@ impl MetadataClient {
         let owner = record.key();
         match self.bucket_id(owner, name).await? {
             None => {
-                self.release(name, record.reservation).await?;
+                self.release_bucket_name(name, record.reservation).await?;
                 tracing::info!(bucket = name, "finished the deletion of a bucket");
             }
-            Some(bucket) if self.leads(owner) => self.drop_arrivals(owner, bucket, KEPT).await?,
+            Some(bucket) if self.leads(owner) => {
+                self.abort_abandoned_replica_uploads(owner, bucket, REPLICA_UPLOAD_RETENTION).await?
+            }
             Some(_) => {}
         }
         Ok(())
@@ -345,7 +347,7 @@ pub(crate) async fn in_own_task<T: Send + 'static>(
 
 /// How long an upload from another region is kept after its last part. A region that was unreachable for less time
 /// continues a large version where it stopped.
-pub(crate) const KEPT: Duration = Duration::from_secs(7 * 86_400);
+pub(crate) const REPLICA_UPLOAD_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 /// Number of uploads per read.
 const PAGE: usize = 500;
@@ -356,7 +358,12 @@ const PIECES_MAX: usize = 10_000;
 impl MetadataClient {
     /// Aborts uploads from other regions whose last part came more than `keep` ago. Until then, their parts count
     /// against the quota.
-    pub async fn drop_arrivals(&self, owner: OwnerKey, bucket: BucketId, keep: Duration) -> Result<()> {
+    pub async fn abort_abandoned_replica_uploads(
+        &self,
+        owner: OwnerKey,
+        bucket: BucketId,
+        keep: Duration,
+    ) -> Result<()> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
         let (before_ms, mut after) = (self.now_ms().saturating_sub(keep_ms), None);
         loop {

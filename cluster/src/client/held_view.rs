@@ -18,10 +18,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::view::MetadataView;
 
 /// How long a read waits for a disk that is known to be slow. Giving up may cost the reader all earlier pages.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SLOW_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The most times that one read fails over to another replica.
-const MOVES_MAX: u32 = 2;
+const FAILOVERS_MAX: u32 = 2;
 
 type Version = Arc<dyn Fn(&dyn MetadataView) -> Result<u64> + Send + Sync>;
 
@@ -40,15 +40,15 @@ struct Source {
 }
 
 impl Source {
-    fn of(view: CurrentView) -> Self {
-        let is_here = view.is_here();
+    fn new(view: CurrentView) -> Self {
+        let is_here = view.is_local();
         Self { view: Arc::new(Mutex::new(view.into_boxed())), is_here }
     }
 }
 
 impl HeldView {
     pub(crate) async fn open(reader: Reader, route: Route) -> Result<Self> {
-        let source = Source::of(reader.view(route).await?);
+        let source = Source::new(reader.view(route).await?);
         Ok(Self { reader, route, source, version: None, seen: None })
     }
 
@@ -67,7 +67,7 @@ impl HeldView {
         T: Send + 'static,
         Q: FnOnce(&dyn MetadataView) -> Result<T> + Clone + Send + 'static,
     {
-        let mut moves_left = if self.seen.is_none() || self.version.is_some() { MOVES_MAX } else { 0 };
+        let mut moves_left = if self.seen.is_none() || self.version.is_some() { FAILOVERS_MAX } else { 0 };
         loop {
             let attempt = query.clone();
             let outcome = self.read_once(attempt).await;
@@ -80,7 +80,7 @@ impl HeldView {
                 Err(error) => return Err(error),
             }
             let current = self.reader.view(self.route).await?;
-            self.source = Source::of(current);
+            self.source = Source::new(current);
         }
     }
 
@@ -107,7 +107,7 @@ impl HeldView {
         tokio::select! {
             biased;
             outcome = self.reader.on_thread(self.source.is_here, work) => outcome,
-            _ = join(sleep(PATIENCE), self.reader.until_aside(self.route)), if self.source.is_here => {
+            _ = join(sleep(SLOW_DISK_TIMEOUT), self.reader.until_replica_steps_aside(self.route)), if self.source.is_here => {
                 Err(Error::new(ErrorKind::Unavailable, "read metadata: the disk is slow or hangs"))
             }
         }

@@ -42,9 +42,9 @@ impl Placement {
     }
 
     /// Returns the placement of a cluster that has every group on one node.
-    pub fn alone(map: PartitionMap, node: NodeId) -> Self {
+    pub fn single_node(map: PartitionMap, node: NodeId) -> Self {
         let mut placement = Self::empty(map);
-        placement.fill(node);
+        placement.add_unrecorded_groups(node);
         placement
     }
 
@@ -68,12 +68,12 @@ impl Placement {
             disk_kinds(view)?.into_iter().map(|record| (record.node, record)).collect();
         let roles = roles(&nodes, &disk_kinds);
         let mut placement = Self { map, groups, nodes, splits, volumes, failures_to_tolerate, disk_kinds, roles };
-        placement.fill(NodeId::FOUNDER);
+        placement.add_unrecorded_groups(NodeId::FOUNDER);
         Ok(Some(placement))
     }
 
     /// Adds the groups that have no record yet, placing them on `node`, where the cluster began.
-    fn fill(&mut self, node: NodeId) {
+    fn add_unrecorded_groups(&mut self, node: NodeId) {
         let groups = self.map.partitions().iter().map(|partition| partition.group).chain([GroupId::SYSTEM]);
         for group in groups {
             let alone = || GroupRecord::settled(group, vec![node]);
@@ -82,7 +82,7 @@ impl Placement {
     }
 
     /// Returns `false` until the founder has recorded all groups, because it may still have to create some of them.
-    pub fn is_on_record(&self) -> bool {
+    pub fn is_recorded(&self) -> bool {
         !self.groups.is_empty() && self.groups.values().all(|record| record.step > 0)
     }
 
@@ -185,7 +185,7 @@ impl PlacementPublisher {
 }
 
 impl PlacementView {
-    pub fn now(&self) -> Arc<Placement> {
+    pub fn current(&self) -> Arc<Placement> {
         self.current.borrow().clone()
     }
 
@@ -218,7 +218,7 @@ mod tests {
         let all = range(0, u64::MAX);
         let map = PartitionMap::even(1).split(parent, OwnerKey(100), child).unwrap();
         let map = map.split(parent, OwnerKey(50), grandchild).unwrap();
-        let mut placement = Placement::alone(map, NodeId(1));
+        let mut placement = Placement::single_node(map, NodeId(1));
         let later = split(GroupId(4), child, range(100, u64::MAX), 200, None);
         let splits =
             [split(child, parent, all, 100, Some(7)), split(grandchild, parent, range(0, 99), 50, Some(9)), later];

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use onggi_storage_engine::format::{Level, Record};
 use tokio::time::Instant;
 
-use crate::client::admission::Admission;
+use crate::client::admission::ProposalAdmission;
 use crate::client::placement::Placement;
 use crate::client::routing::Routing;
 use crate::client::wire::{ProposeAnswer, ProposeRequest};
@@ -25,25 +25,25 @@ const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Proposer {
     routing: Routing,
-    admission: Admission,
+    admission: ProposalAdmission,
 }
 
 impl Proposer {
-    pub fn new(routing: Routing, admission: Admission) -> Self {
+    pub fn new(routing: Routing, admission: ProposalAdmission) -> Self {
         Self { routing, admission }
     }
 
     pub fn level(&self) -> Level {
-        self.routing.level.now()
+        self.routing.level.current()
     }
 
-    pub async fn reaches(&self, level: Level) -> bool {
-        self.routing.level.reaches(level).await
+    pub async fn has_reached_level(&self, level: Level) -> bool {
+        self.routing.level.has_reached(level).await
     }
 
     #[cfg(test)]
-    pub fn hear_of_level(&self, level: Level) {
-        self.routing.level.heard(level).expect("this release knows it");
+    pub fn set_level_for_test(&self, level: Level) {
+        self.routing.level.observe(level).expect("this release knows it");
     }
 
     pub fn leads(&self, owner: OwnerKey) -> bool {
@@ -51,7 +51,7 @@ impl Proposer {
     }
 
     pub fn placement(&self) -> Arc<Placement> {
-        self.routing.placement.now()
+        self.routing.placement.current()
     }
 
     /// Returns whether a majority of the owner's group is reachable. If not, the group can commit nothing at present.
@@ -73,18 +73,18 @@ impl Proposer {
             // Looked up for each attempt: the owner may have moved to another group. The request id stays the same.
             let group = self.routing.group_of(&command.change);
             let error = match self.attempt(group, &command.change, encoded.clone(), attempts.number()).await {
-                Ok(Outcome::Refused(Refusal::OwnerElsewhere)) => elsewhere(group),
+                Ok(Outcome::Refused(Refusal::OwnerElsewhere)) => owner_elsewhere_error(group),
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
             };
             match error.kind() {
                 ErrorKind::NotLeader | ErrorKind::Unavailable => {}
                 ErrorKind::OutcomeUnknown => may_have_happened = true,
-                _ => return Err(unless_known(error, may_have_happened)),
+                _ => return Err(with_unknown_outcome(error, may_have_happened)),
             }
-            self.routing.check_running().map_err(|stopping| unless_known(stopping, may_have_happened))?;
+            self.routing.check_running().map_err(|stopping| with_unknown_outcome(stopping, may_have_happened))?;
             if !attempts.next(self.routing.reaches_majority(group)).await {
-                return Err(unless_known(error, may_have_happened));
+                return Err(with_unknown_outcome(error, may_have_happened));
             }
             if may_have_happened && !command.retry {
                 command.retry = true;
@@ -98,13 +98,13 @@ impl Proposer {
             return Err(Error::new(ErrorKind::Unavailable, format!("no node is known to hold group {}", group.0)));
         };
         if leader == self.routing.node {
-            self.propose_here(group, change, command).await
+            self.propose_locally(group, change, command).await
         } else {
             self.send(leader, group, command).await
         }
     }
 
-    async fn propose_here(&self, group: GroupId, change: &Change, command: Bytes) -> Result<Outcome> {
+    async fn propose_locally(&self, group: GroupId, change: &Change, command: Bytes) -> Result<Outcome> {
         let here = self.routing.local_group(group)?;
         self.admission.admit(&here, change)?;
         if self.routing.is_sole_voter(group) {
@@ -124,7 +124,7 @@ impl Proposer {
         let answer = match self.routing.peers.call(leader, Method::PROPOSE, request, ATTEMPT_TIME_MAX).await {
             Ok(answer) => ProposeAnswer::from_bytes(&answer)?,
             Err(error) => {
-                self.routing.heard_of_leader(group, None);
+                self.routing.set_leader_hint(group, None);
                 // The node does not have the group.
                 let kind = if error.kind() == ErrorKind::NotFound { ErrorKind::NotLeader } else { error.kind() };
                 return Err(Error::caused_by(
@@ -136,11 +136,11 @@ impl Proposer {
         };
         match answer {
             ProposeAnswer::Decided { outcome } => {
-                self.routing.heard_of_leader(group, Some(leader));
+                self.routing.set_leader_hint(group, Some(leader));
                 Ok(outcome)
             }
             ProposeAnswer::NotLeader { leader: other } => {
-                self.routing.heard_of_leader(group, other);
+                self.routing.set_leader_hint(group, other);
                 Err(Error::new(ErrorKind::NotLeader, format!("node {} does not lead group {}", leader.0, group.0)))
             }
         }
@@ -149,13 +149,13 @@ impl Proposer {
 
 /// Returns the error for a group that does not hold the owner. Either this node's map is older than the group's log, or
 /// the new map is not published yet.
-fn elsewhere(group: GroupId) -> Error {
+fn owner_elsewhere_error(group: GroupId) -> Error {
     Error::new(ErrorKind::Unavailable, format!("group {} does not decide for this owner", group.0))
 }
 
 /// Turns an error into `OutcomeUnknown` if an earlier attempt may have been applied. A later attempt that changed
 /// nothing says nothing about that.
-fn unless_known(error: Error, may_have_happened: bool) -> Error {
+fn with_unknown_outcome(error: Error, may_have_happened: bool) -> Error {
     if may_have_happened && error.kind() != ErrorKind::OutcomeUnknown {
         return Error::caused_by(ErrorKind::OutcomeUnknown, "commit: an earlier attempt may have been applied", error);
     }

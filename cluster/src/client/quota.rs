@@ -26,22 +26,22 @@ const AGE_MAX: Duration = Duration::from_secs(1);
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The bytes of a user in each group that has some of the user's keys, or `None` if this node has never read them.
-type Shares = Vec<(RangeRecord, Option<u64>)>;
+type UsageByGroup = Vec<(RangeRecord, Option<u64>)>;
 
 /// The latest reading for each user with keys in several groups. There are no more such users than groups.
 #[derive(Default)]
-pub(super) struct Readings(Mutex<BTreeMap<OwnerKey, Arc<Reading>>>);
+pub(super) struct UsageCache(Mutex<BTreeMap<OwnerKey, Arc<UsageReading>>>);
 
-struct Reading {
+struct UsageReading {
     begun: Instant,
     /// The usage from earlier readings, which is the fallback for a group that does not answer.
-    known: Shares,
+    known: UsageByGroup,
     /// The current usage. The first write that needs it reads it, while the others wait.
-    shares: OnceCell<Shares>,
+    shares: OnceCell<UsageByGroup>,
 }
 
-impl Readings {
-    fn current(&self, user_key: OwnerKey, parts: &[RangeRecord]) -> Arc<Reading> {
+impl UsageCache {
+    fn current(&self, user_key: OwnerKey, parts: &[RangeRecord]) -> Arc<UsageReading> {
         let mut readings = self.0.lock();
         let last = readings.get(&user_key).cloned();
         // Groups never merge, so the same number of parts means the same parts.
@@ -54,7 +54,7 @@ impl Readings {
         let before = last.as_ref().map(|last| last.shares.get().unwrap_or(&last.known));
         let known = |part: RangeRecord| before?.iter().find(|(keys, _)| *keys == part)?.1;
         let known = parts.iter().map(|part| (*part, known(*part))).collect();
-        let reading = Arc::new(Reading { begun: Instant::now(), known, shares: OnceCell::new() });
+        let reading = Arc::new(UsageReading { begun: Instant::now(), known, shares: OnceCell::new() });
         readings.insert(user_key, reading.clone());
         reading
     }
@@ -62,18 +62,23 @@ impl Readings {
 
 impl MetadataClient {
     /// Returns the bytes that a user has under other keys than `owner`.
-    pub async fn bytes_beside(&self, user_key: OwnerKey, owner: OwnerKey, quota_bytes: u64) -> Result<u64> {
+    pub async fn bytes_under_other_keys(&self, user_key: OwnerKey, owner: OwnerKey, quota_bytes: u64) -> Result<u64> {
         let window = spread::window(user_key);
         let part = self.parts(window).into_iter().find(|part| part.contains(owner)).unwrap_or(window);
         let in_group = move |view: &dyn MetadataView| {
             Ok(quota::bytes_in(view, user_key, part)?.saturating_sub(bucket::query::owner_totals(view, owner)?.bytes))
         };
         let in_group = self.read(Route::Owner(owner), in_group).await?;
-        Ok(in_group + self.bytes_elsewhere(user_key, owner, quota_bytes).await)
+        Ok(in_group + self.bytes_in_other_groups(user_key, owner, quota_bytes).await)
     }
 
     /// Returns the bytes that a user has in other groups than that of `owner`.
-    pub(super) fn bytes_elsewhere(&self, user_key: OwnerKey, owner: OwnerKey, quota_bytes: u64) -> BoxFuture<'_, u64> {
+    pub(super) fn bytes_in_other_groups(
+        &self,
+        user_key: OwnerKey,
+        owner: OwnerKey,
+        quota_bytes: u64,
+    ) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             let parts = self.parts(spread::window(user_key));
             if parts.len() == 1 {
@@ -81,11 +86,11 @@ impl MetadataClient {
             }
             let reading = self.inner.readings.current(user_key, &parts);
             let shares = reading.shares.get_or_init(|| self.read_shares(user_key, &reading.known)).await;
-            elsewhere(shares, owner, quota_bytes)
+            sum_other_groups(shares, owner, quota_bytes)
         })
     }
 
-    async fn read_shares(&self, user_key: OwnerKey, known: &[(RangeRecord, Option<u64>)]) -> Shares {
+    async fn read_shares(&self, user_key: OwnerKey, known: &[(RangeRecord, Option<u64>)]) -> UsageByGroup {
         let mut reads = Vec::new();
         for (part, known) in known {
             reads.push(self.read_share(user_key, *part, *known));
@@ -112,7 +117,7 @@ impl MetadataClient {
 
 /// Sums the user's bytes in the groups that do not hold `owner`. A group that was never read counts as an equal share
 /// of the quota: 0 would lift the quota, and the whole quota would stop every write.
-fn elsewhere(shares: &[(RangeRecord, Option<u64>)], owner: OwnerKey, quota_bytes: u64) -> u64 {
+fn sum_other_groups(shares: &[(RangeRecord, Option<u64>)], owner: OwnerKey, quota_bytes: u64) -> u64 {
     let others = shares.iter().filter(|(part, _)| !part.contains(owner));
     others.map(|(_, bytes)| bytes.unwrap_or(quota_bytes / shares.len() as u64)).fold(0, u64::saturating_add)
 }
@@ -124,16 +129,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_group_that_does_not_answer_counts_as_last_seen_or_as_an_equal_share() {
         let part = |first: u64, last: u64| RangeRecord { first: OwnerKey(first), last: OwnerKey(last) };
-        let (readings, user_key, parts) = (Readings::default(), OwnerKey(0), [part(0, 1), part(2, 9)]);
+        let (readings, user_key, parts) = (UsageCache::default(), OwnerKey(0), [part(0, 1), part(2, 9)]);
         let first = readings.current(user_key, &parts);
-        assert_eq!(elsewhere(&first.known, user_key, 90), 45);
+        assert_eq!(sum_other_groups(&first.known, user_key, 90), 45);
         first.shares.set(vec![(parts[0], Some(5)), (parts[1], Some(70))]).unwrap();
         assert!(Arc::ptr_eq(&first, &readings.current(user_key, &parts)));
 
         tokio::time::sleep(AGE_MAX).await;
         let second = readings.current(user_key, &parts);
-        assert_eq!((second.shares.get(), elsewhere(&second.known, user_key, 90)), (None, 70));
+        assert_eq!((second.shares.get(), sum_other_groups(&second.known, user_key, 90)), (None, 70));
         let after_split = readings.current(user_key, &[part(0, 1), part(2, 4), part(5, 9)]);
-        assert_eq!(elsewhere(&after_split.known, OwnerKey(3), 90), 5 + 30);
+        assert_eq!(sum_other_groups(&after_split.known, OwnerKey(3), 90), 5 + 30);
     }
 }

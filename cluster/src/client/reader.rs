@@ -56,20 +56,20 @@ pub(crate) enum CurrentView {
 
 impl CurrentView {
     /// Runs `query` on the view: at once if memory can answer, and otherwise on a thread that may block.
-    pub async fn answer(self, reader: &Reader, query: Query) -> Result<Answer> {
+    pub async fn run_query(self, reader: &Reader, query: Query) -> Result<Answer> {
         let view = match self {
             Self::Remote(view) => Self::Remote(view),
-            Self::Here(view) => match InMemoryView::new(view).answer(&*query) {
+            Self::Here(view) => match InMemoryView::new(view).try_query(&*query) {
                 Ok(answer) => return answer,
                 Err(view) => Self::Here(view),
             },
         };
-        let is_here = view.is_here();
+        let is_here = view.is_local();
         let view = view.into_boxed();
         reader.on_thread(is_here, move || query(&*view)).await
     }
 
-    pub fn is_here(&self) -> bool {
+    pub fn is_local(&self) -> bool {
         matches!(self, Self::Here(_))
     }
 
@@ -99,18 +99,18 @@ impl Reader {
     #[inline(never)]
     pub fn read(&self, route: Route, query: Query) -> BoxFuture<'_, Result<Answer>> {
         Box::pin(async move {
-            if let Some(answer) = self.answer_from_neighbour(route, &query) {
+            if let Some(answer) = self.query_in_process_leader(route, &query) {
                 return answer;
             }
             let mut restarts = 0;
             loop {
                 let view = self.view(route).await?;
-                let (is_here, may_restart) = (view.is_here(), restarts < RESTARTS_MAX);
+                let (is_here, may_restart) = (view.is_local(), restarts < RESTARTS_MAX);
                 restarts += 1;
                 let answer = tokio::select! {
                     biased;
-                    answer = view.answer(self, query.clone()) => answer,
-                    () = self.until_aside(route), if is_here && may_restart => continue,
+                    answer = view.run_query(self, query.clone()) => answer,
+                    () = self.until_replica_steps_aside(route), if is_here && may_restart => continue,
                 };
                 match answer {
                     Err(error) if error.kind() == ErrorKind::Unavailable && !is_here && may_restart => {}
@@ -122,17 +122,17 @@ impl Reader {
 
     /// Answers for a group without a replica on this node, if its leader is another disk of this process and has the
     /// records in memory. A read that needs the disk goes through a remote view, which gives up if that disk hangs.
-    fn answer_from_neighbour(&self, route: Route, query: &Query) -> Option<Result<Answer>> {
+    fn query_in_process_leader(&self, route: Route, query: &Query) -> Option<Result<Answer>> {
         let Route::Owner(owner) = route else { return None };
         let group = self.routing.placement.group_of(owner);
         if self.routing.groups.find(group).is_some() {
             return None;
         }
-        let placement = self.routing.placement.now();
+        let placement = self.routing.placement.current();
         let replica_on = |node: &NodeId| Group::in_process(&self.routing.peers, *node, group);
         let leader = placement.voters(group).iter().filter_map(replica_on).find(|replica| replica.is_leader())?;
-        let view = leader.view_at_once().filter(|view| view.covers(owner))?;
-        let answer = InMemoryView::new(view).answer(&**query).ok()?;
+        let view = leader.try_linearizable_view().filter(|view| view.covers(owner))?;
+        let answer = InMemoryView::new(view).try_query(&**query).ok()?;
         leader.count_work(owner);
         Some(answer)
     }
@@ -143,7 +143,7 @@ impl Reader {
         is_here: bool,
         query: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = if is_here { Some(self.routing.groups.system().query_turn().await) } else { None };
+        let turn = if is_here { Some(self.routing.groups.system().acquire_query_thread().await) } else { None };
         blocking::run_on_view("read metadata", move || {
             let _turn = turn;
             query()
@@ -153,17 +153,17 @@ impl Reader {
 
     /// Waits until this node's replica steps aside for the others, or has failed. Race it against a read of that
     /// replica.
-    pub async fn until_aside(&self, route: Route) {
+    pub async fn until_replica_steps_aside(&self, route: Route) {
         let group = match route {
             Route::System => GroupId::SYSTEM,
             Route::Owner(owner) => self.routing.placement.group_of(owner),
         };
         tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
         let groups = &self.routing.groups;
-        let _reading = groups.system().reading();
+        let _reading = groups.system().track_read();
         // A view outlives a replica that has left this node. The system group is on the same disk.
         let replica = || groups.find(group).unwrap_or_else(|| groups.system().clone());
-        let serves = |here: Arc<Group>| here.takes_part() && !here.stands_aside();
+        let serves = |here: Arc<Group>| here.is_participating() && !here.should_be_avoided();
         while serves(replica()) {
             tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
         }
@@ -189,9 +189,9 @@ impl Reader {
 
     /// Waits until this node has applied the system group's log beyond `index`, and returns the new position. Never
     /// returns once this node's replica has failed.
-    pub async fn system_beyond(&self, index: Option<u64>) -> u64 {
+    pub async fn wait_for_system_index_after(&self, index: Option<u64>) -> u64 {
         match self.routing.local_group(GroupId::SYSTEM) {
-            Ok(system) => system.applied_beyond(index).await,
+            Ok(system) => system.wait_applied_beyond(index).await,
             Err(_) => std::future::pending().await,
         }
     }
@@ -220,15 +220,15 @@ impl Reader {
 
     async fn attempt(&self, group: GroupId, owner: Option<OwnerKey>, number: u32) -> Result<CurrentView> {
         match self.routing.current_group(group) {
-            Some(here) => Ok(CurrentView::Here(self.view_here(&here, owner, number).await?)),
+            Some(here) => Ok(CurrentView::Here(self.local_view(&here, owner, number).await?)),
             None => Ok(CurrentView::Remote(Box::pin(RemoteView::open(&self.routing, group, owner, number)).await?)),
         }
     }
 
     /// Returns a current view of this node's own replica. Fails with `Unavailable` if the group does not hold `owner`
     /// in that state.
-    pub async fn view_here(&self, group: &Group, owner: Option<OwnerKey>, number: u32) -> Result<StoreView> {
-        let view = self.state_here(group, number).await?;
+    pub async fn local_view(&self, group: &Group, owner: Option<OwnerKey>, number: u32) -> Result<StoreView> {
+        let view = self.linearizable_local_view(group, number).await?;
         match owner {
             Some(owner) if !view.covers(owner) => {
                 let context = format!("group {} does not decide for this owner", group.id().0);
@@ -238,7 +238,7 @@ impl Reader {
         }
     }
 
-    async fn state_here(&self, group: &Group, number: u32) -> Result<StoreView> {
+    async fn linearizable_local_view(&self, group: &Group, number: u32) -> Result<StoreView> {
         match tokio::time::timeout(ATTEMPT_TIME_MAX, group.linearizable_view()).await {
             Ok(Ok(view)) => return Ok(view),
             Ok(Err(error)) if error.kind() == ErrorKind::NotLeader => {}

@@ -41,7 +41,7 @@ impl RemoteView {
         };
         let request = vec![OpenViewRequest { group, owner }.to_bytes()];
         let answer = routing.peers.call(node, Method::VIEW_OPEN, request, CALL_TIME_MAX).await.map_err(|error| {
-            routing.heard_of_leader(group, None);
+            routing.set_leader_hint(group, None);
             Error::caused_by(ErrorKind::Unavailable, format!("read group {} on node {}", group.0, node.0), error)
         })?;
         let view = OpenViewAnswer::from_bytes(&answer)?.view;

@@ -54,7 +54,7 @@ impl Routing {
         let open = self.groups.get(group)?;
         let failed =
             || Error::new(ErrorKind::Unavailable, format!("the disk of group {} on this node failed", group.0));
-        if open.takes_part() { Ok(open) } else { Err(failed()) }
+        if open.is_participating() { Ok(open) } else { Err(failed()) }
     }
 
     /// Returns this node's replica of the group, if it is neither stalled nor catching up.
@@ -77,7 +77,7 @@ impl Routing {
         };
         let takes_part = |voter: NodeId| voter != self.node || here.is_some();
         known.or_else(|| {
-            let placement = self.placement.now();
+            let placement = self.placement.current();
             let voters = placement.voters(group);
             // Those that seem to be up and fast come first.
             let is_fast = |voter: NodeId| self.is_up(voter) && !self.peers.is_slow(voter);
@@ -89,7 +89,7 @@ impl Routing {
     }
 
     /// Remembers the leader that an answer named. `None` means that the leader is not where it was expected.
-    pub fn heard_of_leader(&self, group: GroupId, leader: Option<NodeId>) {
+    pub fn set_leader_hint(&self, group: GroupId, leader: Option<NodeId>) {
         let mut heard = self.heard.lock();
         match leader {
             Some(leader) => heard.insert(group, leader),
@@ -99,7 +99,7 @@ impl Routing {
 
     /// Returns whether a majority of the group's voters is up. If not, the group can commit nothing at present.
     pub fn reaches_majority(&self, group: GroupId) -> bool {
-        let placement = self.placement.now();
+        let placement = self.placement.current();
         let voters = placement.voters(group);
         let reached = voters.iter().filter(|voter| self.is_up(**voter)).count();
         voters.is_empty() || 2 * reached > voters.len()
@@ -115,7 +115,7 @@ impl Routing {
 
     /// Returns whether this node is the only voter, so that nothing depends on the network.
     pub fn is_sole_voter(&self, group: GroupId) -> bool {
-        self.placement.now().voters(group) == [self.node]
+        self.placement.current().voters(group) == [self.node]
     }
 
     fn is_up(&self, node: NodeId) -> bool {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::blocking;
-use crate::client::admission::Admission;
+use crate::client::admission::ProposalAdmission;
 use crate::client::reader::Reader;
 use crate::client::remote_view::page;
 use crate::client::routing::Routing;
@@ -33,27 +33,30 @@ const PAGE_BYTES: usize = 1024 * 1024;
 
 struct MetadataService {
     routing: Routing,
-    admission: Admission,
+    admission: ProposalAdmission,
     reader: Reader,
     views: OpenViews,
 }
 
 /// Adds the handlers of metadata to `handlers`.
-pub(crate) fn with_metadata_handlers(handlers: Handlers, routing: Routing, admission: Admission) -> Handlers {
+pub(crate) fn with_metadata_handlers(handlers: Handlers, routing: Routing, admission: ProposalAdmission) -> Handlers {
     let reader = Reader::new(routing.clone());
     let service = Arc::new(MetadataService { routing, admission, reader, views: OpenViews::default() });
     handlers
-        .with(Method::PROPOSE, calling(&service, MetadataService::propose))
-        .with(Method::READ_INDEX, calling(&service, MetadataService::read_index))
-        .with(Method::VIEW_OPEN, calling(&service, MetadataService::open_view))
-        .with(Method::VIEW_GET, calling(&service, MetadataService::get))
-        .with(Method::VIEW_SCAN, calling(&service, MetadataService::scan))
-        .with(Method::VIEW_CLOSE, calling(&service, MetadataService::close_view))
+        .with(Method::PROPOSE, method_handler(&service, MetadataService::propose))
+        .with(Method::READ_INDEX, method_handler(&service, MetadataService::read_index))
+        .with(Method::VIEW_OPEN, method_handler(&service, MetadataService::open_view))
+        .with(Method::VIEW_GET, method_handler(&service, MetadataService::get))
+        .with(Method::VIEW_SCAN, method_handler(&service, MetadataService::scan))
+        .with(Method::VIEW_CLOSE, method_handler(&service, MetadataService::close_view))
 }
 
 type Answer = BoxFuture<'static, Result<Payload>>;
 
-fn calling<F, A>(service: &Arc<MetadataService>, method: F) -> impl Fn(Caller, Bytes) -> Answer + Send + Sync + 'static
+fn method_handler<F, A>(
+    service: &Arc<MetadataService>,
+    method: F,
+) -> impl Fn(Caller, Bytes) -> Answer + Send + Sync + 'static
 where
     F: Fn(Arc<MetadataService>, Bytes) -> A + Copy + Send + Sync + 'static,
     A: Future<Output = Result<Payload>> + Send + 'static,
@@ -94,7 +97,7 @@ impl MetadataService {
         if here.is_catching_up() {
             return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this node", group.0)));
         }
-        let view = self.reader.view_here(&here, owner, 0).await?;
+        let view = self.reader.local_view(&here, owner, 0).await?;
         // Count the load here, since this node is usually the leader. A node that has a replica reads from its own.
         if let Some(owner) = owner {
             here.count_work(owner);
@@ -118,8 +121,8 @@ impl MetadataService {
 
     async fn read<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let system = self.routing.groups.system();
-        let turn = system.query_turn().await;
-        let _reading = system.reading();
+        let turn = system.acquire_query_thread().await;
+        let _reading = system.track_read();
         blocking::run("read metadata", move || {
             let _turn = turn;
             work()
@@ -134,7 +137,7 @@ impl MetadataService {
     }
 
     fn group(&self, group: GroupId) -> Result<Arc<Group>> {
-        let here = self.routing.local_group(group).ok().filter(|here| !here.stands_aside());
+        let here = self.routing.local_group(group).ok().filter(|here| !here.should_be_avoided());
         here.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)))
     }
 }

@@ -24,7 +24,7 @@ use crate::metadata::view::MetadataView;
 const ROUNDS_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Removal {
+pub enum UserRemovalOutcome {
     Done,
     /// The user was not removed. `bucket` names the bucket that cannot be deleted, if that is the reason.
     Refused {
@@ -36,12 +36,12 @@ pub enum Removal {
 impl MetadataClient {
     /// Deletes a user. `with_files` also deletes all buckets with their contents; otherwise only an empty drive is
     /// deleted. Continues if the caller is dropped.
-    pub async fn remove_user(&self, user: UserId, with_files: bool) -> Result<Removal> {
+    pub async fn remove_user(&self, user: UserId, with_files: bool) -> Result<UserRemovalOutcome> {
         let client = self.clone();
         in_own_task(async move { client.remove_user_steps(user, with_files).await }).await
     }
 
-    async fn remove_user_steps(&self, user: UserId, with_files: bool) -> Result<Removal> {
+    async fn remove_user_steps(&self, user: UserId, with_files: bool) -> Result<UserRemovalOutcome> {
         let Some(record) = self.read(Route::System, move |view| account::query::user(view, user)).await? else {
             return Ok(refused(Refusal::NoSuchUser));
         };
@@ -65,12 +65,14 @@ impl MetadataClient {
             for name in self.bucket_names_of(user).await? {
                 match self.drop_bucket_steps(user, name.clone()).await? {
                     Outcome::Refused(Refusal::NoSuchBucket) | Outcome::Done => {}
-                    Outcome::Refused(refusal) => return Ok(Removal::Refused { bucket: Some(name), refusal }),
+                    Outcome::Refused(refusal) => {
+                        return Ok(UserRemovalOutcome::Refused { bucket: Some(name), refusal });
+                    }
                     outcome => return Err(unexpected(&outcome)),
                 }
             }
             match self.finish_removal(user).await? {
-                Removal::Refused { refusal: Refusal::UserOwnsBuckets, .. } => {}
+                UserRemovalOutcome::Refused { refusal: Refusal::UserOwnsBuckets, .. } => {}
                 removed => return Ok(removed),
             }
         }
@@ -80,7 +82,7 @@ impl MetadataClient {
         ))
     }
 
-    async fn finish_removal(&self, user: UserId) -> Result<Removal> {
+    async fn finish_removal(&self, user: UserId) -> Result<UserRemovalOutcome> {
         // Without the user, nothing would find the keys of spread buckets.
         if self.level() >= Level(3) || self.keys_of(user).await?.last != user.owner_key() {
             for owner in self.read_keys(user, |_, owner| Ok(owner)).await? {
@@ -102,7 +104,7 @@ impl MetadataClient {
             let change = OwnerChange::ForgetShared { by: note.by, folder: note.folder, noted_ms: note.noted_ms };
             self.commit(Change::Owner { owner, change }).await?;
         }
-        Ok(Removal::Done)
+        Ok(UserRemovalOutcome::Done)
     }
 
     async fn set_enabled(&self, user: &UserRecord, enabled: bool) -> Result<()> {
@@ -115,7 +117,7 @@ impl MetadataClient {
     }
 
     /// Returns the refusal for the first bucket that cannot be deleted.
-    async fn first_refusal(&self, user: UserId, with_files: bool) -> Result<Option<Removal>> {
+    async fn first_refusal(&self, user: UserId, with_files: bool) -> Result<Option<UserRemovalOutcome>> {
         let (now_ms, level) = (self.now_ms(), self.level());
         let keeps = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
             let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
@@ -129,13 +131,13 @@ impl MetadataClient {
         let buckets = self.read_buckets(user, all, keeps).await?;
         Ok(buckets.into_iter().find_map(|(bucket, refusal)| match refusal? {
             Refusal::UserOwnsBuckets => Some(refused(Refusal::UserOwnsBuckets)),
-            refusal => Some(Removal::Refused { bucket: Some(bucket.name), refusal }),
+            refusal => Some(UserRemovalOutcome::Refused { bucket: Some(bucket.name), refusal }),
         }))
     }
 }
 
-fn refused(refusal: Refusal) -> Removal {
-    Removal::Refused { bucket: None, refusal }
+fn refused(refusal: Refusal) -> UserRemovalOutcome {
+    UserRemovalOutcome::Refused { bucket: None, refusal }
 }
 
 fn unexpected(outcome: &Outcome) -> Error {

@@ -54,12 +54,12 @@ impl ClockStatus {
 
 /// This machine's monotonic and wall clocks, read together.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct ClockSample {
     pub running_ms: i64,
     pub wall_ms: i64,
 }
 
-impl Moment {
+impl ClockSample {
     fn base(self) -> i64 {
         self.wall_ms - self.running_ms
     }
@@ -67,7 +67,7 @@ impl Moment {
 
 /// The times that another machine reported, converted to bases of this machine.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
+pub(super) struct PeerClockReading {
     pub host: HostId,
     pub wall: i64,
     pub agreed: Option<i64>,
@@ -87,7 +87,7 @@ impl Jump {
     }
 
     /// Returns whether a clock that is `ahead_ms` ahead still shows this jump, and has not reverted it.
-    fn stands(self, ahead_ms: i64) -> bool {
+    fn is_still_present(self, ahead_ms: i64) -> bool {
         self.by_ms.signum() == ahead_ms.signum() && ahead_ms.abs() >= self.by_ms.abs() - NOISE_MS
     }
 }
@@ -143,7 +143,7 @@ impl Estimate {
     }
 
     /// Continues from the newest checkpoint of the host's disks.
-    pub fn resume(&mut self, checkpoint: Checkpoint, now: Moment) {
+    pub fn resume(&mut self, checkpoint: Checkpoint, now: ClockSample) {
         let is_newest = self.resumed_ms.is_none_or(|resumed_ms| resumed_ms < checkpoint.time_ms);
         if is_newest && self.agreed.is_none() && matches!(self.source, Source::Own { .. }) {
             (self.base, self.resumed_ms) = (checkpoint.time_ms - now.running_ms, Some(checkpoint.time_ms));
@@ -151,7 +151,7 @@ impl Estimate {
         }
     }
 
-    pub fn checkpoint(&self, now: Moment) -> Checkpoint {
+    pub fn checkpoint(&self, now: ClockSample) -> Checkpoint {
         let jump = match self.source {
             Source::Own { jump } => jump,
             Source::Machines { .. } => None,
@@ -159,7 +159,7 @@ impl Estimate {
         Checkpoint { time_ms: self.base + now.running_ms, jump }
     }
 
-    pub fn range(&self, now: Moment) -> TimeRange {
+    pub fn range(&self, now: ClockSample) -> TimeRange {
         let (earliest, latest) = match self.source {
             Source::Machines { doubt_ms: doubt_ms @ 1.., .. } => (self.base, self.base + doubt_ms),
             _ if (now.base() - self.base).abs() <= NOISE_MS => (now.base(), now.base()),
@@ -170,7 +170,7 @@ impl Estimate {
         TimeRange { earliest_ms: time(earliest), latest_ms: time(latest) }
     }
 
-    pub fn status(&self, now: Moment) -> ClockStatus {
+    pub fn status(&self, now: ClockSample) -> ClockStatus {
         let ahead_ms = now.base() - self.base;
         match self.source {
             Source::Machines { doubt_ms: 0, .. } => ClockStatus::Known { ahead_ms },
@@ -181,14 +181,14 @@ impl Estimate {
             Source::Own { .. } if ahead_ms.abs() <= NOISE_MS => ClockStatus::Known { ahead_ms: 0 },
             Source::Own { jump } => {
                 // A further jump has a wait of its own.
-                let jump = jump.filter(|jump| jump.stands(ahead_ms)).unwrap_or_default();
+                let jump = jump.filter(|jump| jump.is_still_present(ahead_ms)).unwrap_or_default();
                 let further = Jump { by_ms: ahead_ms - jump.by_ms, waited_ms: 0 };
                 ClockStatus::Jumped { ahead_ms, wait_ms: (jump.wait_ms() + further.wait_ms()).unsigned_abs() }
             }
         }
     }
 
-    pub fn agreed_ms(&self, now: Moment) -> Option<i64> {
+    pub fn agreed_ms(&self, now: ClockSample) -> Option<i64> {
         self.agreed.map(|agreed| agreed + now.running_ms)
     }
 
@@ -197,14 +197,14 @@ impl Estimate {
         self.far_off.contains(&host)
     }
 
-    pub fn confirm(&mut self, now: Moment) {
+    pub fn confirm(&mut self, now: ClockSample) {
         (self.base, self.agreed, self.resumed_ms) = (now.base(), Some(now.base()), None);
         self.source = Source::Own { jump: None };
     }
 
     /// Updates the estimate with the readings of the other machines. `machines` is the number of all machines,
     /// including this one.
-    pub fn update(&mut self, now: Moment, machines: usize, others: &[Reading]) {
+    pub fn update(&mut self, now: ClockSample, machines: usize, others: &[PeerClockReading]) {
         let passed_ms = (now.running_ms - self.updated_ms).max(0);
         self.updated_ms = now.running_ms;
         if !others.is_empty() && self.follow_machines(now, machines, others) {
@@ -219,7 +219,7 @@ impl Estimate {
 
     /// Derives the time from the clocks of all machines that answered. Returns `false` if no machine has a plausible
     /// time.
-    fn follow_machines(&mut self, now: Moment, machines: usize, others: &[Reading]) -> bool {
+    fn follow_machines(&mut self, now: ClockSample, machines: usize, others: &[PeerClockReading]) -> bool {
         let is_plausible = |base: &i64| base + now.running_ms >= PLAUSIBLE_FROM_MS;
         let mut walls: Vec<i64> =
             others.iter().map(|other| other.wall).chain([now.base()]).filter(is_plausible).collect();
@@ -231,7 +231,7 @@ impl Estimate {
         // wrong in different ways are no majority.
         let has_majority = walls.windows(majority).any(|near| near[majority - 1].abs_diff(near[0]) <= FAR_OFF_MS);
         let bounds = has_majority.then(|| (walls[walls.len() - majority], walls[majority - 1]));
-        let (earliest, latest, is_agreed) = match (bounds, span(&agreed), span(&walls)) {
+        let (earliest, latest, is_agreed) = match (bounds, min_and_max(&agreed), min_and_max(&walls)) {
             (Some((from, to)), ..) if to - from <= AGREE_MS => {
                 let base = self.agreed.unwrap_or(from).max(from).min(to);
                 (base, base, true)
@@ -253,16 +253,16 @@ impl Estimate {
             self.agreed = Some(self.base);
         }
         (self.source, self.resumed_ms) = (Source::Machines { heard_ms: now.running_ms, doubt_ms }, None);
-        let is_far_off = |other: &&Reading| {
+        let is_far_off = |other: &&PeerClockReading| {
             (doubt_ms == 0 || !is_plausible(&other.wall)) && other.wall.abs_diff(earliest) > FAR_OFF_MS
         };
         self.far_off = others.iter().filter(is_far_off).map(|other| other.host).collect();
         true
     }
 
-    fn follow_own(&mut self, now: Moment, machines: usize, jump: Option<Jump>, passed_ms: i64) {
+    fn follow_own(&mut self, now: ClockSample, machines: usize, jump: Option<Jump>, passed_ms: i64) {
         let ahead_ms = now.base() - self.base;
-        let jump = jump.filter(|jump| jump.stands(ahead_ms));
+        let jump = jump.filter(|jump| jump.is_still_present(ahead_ms));
         let was_off =
             machines == 1 && self.resumed_ms.is_some() && jump.is_none() && (0..=RESTART_MS).contains(&ahead_ms);
         let is_taken_back = (-self.off_ms..0).contains(&ahead_ms);
@@ -291,7 +291,7 @@ impl Estimate {
     }
 }
 
-fn span(bases: &[i64]) -> Option<(i64, i64)> {
+fn min_and_max(bases: &[i64]) -> Option<(i64, i64)> {
     Some((*bases.iter().min()?, *bases.iter().max()?))
 }
 

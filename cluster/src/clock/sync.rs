@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::placement::PlacementView;
 use crate::clock::checkpoint::CheckpointFile;
-use crate::clock::estimate::{Checkpoint, Reading};
+use crate::clock::estimate::{Checkpoint, PeerClockReading};
 use crate::clock::{ClusterClock, millis, signed};
 use crate::error::Result;
 use crate::format_level::FormatLevel;
@@ -87,17 +87,17 @@ impl ClockSync {
     /// Polls the other hosts and saves checkpoints until stopped. A hung disk delays neither the polling nor the stop.
     pub async fn run(self, kind: DiskKind, stop: CancellationToken) {
         let mut saved = None;
-        let work = async { tokio::join!(biased; self.keep_asking(), self.keep_saving(kind, &mut saved)) };
+        let work = async { tokio::join!(biased; self.poll_hosts_loop(), self.checkpoint_loop(kind, &mut saved)) };
         stop.run_until_cancelled(work).await;
         // An idle hard disk has an old checkpoint. The next start would mistake its age for a jump of the clock.
-        let now = self.to_save();
+        let now = self.current_checkpoint();
         if saved.is_some_and(|saved| saved.is_old(now)) {
             let _ = timeout(INTERVAL, self.file.store(now.checkpoint)).await;
         }
     }
 
     /// Polls the other hosts regularly. Only one node of a host does so in each interval.
-    async fn keep_asking(&self) {
+    async fn poll_hosts_loop(&self) {
         loop {
             sleep(INTERVAL).await;
             let (asked_at, now) = (self.clock.with(|shared, _| shared.asked_at), self.clock.machine.now());
@@ -112,14 +112,14 @@ impl ClockSync {
         let asked_at = Some(self.clock.machine.now());
         self.clock.with(|shared, _| shared.asked_at = asked_at);
         let others = self.other_hosts();
-        let asked = others.iter().filter_map(|(host, node)| Some(self.ask(*host, (*node)?)));
-        let readings: Vec<Reading> = join_all(asked).await.into_iter().flatten().collect();
+        let asked = others.iter().filter_map(|(host, node)| Some(self.read_host_clock(*host, (*node)?)));
+        let readings: Vec<PeerClockReading> = join_all(asked).await.into_iter().flatten().collect();
         self.clock.with(|shared, now| shared.estimate.update(now, others.len() + 1, &readings));
     }
 
     /// Returns each other host, with a node of it that is up.
     fn other_hosts(&self) -> BTreeMap<HostId, Option<NodeId>> {
-        let placement = self.placement.now();
+        let placement = self.placement.current();
         let here = placement.nodes.get(&self.node).map(|record| record.host);
         let mut hosts = BTreeMap::new();
         for record in placement.nodes.values() {
@@ -131,9 +131,9 @@ impl ClockSync {
         hosts
     }
 
-    async fn ask(&self, host: HostId, node: NodeId) -> Option<Reading> {
+    async fn read_host_clock(&self, host: HostId, node: NodeId) -> Option<PeerClockReading> {
         let running_ms = || self.clock.with(|_, now| now.running_ms);
-        let method = if self.level.now() >= Level(3) { Method::CLOCK } else { Method::PING };
+        let method = if self.level.current() >= Level(3) { Method::CLOCK } else { Method::PING };
         let asked_ms = running_ms();
         let answer = self.peers.call(node, method, Vec::new(), CALL_LIMIT).await.ok()?;
         let took_ms = running_ms() - asked_ms;
@@ -143,16 +143,16 @@ impl ClockSync {
         };
         let base = |ms: u64| signed(ms) - (asked_ms + took_ms / 2);
         // Discard a late answer, which a process that was paused can still receive after the timeout.
-        (took_ms <= millis(CALL_LIMIT)).then(|| Reading {
+        (took_ms <= millis(CALL_LIMIT)).then(|| PeerClockReading {
             host,
             wall: base(answer.wall_ms),
             agreed: answer.agreed_ms.map(base),
         })
     }
 
-    async fn keep_saving(&self, kind: DiskKind, saved: &mut Option<Saved>) {
+    async fn checkpoint_loop(&self, kind: DiskKind, saved: &mut Option<SavedCheckpoint>) {
         loop {
-            let now = self.to_save();
+            let now = self.current_checkpoint();
             if saved.is_none_or(|saved| saved.is_outdated(now, kind)) {
                 match self.file.store(now.checkpoint).await {
                     Ok(()) => *saved = Some(now),
@@ -164,22 +164,22 @@ impl ClockSync {
         }
     }
 
-    fn to_save(&self) -> Saved {
+    fn current_checkpoint(&self) -> SavedCheckpoint {
         let log_rounds = self.log.counters().rounds;
         let (checkpoint, running_ms) = self.clock.with(|shared, now| (shared.estimate.checkpoint(now), now.running_ms));
-        Saved { checkpoint, running_ms, log_rounds }
+        SavedCheckpoint { checkpoint, running_ms, log_rounds }
     }
 }
 
 /// A checkpoint, and when it was taken.
 #[derive(Clone, Copy)]
-struct Saved {
+struct SavedCheckpoint {
     checkpoint: Checkpoint,
     running_ms: i64,
     log_rounds: u64,
 }
 
-impl Saved {
+impl SavedCheckpoint {
     fn is_old(self, now: Self) -> bool {
         now.running_ms - self.running_ms >= CHECKPOINT_INTERVAL_MS
     }
@@ -200,9 +200,9 @@ mod tests {
     use super::*;
     use crate::clock::estimate::Jump;
 
-    fn after(minutes: i64, log_rounds: u64, ahead_ms: i64, jump: Option<Jump>) -> Saved {
+    fn after(minutes: i64, log_rounds: u64, ahead_ms: i64, jump: Option<Jump>) -> SavedCheckpoint {
         let running_ms = minutes * 60_000;
-        Saved { checkpoint: Checkpoint { time_ms: running_ms + ahead_ms, jump }, running_ms, log_rounds }
+        SavedCheckpoint { checkpoint: Checkpoint { time_ms: running_ms + ahead_ms, jump }, running_ms, log_rounds }
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl Nodes {
         nodes.run(FIRST).await;
         initialize(nodes.on(FIRST)).await;
         let membership = nodes.on(FIRST).membership().expect("is a member");
-        membership.found(new_node(FIRST), &nodes.authority).await.unwrap();
+        membership.bootstrap(new_node(FIRST), &nodes.authority).await.unwrap();
         nodes
     }
 
@@ -379,7 +379,7 @@ async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
                 }
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            cluster.hand_over(Duration::from_secs(10)).await;
+            cluster.transfer_leadership(Duration::from_secs(10)).await;
             Some(replica.is_leader())
         };
         let body = Bytes::from_static(b"small");

@@ -13,7 +13,7 @@ use crate::hosts::ThisHost;
 use crate::id::NodeId;
 use crate::jobs::trees::TreeRetention;
 use crate::metadata::membership::disk_kind::DiskKind;
-use crate::peer::{AddressBook, Alone, Handlers, Peers};
+use crate::peer::{AddressBook, Handlers, NoPeers, Peers};
 use crate::placement::Tolerance;
 use crate::raft::RaftOptions;
 
@@ -143,9 +143,9 @@ pub struct ClusterNetwork {
 
 impl ClusterNetwork {
     /// Returns the network of a node that neither calls others nor is called.
-    pub fn alone() -> Self {
+    pub fn standalone() -> Self {
         Self {
-            peers: Arc::new(Alone),
+            peers: Arc::new(NoPeers),
             addresses: AddressBook::new(BTreeMap::new()),
             serve: Box::new(|_handlers| Ok(())),
         }

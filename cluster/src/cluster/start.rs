@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::placement::{Placement, PlacementPublisher, PlacementView};
-use crate::client::{Admission, MetadataClient, Route, Routing, with_metadata_handlers};
+use crate::client::{MetadataClient, ProposalAdmission, Route, Routing, with_metadata_handlers};
 use crate::clock::{ClockSync, ClusterClock};
 use crate::cluster::Cluster;
 use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
@@ -36,7 +36,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::metadata::{membership, volume};
 use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
 use crate::placement::mover::{GoneNodes, LocalGroups, read_placement};
-use crate::placement::{LoadReporter, Parts, load_partition_map, takes_new_blobs};
+use crate::placement::{LoadReporter, NodeComponents, load_partition_map, takes_new_blobs};
 use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups};
 use crate::recovery::positions_handler;
 
@@ -55,7 +55,7 @@ pub struct MembershipOptions {
 impl Cluster {
     /// Starts a cluster with only this node, which no other node will ever join. This is for tests and tools.
     pub async fn start(options: ClusterOptions, engine: StorageEngine) -> Result<Self> {
-        Self::open(options, engine, ClusterNetwork::alone(), None).await?.take_place().await
+        Self::open(options, engine, ClusterNetwork::standalone(), None).await?.finish_start().await
     }
 
     /// Starts a member of a cluster. Returns when this node can serve requests.
@@ -65,7 +65,7 @@ impl Cluster {
         network: ClusterNetwork,
         membership: MembershipOptions,
     ) -> Result<Self> {
-        Self::open_member(options, engine, network, membership).await?.take_place().await
+        Self::open_member(options, engine, network, membership).await?.finish_start().await
     }
 
     /// Opens the groups on the disk and answers other nodes, without waiting for any of them.
@@ -85,11 +85,12 @@ impl Cluster {
         membership: Option<MembershipOptions>,
     ) -> Result<OpenMember> {
         let level = FormatLevel::new(options.newest_level);
-        unless_outgrown(&level, async {
+        unless_level_too_new(&level, async {
             options::check(&options)?;
             level.read(engine.metadata_store()).await?;
             let ClusterNetwork { peers, addresses, serve } = network;
-            let starting = Starting::open(level.clone(), options, engine, (peers, addresses), membership).await?;
+            let starting =
+                StartingCluster::open(level.clone(), options, engine, (peers, addresses), membership).await?;
             serve(starting.handlers())?;
             Ok(OpenMember { cluster: starting.cluster(), starting })
         })
@@ -101,7 +102,7 @@ impl Cluster {
 /// yet.
 pub struct OpenMember {
     cluster: Cluster,
-    starting: Starting,
+    starting: StartingCluster,
 }
 
 impl OpenMember {
@@ -111,13 +112,13 @@ impl OpenMember {
 
     /// Waits until this node can serve requests, and starts its background work. Without an answer from a majority it
     /// waits indefinitely.
-    pub async fn take_place(self) -> Result<Cluster> {
+    pub async fn finish_start(self) -> Result<Cluster> {
         let Self { cluster, starting } = self;
         let level = starting.level.clone();
         let residents = tokio::select! {
             biased;
-            lost = lost(&cluster) => Err(Error::new(ErrorKind::Conflict, lost)),
-            placed = unless_outgrown(&level, starting.take_place()) => placed,
+            lost = wait_for_lost_log(&cluster) => Err(Error::new(ErrorKind::Conflict, lost)),
+            placed = unless_level_too_new(&level, starting.wait_until_ready()) => placed,
         }?;
         // Nothing is served or deleted before the other hosts were asked for the time.
         starting.clock.update().await;
@@ -128,10 +129,10 @@ impl OpenMember {
 
 /// Waits until this node turns out to have lost acknowledged log entries, and returns the reason. Without this check
 /// the start would wait for ever.
-async fn lost(cluster: &Cluster) -> String {
+async fn wait_for_lost_log(cluster: &Cluster) -> String {
     loop {
         tokio::time::sleep(LOSS_POLL).await;
-        if let Some(lost) = cluster.lost() {
+        if let Some(lost) = cluster.lost_log_reason() {
             return lost;
         }
     }
@@ -139,35 +140,35 @@ async fn lost(cluster: &Cluster) -> String {
 
 /// Runs `work`, but fails as soon as the cluster's format level is too new for this release. That error takes
 /// precedence over any other that it causes, because the operator has to know it.
-async fn unless_outgrown<T>(level: &FormatLevel, work: impl Future<Output = Result<T>>) -> Result<T> {
+async fn unless_level_too_new<T>(level: &FormatLevel, work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
         biased;
-        outgrown = level.outgrown() => Err(outgrown),
+        outgrown = level.wait_until_unsupported() => Err(outgrown),
         done = work => done,
     }
 }
 
 // Waits until a starting node can serve requests: it must know where everything is, and have opened the groups that it
 // should have. If other nodes are away it waits for them, however long that takes. Its status can be asked meanwhile
-// (`Cluster::lacks`).
+// (`Cluster::groups_without_quorum`).
 
 /// Interval for asking again while this node knows no leader of the system group.
 const PLACEMENT_POLL: Duration = Duration::from_millis(50);
 
-impl Starting {
+impl StartingCluster {
     /// Waits until this node knows the placement and has opened its groups. Returns the task that manages this node's
     /// groups from then on.
-    pub async fn take_place(&self) -> Result<LocalGroups> {
+    pub async fn wait_until_ready(&self) -> Result<LocalGroups> {
         let residents = LocalGroups::new(self.parts.clone());
         if self.founds {
-            self.found().await?;
+            self.bootstrap().await?;
             return Ok(residents);
         }
-        residents.settle().await?;
+        residents.reconcile().await?;
         if self.membership.is_some() {
-            self.publisher.publish(self.hear_of_cluster().await?);
+            self.publisher.publish(self.announce_and_get_placement().await?);
             // The majority may have been lost again.
-            while let Err(error) = residents.settle().await {
+            while let Err(error) = residents.reconcile().await {
                 if error.kind() != ErrorKind::Unavailable {
                     return Err(error);
                 }
@@ -177,18 +178,18 @@ impl Starting {
         Ok(residents)
     }
 
-    async fn found(&self) -> Result<()> {
+    async fn bootstrap(&self) -> Result<()> {
         let groups = &self.parts.groups;
         let map = load_partition_map(groups.system(), self.options.groups, self.engine.environment()).await?;
-        groups.found_all(&map).await?;
+        groups.bootstrap_all(&map).await?;
         // This applies until the founder has recorded itself and the groups.
-        self.publisher.publish(Placement::alone(map, self.options.node));
+        self.publisher.publish(Placement::single_node(map, self.options.node));
         Ok(())
     }
 
     /// Waits for the first placement, and announces this node's address to the others if necessary. Fails if they
     /// refuse the address permanently.
-    async fn hear_of_cluster(&self) -> Result<Placement> {
+    async fn announce_and_get_placement(&self) -> Result<Placement> {
         let Some(announcement) = &self.announcement else { return self.first_placement().await };
         tokio::select! {
             biased;
@@ -208,7 +209,7 @@ impl Starting {
                 .await;
             match read {
                 Ok((cluster, Some(placement))) if placement.nodes.contains_key(&node) => {
-                    self.level.heard(cluster)?;
+                    self.level.observe(cluster)?;
                     return Ok(placement);
                 }
                 Err(error) if error.kind() != ErrorKind::Unavailable => return Err(error),
@@ -219,7 +220,7 @@ impl Starting {
 }
 
 /// Returns the callback with which this node joins the placement of a volume once it has all of the volume's data.
-fn join_placement(parts: &Parts) -> JoinPlacement {
+fn join_placement_callback(parts: &NodeComponents) -> JoinPlacement {
     let (node, metadata) = (parts.node, parts.metadata.clone());
     Arc::new(move |number, seen| {
         let metadata = metadata.clone();
@@ -246,7 +247,7 @@ pub(crate) async fn follow_replicas(
     stop: CancellationToken,
 ) {
     loop {
-        replicas.send_replace(Arc::new(replica_map(&placement.now())));
+        replicas.send_replace(Arc::new(replica_map(&placement.current())));
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
@@ -261,7 +262,7 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
     let groups: Vec<ReplicaSet> = of_owners.map(ReplicaSet::from).collect();
     let takes_new_blobs = takes_new_blobs(placement);
     ReplicaMap::new(placement.map.clone(), groups, nodes)
-        .tolerating(placement.failures_to_tolerate)
+        .with_failures_to_tolerate(placement.failures_to_tolerate)
         .with_metadata_disks(placement.metadata_disks())
         .with_disk_kinds(placement.disk_kinds.values().map(|record| (record.node, record.kind)))
         .with_volumes(placement.volumes.values())
@@ -271,12 +272,12 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
 // A node that is starting. All of its components are created and connected here before any of them runs. `background`
 // starts the background work.
 
-pub(crate) struct Starting {
+pub(crate) struct StartingCluster {
     pub options: ClusterOptions,
     pub engine: Arc<StorageEngine>,
     pub level: FormatLevel,
     pub addresses: AddressBook,
-    pub parts: Parts,
+    pub parts: NodeComponents,
     pub publisher: PlacementPublisher,
     pub data: DataNode,
     pub replicas: watch::Sender<Arc<ReplicaMap>>,
@@ -290,10 +291,10 @@ pub(crate) struct Starting {
     /// Set if this node creates what does not exist yet. Otherwise it waits for it.
     pub founds: bool,
     routing: Routing,
-    admission: Admission,
+    admission: ProposalAdmission,
 }
 
-impl Starting {
+impl StartingCluster {
     /// Opens the groups on this disk.
     pub async fn open(
         level: FormatLevel,
@@ -318,7 +319,7 @@ impl Starting {
             peers: peers.clone(),
             log_store: engine.log_store().clone(),
             metadata_store: engine.metadata_store().clone(),
-            snapshot_files: SnapshotFiles::of(&engine),
+            snapshot_files: SnapshotFiles::from_engine(&engine),
             blob_changes: queues.changes(),
             disk: engine.disk().health().clone(),
             level: level.clone(),
@@ -330,14 +331,14 @@ impl Starting {
         // cluster of several nodes, the records on this disk may be out of date. A group that is missing here may have
         // moved away, and would exist twice if it were created again.
         let decides_alone = groups.system().voters().into_iter().eq([options.node]);
-        let founds = may_found && decides_alone && !known.as_ref().is_some_and(Placement::is_on_record);
+        let founds = may_found && decides_alone && !known.as_ref().is_some_and(Placement::is_recorded);
         let (publisher, placement) = PlacementPublisher::new(known.unwrap_or_else(Placement::unknown));
 
         let clock = ClusterClock::new(environment.clock.clone(), options.host.time.clone());
         let clock_sync =
             ClockSync::open(clock.clone(), &engine, options.node, peers.clone(), placement.clone(), level.clone())
                 .await;
-        let admission = Admission::new(engine.disk().health().clone(), clock.clone());
+        let admission = ProposalAdmission::new(engine.disk().health().clone(), clock.clone());
         let routing = Routing::new(options.node, groups.clone(), placement.clone(), peers.clone(), level.clone());
         let metadata = MetadataClient::new(
             routing.clone(),
@@ -348,8 +349,8 @@ impl Starting {
             options.proposals_in_flight_max,
             options.spread_buckets,
         );
-        let parts = Parts { node: options.node, groups, placement, metadata, peers };
-        let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.now())));
+        let parts = NodeComponents { node: options.node, groups, placement, metadata, peers };
+        let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.current())));
         let latency =
             LatencyMonitor::new(options.node, engine.disk().health().clone(), slow_disks, replica_watch.clone());
         let data = DataNode::new(DataNodeOptions {
@@ -376,7 +377,7 @@ impl Starting {
             repair_interval: options.repair.pass_interval,
             repair_rate,
             sweep: SweepOptions { interval: options.sweep_interval, grace: options.sweep_grace },
-            join_placement: join_placement(&parts),
+            join_placement: join_placement_callback(&parts),
         });
         let announcement = membership.as_ref().and_then(|membership| membership.announcement.clone());
         let membership = membership.map(|MembershipOptions { cluster, master_key, .. }| {
@@ -408,7 +409,7 @@ impl Starting {
 
     /// Returns the handlers for calls from other nodes.
     pub fn handlers(&self) -> Handlers {
-        let Parts { groups, placement, .. } = &self.parts;
+        let NodeComponents { groups, placement, .. } = &self.parts;
         let handlers = Handlers::new().with(Method::HOST_STATE, self.options.host.handler());
         let positions = positions_handler(self.engine.clone(), placement.clone());
         let handlers = handlers.with(Method::REPLICA_POSITIONS, positions);

@@ -61,7 +61,7 @@ impl BlobChanges {
     }
 
     /// Reports that a snapshot has replaced all records of the group, so it is not known which blobs they refer to.
-    pub fn replaced(&self, group: GroupId) {
+    pub fn records_replaced(&self, group: GroupId) {
         self.passes.request(group);
     }
 }
@@ -83,7 +83,7 @@ pub type StoredChunk = (u32, u32);
 impl BlobLayout {
     /// Returns the layout of a body whose record has this size. An encrypted body is stored with its tags, and so is
     /// larger.
-    pub fn of_body(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
+    pub fn for_body(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
         Self { blob, bytes: stored_bytes(blob, bytes), chunk_bytes }
     }
 
@@ -98,7 +98,7 @@ impl BlobLayout {
 
     /// Returns the layout of one shard, which is stored like a separate blob. For `None`, returns the layout of the
     /// whole blob.
-    pub fn part(&self, shard: Option<u8>, data_shards: u8) -> Self {
+    pub fn for_shard(&self, shard: Option<u8>, data_shards: u8) -> Self {
         let Some(number) = shard else { return *self };
         let (last, chunk_bytes) = (self.chunks() - 1, shard_bytes(self.chunk_bytes, data_shards));
         let bytes = u64::from(last) * u64::from(chunk_bytes);

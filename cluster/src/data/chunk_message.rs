@@ -11,7 +11,7 @@ use onggi_storage_engine::format::{Decoder, Encoder};
 use crate::data::blob_changes::BlobLayout;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
-use crate::peer::{Payload, Way, concatenate};
+use crate::peer::{CallPath, Payload, concatenate};
 
 /// The version that this release writes and reads. A newer release also writes it until all nodes know the next one.
 const VERSION: u8 = 1;
@@ -28,7 +28,7 @@ pub struct ChunkPiece {
 }
 
 impl ChunkPiece {
-    pub fn of_range(chunk: ChunkId, range: Range<u32>) -> Self {
+    pub fn from_range(chunk: ChunkId, range: Range<u32>) -> Self {
         Self { chunk, start: range.start, end: Some(range.end) }
     }
 
@@ -59,7 +59,7 @@ pub fn append_request(chunk: ChunkId, checksum: u32, payload: &[Bytes]) -> Paylo
     request
 }
 
-pub fn read_append_request(message: Payload, way: Way) -> Result<(ChunkId, Vec<Bytes>)> {
+pub fn decode_append_request(message: Payload, way: CallPath) -> Result<(ChunkId, Vec<Bytes>)> {
     let head = message.first().cloned().unwrap_or_default();
     let mut decoder = versioned(&head)?;
     let chunk = ChunkId::from_bytes(decoder.array()?);
@@ -75,7 +75,7 @@ pub fn sync_request(layout: &BlobLayout) -> Payload {
     vec![request.finish()]
 }
 
-pub fn read_sync_request(message: &Bytes) -> Result<BlobLayout> {
+pub fn decode_sync_request(message: &Bytes) -> Result<BlobLayout> {
     let mut decoder = versioned(message)?;
     let blob = BlobId::from_bytes(decoder.array()?);
     let (chunk_bytes, bytes) = (decoder.u32()?, decoder.u64()?);
@@ -89,7 +89,7 @@ pub fn read_request(piece: &ChunkPiece) -> Payload {
     vec![request.finish()]
 }
 
-pub fn read_read_request(message: &Bytes) -> Result<ChunkPiece> {
+pub fn decode_read_request(message: &Bytes) -> Result<ChunkPiece> {
     let mut decoder = versioned(message)?;
     let chunk = ChunkId::from_bytes(decoder.array()?);
     let (start, end) = (decoder.u32()?, decoder.u32()?);
@@ -97,16 +97,16 @@ pub fn read_read_request(message: &Bytes) -> Result<ChunkPiece> {
     Ok(ChunkPiece { chunk, start, end: (end != TO_THE_END).then_some(end) })
 }
 
-pub fn read_answer(piece: &ChunkPiece, bytes: Bytes, way: Way) -> Payload {
+pub fn read_answer(piece: &ChunkPiece, bytes: Bytes, way: CallPath) -> Payload {
     let checksum = match way {
-        Way::Network => piece.checksum(std::slice::from_ref(&bytes)),
-        Way::Process => 0,
+        CallPath::Network => piece.checksum(std::slice::from_ref(&bytes)),
+        CallPath::Process => 0,
     };
     answer(checksum, bytes)
 }
 
 /// Returns the bytes of the piece after checking their length and checksum.
-pub fn read_read_answer(piece: &ChunkPiece, message: Payload, way: Way) -> Result<Bytes> {
+pub fn decode_read_answer(piece: &ChunkPiece, message: Payload, way: CallPath) -> Result<Bytes> {
     let head = message.first().cloned().unwrap_or_default();
     let mut decoder = versioned(&head)?;
     let checksum = decoder.u32()?;
@@ -128,7 +128,7 @@ pub fn prefetch_request(blob: BlobId, chunks: &Range<u32>) -> Payload {
     vec![request.finish()]
 }
 
-pub fn read_prefetch_request(message: &Bytes) -> Result<(BlobId, Range<u32>)> {
+pub fn decode_prefetch_request(message: &Bytes) -> Result<(BlobId, Range<u32>)> {
     let mut decoder = versioned(message)?;
     let blob = BlobId::from_bytes(decoder.array()?);
     let (start, end) = (decoder.u32()?, decoder.u32()?);
@@ -145,7 +145,7 @@ pub fn free_request(blobs: &[BlobId]) -> Payload {
     vec![request.finish()]
 }
 
-pub fn read_free_request(message: &Bytes) -> Result<Vec<BlobId>> {
+pub fn decode_free_request(message: &Bytes) -> Result<Vec<BlobId>> {
     let mut decoder = versioned(message)?;
     let mut blobs = Vec::with_capacity(message.len() / BlobId::BYTES);
     while decoder.remaining() > 0 {
@@ -160,7 +160,7 @@ pub fn inline_request(blob: BlobId) -> Payload {
     vec![request.finish()]
 }
 
-pub fn read_inline_request(message: &Bytes) -> Result<BlobId> {
+pub fn decode_inline_request(message: &Bytes) -> Result<BlobId> {
     let mut decoder = versioned(message)?;
     let blob = BlobId::from_bytes(decoder.array()?);
     decoder.finish()?;
@@ -172,9 +172,9 @@ pub fn inline_answer(blob: BlobId, bytes: Bytes) -> Payload {
     answer(checksum, bytes)
 }
 
-pub fn read_inline_answer(blob: BlobId, message: &Bytes) -> Result<Bytes> {
-    let (checksum, bytes) = read_answer_parts(message)?;
-    verify(Way::Network, checksum, || inline_checksum(blob, &bytes), || format!("inline payload {blob:?}"))?;
+pub fn decode_inline_answer(blob: BlobId, message: &Bytes) -> Result<Bytes> {
+    let (checksum, bytes) = decode_answer_parts(message)?;
+    verify(CallPath::Network, checksum, || inline_checksum(blob, &bytes), || format!("inline payload {blob:?}"))?;
     Ok(bytes)
 }
 
@@ -191,7 +191,7 @@ fn answer(checksum: u32, bytes: Bytes) -> Payload {
     vec![head.finish(), bytes]
 }
 
-fn read_answer_parts(message: &Bytes) -> Result<(u32, Bytes)> {
+fn decode_answer_parts(message: &Bytes) -> Result<(u32, Bytes)> {
     let mut decoder = versioned(message)?;
     let checksum = decoder.u32()?;
     Ok((checksum, rest(message, &decoder)))
@@ -222,8 +222,8 @@ fn rest(message: &Bytes, decoder: &Decoder<'_>) -> Bytes {
     rest
 }
 
-fn verify(way: Way, sent: u32, computed: impl FnOnce() -> u32, what: impl FnOnce() -> String) -> Result<()> {
-    if way == Way::Process || sent == computed() {
+fn verify(way: CallPath, sent: u32, computed: impl FnOnce() -> u32, what: impl FnOnce() -> String) -> Result<()> {
+    if way == CallPath::Process || sent == computed() {
         return Ok(());
     }
     Err(Error::new(ErrorKind::Corrupt, format!("{}: the data was damaged in transit", what())))
@@ -260,7 +260,7 @@ mod tests {
             expect!["01000000000000112200000000334400000000000055660000000a0000000000000019"],
         );
         check(
-            &read_request(&ChunkPiece::of_range(chunk, 3..8)),
+            &read_request(&ChunkPiece::from_range(chunk, 3..8)),
             expect!["0100000000000011220000000033440000000000005566000000070000000300000008"],
         );
         check(
@@ -268,7 +268,7 @@ mod tests {
             expect!["01000000000000112200000000334400000000000055660000000700000000ffffffff"],
         );
         check(
-            &read_answer(&ChunkPiece::of_range(chunk, 3..8), bytes.clone(), Way::Network),
+            &read_answer(&ChunkPiece::from_range(chunk, 3..8), bytes.clone(), CallPath::Network),
             expect!["01c41328606368756e6b"],
         );
         check(
@@ -284,35 +284,38 @@ mod tests {
         let (chunk, pieces) = (blob().chunk(7), [Bytes::from_static(b"chu"), Bytes::from_static(b"nk")]);
         let request = append_request(chunk, chunk_checksum(chunk, &pieces), &pieces);
         let joined = vec![concatenate(request.clone())];
-        assert_eq!(read_append_request(request, Way::Network).expect("reads"), (chunk, pieces.to_vec()));
+        assert_eq!(decode_append_request(request, CallPath::Network).expect("reads"), (chunk, pieces.to_vec()));
         assert_eq!(
-            read_append_request(joined, Way::Network).expect("reads"),
+            decode_append_request(joined, CallPath::Network).expect("reads"),
             (chunk, vec![Bytes::from_static(b"chunk")])
         );
         let layout = BlobLayout { blob: blob(), bytes: 25, chunk_bytes: 10 };
-        assert_eq!(read_sync_request(&concatenate(sync_request(&layout))).expect("reads"), layout);
-        for piece in [ChunkPiece::of_range(chunk, 3..8), ChunkPiece::whole(chunk)] {
-            assert_eq!(read_read_request(&concatenate(read_request(&piece))).expect("reads"), piece);
-            let answer = read_answer(&piece, Bytes::from_static(b"chunk"), Way::Network);
+        assert_eq!(decode_sync_request(&concatenate(sync_request(&layout))).expect("reads"), layout);
+        for piece in [ChunkPiece::from_range(chunk, 3..8), ChunkPiece::whole(chunk)] {
+            assert_eq!(decode_read_request(&concatenate(read_request(&piece))).expect("reads"), piece);
+            let answer = read_answer(&piece, Bytes::from_static(b"chunk"), CallPath::Network);
             for answer in [vec![concatenate(answer.clone())], answer] {
-                assert_eq!(read_read_answer(&piece, answer, Way::Network).expect("reads"), "chunk");
+                assert_eq!(decode_read_answer(&piece, answer, CallPath::Network).expect("reads"), "chunk");
             }
         }
-        assert_eq!(read_inline_request(&concatenate(inline_request(blob()))).expect("reads"), blob());
+        assert_eq!(decode_inline_request(&concatenate(inline_request(blob()))).expect("reads"), blob());
         let answer = concatenate(inline_answer(blob(), Bytes::from_static(b"small")));
-        assert_eq!(read_inline_answer(blob(), &answer).expect("reads"), "small");
+        assert_eq!(decode_inline_answer(blob(), &answer).expect("reads"), "small");
     }
 
     #[test]
     fn within_the_process_no_checksum_is_computed() {
         let (chunk, bytes) = (blob().chunk(7), Bytes::from_static(b"chunk"));
         let request = append_request(chunk, 0, std::slice::from_ref(&bytes));
-        assert_eq!(read_append_request(request.clone(), Way::Process).expect("reads"), (chunk, vec![bytes.clone()]));
-        assert!(read_append_request(request, Way::Network).is_err());
+        assert_eq!(
+            decode_append_request(request.clone(), CallPath::Process).expect("reads"),
+            (chunk, vec![bytes.clone()])
+        );
+        assert!(decode_append_request(request, CallPath::Network).is_err());
         let piece = ChunkPiece::whole(chunk);
-        let answer = read_answer(&piece, bytes.clone(), Way::Process);
-        assert_eq!(read_read_answer(&piece, answer.clone(), Way::Process).expect("reads"), bytes);
-        assert!(read_read_answer(&piece, answer, Way::Network).is_err());
+        let answer = read_answer(&piece, bytes.clone(), CallPath::Process);
+        assert_eq!(decode_read_answer(&piece, answer.clone(), CallPath::Process).expect("reads"), bytes);
+        assert!(decode_read_answer(&piece, answer, CallPath::Network).is_err());
     }
 
     #[test]
@@ -323,35 +326,35 @@ mod tests {
         for at in 1..request.len() {
             let mut changed = request.to_vec();
             changed[at] ^= 1;
-            let error = read_append_request(vec![changed.into()], Way::Network).expect_err("is refused");
+            let error = decode_append_request(vec![changed.into()], CallPath::Network).expect_err("is refused");
             assert_eq!(error.kind(), ErrorKind::Corrupt, "byte {at}");
         }
-        let asked = ChunkPiece::of_range(chunk, 3..8);
-        let answer = concatenate(read_answer(&asked, bytes, Way::Network));
-        assert!(read_read_answer(&asked, vec![answer.clone()], Way::Network).is_ok());
+        let asked = ChunkPiece::from_range(chunk, 3..8);
+        let answer = concatenate(read_answer(&asked, bytes, CallPath::Network));
+        assert!(decode_read_answer(&asked, vec![answer.clone()], CallPath::Network).is_ok());
         for other in [
-            ChunkPiece::of_range(blob().chunk(8), 3..8),
-            ChunkPiece::of_range(chunk, 4..9),
-            ChunkPiece::of_range(chunk, 3..9),
+            ChunkPiece::from_range(blob().chunk(8), 3..8),
+            ChunkPiece::from_range(chunk, 4..9),
+            ChunkPiece::from_range(chunk, 3..9),
         ] {
-            let error = read_read_answer(&other, vec![answer.clone()], Way::Network).expect_err("is refused");
+            let error = decode_read_answer(&other, vec![answer.clone()], CallPath::Network).expect_err("is refused");
             assert_eq!(error.kind(), ErrorKind::Corrupt, "{other:?}");
         }
-        assert!(read_inline_answer(blob(), &answer).is_err());
+        assert!(decode_inline_answer(blob(), &answer).is_err());
     }
 
     #[test]
     fn a_message_of_a_newer_release_is_refused_and_garbage_does_no_harm() {
-        let error = read_sync_request(&Bytes::from_static(&[2, 0, 0])).expect_err("is refused");
+        let error = decode_sync_request(&Bytes::from_static(&[2, 0, 0])).expect_err("is refused");
         assert_eq!(error.kind(), ErrorKind::Conflict);
         for bytes in 0..40 {
             let message = Bytes::from(vec![1; bytes]);
             let _ = (
-                read_append_request(vec![message.clone()], Way::Network),
-                read_sync_request(&message),
-                read_read_request(&message),
+                decode_append_request(vec![message.clone()], CallPath::Network),
+                decode_sync_request(&message),
+                decode_read_request(&message),
             );
-            assert!(read_inline_request(&message).is_ok() == (bytes == 23));
+            assert!(decode_inline_request(&message).is_ok() == (bytes == 23));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Encryption of bodies: AES-256-GCM over segments (docs/s3/encryption.md). Each blob has its own key, which is derived
 //! from the blob's id and from the cluster's master key, the object's key or the client's key. For a chunked blob, only
-//! the part of the id that a restore does not change is used (`BlobId::lasting`). The caller and `EncryptionOptions`
+//! the part of the id that a restore does not change is used (`BlobId::without_volume`). The caller and `EncryptionOptions`
 //! decide which bodies are encrypted.
 //!
 //! Invariant: the key of a blob is used for one body only, because no other body ever gets the id. No byte is returned
@@ -76,16 +76,16 @@ impl DataKey {
     }
 
     pub(super) fn is_doubted(&self) -> bool {
-        self.0.is_doubted()
+        self.0.is_suspect()
     }
 
     /// Returns the key for bodies that the client encrypts with a key of its own (SSE-C).
-    pub fn of_customer(key: &[u8; 32]) -> Self {
+    pub fn from_customer_key(key: &[u8; 32]) -> Self {
         Self((&mac(key, b"onggi customer data v1")).into())
     }
 
     /// Wraps the random key of an object, which is stored encrypted under a named key (SSE-KMS).
-    pub(crate) fn of_object(key: &[u8; 32]) -> Self {
+    pub(crate) fn from_object_key(key: &[u8; 32]) -> Self {
         Self(key.into())
     }
 
@@ -101,7 +101,7 @@ impl DataKey {
 }
 
 #[expect(clippy::expect_used, reason = "the only error is a key of another length")]
-fn key_of_blob(key: &[u8; 32], blob: BlobId) -> LessSafeKey {
+fn derive_blob_key(key: &[u8; 32], blob: BlobId) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &mac(key, blob.whole().as_bytes())).expect("SHA-256 gives 32 bytes"))
 }
 
@@ -128,12 +128,12 @@ pub struct Encryption {
 impl Encryption {
     /// Returns whether a new body is encrypted.
     pub fn applies(&self, is_asked: bool) -> bool {
-        (is_asked || self.options.is_for_all) && self.level.now() >= LEVEL
+        (is_asked || self.options.is_for_all) && self.level.current() >= LEVEL
     }
 }
 
 /// Encrypts one body. Its bytes are buffered here until several segments are complete, and the id of the blob is final.
-pub struct Sealer {
+pub struct BodyEncryptor {
     key: DataKey,
     blob_key: Option<LessSafeKey>,
     waiting: VecDeque<Bytes>,
@@ -141,7 +141,7 @@ pub struct Sealer {
     segment: u64,
 }
 
-impl Sealer {
+impl BodyEncryptor {
     pub fn new(key: DataKey) -> Self {
         Self { key, blob_key: None, waiting: VecDeque::new(), waiting_bytes: 0, segment: 0 }
     }
@@ -159,7 +159,7 @@ impl Sealer {
             return Ok(None);
         }
         let mut sealed = Buffer::new(sealed_bytes(bytes as u64) as usize);
-        let key = self.blob_key.get_or_insert_with(|| key_of_blob(&self.key.0.current(), blob));
+        let key = self.blob_key.get_or_insert_with(|| derive_blob_key(&self.key.0.current(), blob));
         for segment in sealed.chunks_mut((SEGMENT_BYTES + TAG_BYTES) as usize) {
             let (text, tag) = segment.split_at_mut(segment.len() - TAG_BYTES as usize);
             let mut filled = 0;
@@ -183,7 +183,7 @@ impl Sealer {
 }
 
 /// Decrypts a range of one body from the stored bytes of its segments, however these are divided.
-pub struct Opener {
+pub struct BodyDecryptor {
     key: LessSafeKey,
     blob: BlobId,
     /// Earlier master keys, which are tried from the end if decryption fails. Nothing records under which master key a
@@ -197,16 +197,16 @@ pub struct Opener {
     partial: Vec<u8>,
 }
 
-impl Opener {
+impl BodyDecryptor {
     /// Prepares to decrypt `range`, which must be within `bytes` and not empty.
     pub fn new(key: &DataKey, blob: BlobId, bytes: u64, range: Range<u64>) -> Self {
         let mut earlier = key.0.all();
         earlier.reverse();
-        let key = key_of_blob(&earlier.pop().unwrap_or_default(), blob);
+        let key = derive_blob_key(&earlier.pop().unwrap_or_default(), blob);
         Self { key, blob, earlier, bytes, segment: range.start / SEGMENT_BYTES, range, partial: Vec::new() }
     }
 
-    /// Returns the range of stored bytes that `open_all` must get, in order.
+    /// Returns the range of stored bytes that `decrypt_stream` must get, in order.
     pub fn stored_range(&self) -> Range<u64> {
         let start = self.range.start / SEGMENT_BYTES * SEGMENT_BYTES;
         sealed_bytes(start)..sealed_bytes(self.range.end.next_multiple_of(SEGMENT_BYTES).min(self.bytes))
@@ -215,16 +215,16 @@ impl Opener {
     /// Decrypts a stream of stored pieces. The result ends after an error. Each plain piece takes over the memory
     /// permit of its stored piece, whose buffer is reused for the next piece while it is still in the processor's
     /// cache. Decrypting on another thread would lose that, and gain nothing.
-    pub(super) fn open_all(self, stored: PieceStream) -> ContentStream {
+    pub(super) fn decrypt_stream(self, stored: PieceStream) -> ContentStream {
         let plain = stream::try_unfold((self, stored), async |(mut opener, mut stored)| {
             let Some(Piece { bytes, permit }) = stored.try_next().await? else { return Ok(None) };
-            Ok(Some((Piece { bytes: opener.open(&bytes)?, permit }.into_bytes(), (opener, stored))))
+            Ok(Some((Piece { bytes: opener.decrypt_piece(&bytes)?, permit }.into_bytes(), (opener, stored))))
         });
         Box::pin(plain.try_filter(|piece| ready(!piece.is_empty())))
     }
 
     /// Decrypts the segments that end in this piece, and returns their bytes within the range, which may be none.
-    fn open(&mut self, mut piece: &[u8]) -> Result<Bytes> {
+    fn decrypt_piece(&mut self, mut piece: &[u8]) -> Result<Bytes> {
         let first = self.segment * SEGMENT_BYTES;
         let (mut plain, mut opened) = (Buffer::new(self.partial.len() + piece.len()), 0);
         while !piece.is_empty() {
@@ -241,7 +241,8 @@ impl Opener {
                 let ((text, tag), plain) = (sealed.split_at(bytes), &mut plain[opened..][..bytes]);
                 let nonce = || nonce(self.segment, left <= SEGMENT_BYTES);
                 while self.key.open_separate_gather(nonce(), Aad::empty(), text, tag, plain).is_err() {
-                    self.key = key_of_blob(&self.earlier.pop().ok_or_else(|| forged(self.segment))?, self.blob);
+                    self.key =
+                        derive_blob_key(&self.earlier.pop().ok_or_else(|| decryption_error(self.segment))?, self.blob);
                 }
                 self.earlier.clear();
                 // Free the buffer, because a slow reader would keep this memory while it waits.
@@ -254,7 +255,7 @@ impl Opener {
     }
 }
 
-fn forged(segment: u64) -> Error {
+fn decryption_error(segment: u64) -> Error {
     let context = format!("cannot decrypt segment {segment} of a body: it was changed, or written with another key");
     Error::new(ErrorKind::Corrupt, context)
 }
@@ -286,7 +287,7 @@ mod tests {
     }
 
     fn seal(key: DataKey, blob: BlobId, plain: &[u8], piece_bytes: usize) -> Vec<u8> {
-        let (mut sealer, mut sealed) = (Sealer::new(key), Vec::new());
+        let (mut sealer, mut sealed) = (BodyEncryptor::new(key), Vec::new());
         for piece in plain.chunks(piece_bytes).chain([&[][..]]) {
             sealer.add(Bytes::copy_from_slice(piece));
             while let Some(segment) = sealer.next(blob, piece.is_empty()).expect("seals") {
@@ -296,10 +297,10 @@ mod tests {
         sealed
     }
 
-    fn open(mut opener: Opener, sealed: &[u8], piece_bytes: usize) -> Result<Vec<u8>> {
+    fn open(mut opener: BodyDecryptor, sealed: &[u8], piece_bytes: usize) -> Result<Vec<u8>> {
         let stored = opener.stored_range();
         let pieces = sealed[stored.start as usize..stored.end as usize].chunks(piece_bytes);
-        Ok(pieces.map(|piece| opener.open(piece)).collect::<Result<Vec<_>>>()?.concat())
+        Ok(pieces.map(|piece| opener.decrypt_piece(piece)).collect::<Result<Vec<_>>>()?.concat())
     }
 
     /// Near the ends of segments, or anywhere.
@@ -321,7 +322,7 @@ mod tests {
             let plain = body(bytes);
             let sealed = seal(key(), blob(5), &plain, written_by);
             prop_assert_eq!(sealed.len() as u64, stored_bytes(blob(5), bytes as u64));
-            let opener = Opener::new(&key(), blob(5), bytes as u64, start as u64..end as u64);
+            let opener = BodyDecryptor::new(&key(), blob(5), bytes as u64, start as u64..end as u64);
             prop_assert!(open(opener, &sealed, read_by).expect("opens") == plain[start..end]);
         }
     }
@@ -329,7 +330,7 @@ mod tests {
     #[test]
     fn bodies_that_end_near_the_end_of_a_buffer_are_decrypted() {
         for bytes in [0, 1, 2, SEGMENT + 1].map(|more| 2 * SEALED_TOGETHER * SEGMENT - 1 + more) {
-            let (plain, opener) = (body(bytes), Opener::new(&key(), blob(5), bytes as u64, 0..bytes as u64));
+            let (plain, opener) = (body(bytes), BodyDecryptor::new(&key(), blob(5), bytes as u64, 0..bytes as u64));
             assert!(open(opener, &seal(key(), blob(5), &plain, SEGMENT), 1 << 20).expect("opens") == plain, "{bytes}");
         }
     }
@@ -339,7 +340,7 @@ mod tests {
         let sealed = seal(key(), blob(5), &body(3 * SEGMENT), BLOCK);
         let whole = |key, blob, sealed: &[u8]| {
             let bytes = (sealed.len() / BLOCK * SEGMENT) as u64;
-            open(Opener::new(&key, blob, bytes, 0..bytes), sealed, BLOCK).map(drop).map_err(|error| error.kind())
+            open(BodyDecryptor::new(&key, blob, bytes, 0..bytes), sealed, BLOCK).map(drop).map_err(|error| error.kind())
         };
         assert_eq!(whole(key(), blob(5), &sealed), Ok(()));
         let mut flipped = sealed.clone();
@@ -358,7 +359,10 @@ mod tests {
         let mut pieces = [100, BLOCK - 100, BLOCK, BLOCK].map(|bytes| Ok(sealed.split_to(bytes)));
         change(&mut pieces);
         let pieces = pieces.map(|bytes| Ok(Piece { bytes: bytes?, permit: permits.clone().try_acquire_owned().ok() }));
-        Opener::new(&key(), blob(5), bytes, 0..bytes).open_all(Box::pin(stream::iter(pieces))).collect().await
+        BodyDecryptor::new(&key(), blob(5), bytes, 0..bytes)
+            .decrypt_stream(Box::pin(stream::iter(pieces)))
+            .collect()
+            .await
     }
 
     #[tokio::test]
@@ -387,13 +391,13 @@ mod tests {
     fn a_known_body() {
         let hex = |key| hex::encode(seal(key, blob(5), b"kimchi jar", 10));
         assert_eq!(hex(key()), "e6f920be07878387f2cdfda459120aa00447bb290235039a3d6b");
-        let customer = DataKey::of_customer(&[7; 32]);
+        let customer = DataKey::from_customer_key(&[7; 32]);
         assert_eq!(hex(customer.clone()), "f8832025585c420f37a3575fb3d4f64e6930c501e2c0d5e05d87");
         let long = seal(key(), blob(5), &[0; SEGMENT + 1], BLOCK);
         assert_eq!(hex::encode(&long[SEGMENT..]), "0b12631717d2a8fcac584ca3a9606aed322c2230be6c7d818192fbd6b6f2708a11");
         let check = customer.check_with([1; 16]);
         assert_eq!(hex::encode(check.mac), "cf082c6d1aeac8a977231026e6b864ec44e0b035c74bbd72617d6d710ac15498");
-        assert!(customer.matches(&check) && !DataKey::of_customer(&[8; 32]).matches(&check));
+        assert!(customer.matches(&check) && !DataKey::from_customer_key(&[8; 32]).matches(&check));
     }
 
     #[test]

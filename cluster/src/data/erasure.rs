@@ -67,13 +67,13 @@ pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
         }
         shards.push(shard);
     }
-    let computed = parity_of(&shards, size, parity > 1);
+    let computed = compute_parity(&shards, size, parity > 1);
     shards.extend(computed.into_iter().take(parity));
     shards
 }
 
 /// Computes the parity shards in one pass, so that each byte comes from memory once.
-fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes>; 2] {
+fn compute_parity(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes>; 2] {
     let mut parity = [Vec::new(), Vec::new()];
     let mut unread: Vec<Unread<'_>> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
     // Equally sized pieces all fit the pooled buffers, and leave no small remainder.

@@ -131,18 +131,18 @@ impl Schedule {
 
     /// Schedules a pass for when a group or volume that has just left will have been gone for a grace period. Its space
     /// is needed, especially on a disk that was getting full.
-    fn something_left(&mut self, now: Instant) {
+    fn on_departure(&mut self, now: Instant) {
         self.all_long_gone = now + self.options.grace;
         self.due = self.due.min(self.all_long_gone + TICK);
     }
 
     /// Schedules a pass after one grace period. Blobs that were never referenced are old enough by then, and should not
     /// wait for hours more on a full disk.
-    fn disk_is_full(&mut self, now: Instant) {
+    fn on_disk_full(&mut self, now: Instant) {
         self.due = self.due.min(now + self.options.grace + TICK);
     }
 
-    fn passed(&mut self, begun: Instant, now: Instant) {
+    fn on_pass_finished(&mut self, begun: Instant, now: Instant) {
         self.due = now + self.options.interval;
         if begun < self.all_long_gone {
             // The pass began too early to free the group or volume that left last.
@@ -180,11 +180,11 @@ impl Sweeper {
             self.parts.open.forget_expired();
             // Each received body keeps the extents of its chunks open.
             self.parts.received.close_silent();
-            if self.look_for_departed() {
-                schedule.something_left(Instant::now());
+            if self.detect_departures() {
+                schedule.on_departure(Instant::now());
             }
-            if self.parts.spaces.of(self.parts.node).is_some_and(|space| !space.takes_objects) {
-                schedule.disk_is_full(Instant::now());
+            if self.parts.spaces.get(self.parts.node).is_some_and(|space| !space.takes_objects) {
+                schedule.on_disk_full(Instant::now());
             }
             let begun = Instant::now();
             if begun < schedule.due {
@@ -195,7 +195,7 @@ impl Sweeper {
                 Ok(()) => {}
                 Err(error) => tracing::warn!(%error, "the sweep stopped early and continues after the next interval"),
             }
-            schedule.passed(begun, Instant::now());
+            schedule.on_pass_finished(begun, Instant::now());
         }
     }
 
@@ -238,24 +238,24 @@ impl Sweeper {
     }
 
     /// Returns whether a group or a volume has left this node since the last call.
-    pub(super) fn look_for_departed(&self) -> bool {
+    pub(super) fn detect_departures(&self) -> bool {
         let (map, node) = (self.parts.replicas.borrow().clone(), self.parts.node);
-        let volumes = self.look_for_departed_volumes(&self.departed_volumes);
-        self.departed.look(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
+        let volumes = self.detect_departed_volumes(&self.departed_volumes);
+        self.departed.update(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
     }
 
-    fn look_for_departed_volumes(&self, departed: &Departed<(VolumeId, Option<u8>)>) -> bool {
+    fn detect_departed_volumes(&self, departed: &Departed<(VolumeId, Option<u8>)>) -> bool {
         let (map, node) = (self.parts.replicas.borrow().clone(), self.parts.node);
         let (mut all, mut here) = (Vec::new(), BTreeSet::new());
         for (volume, set) in map.volumes() {
-            all.extend(set.shards_ever().map(|shard| (volume, shard)));
+            all.extend(set.all_shard_numbers().map(|shard| (volume, shard)));
             here.extend(set.holders().filter(|member| member.node == node).map(|member| (volume, member.shard)));
         }
-        departed.look(all.into_iter(), &here)
+        departed.update(all.into_iter(), &here)
     }
 
     /// Returns those of these blobs that this node should not hold, according to the current state of the system group.
-    async fn not_ours(&self, map: &ReplicaMap, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+    async fn blobs_placed_elsewhere(&self, map: &ReplicaMap, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let (mut by_volume, mut moved) = (BTreeMap::<VolumeId, Vec<BlobId>>::new(), Vec::new());
         for blob in blobs {
             map.volume_of(blob).inspect(|volume| by_volume.entry(*volume).or_default().push(blob));
@@ -266,7 +266,7 @@ impl Sweeper {
         for set in self.parts.states.volumes(by_volume.keys().copied().collect()).await?.iter().map(ReplicaSet::from) {
             let Holder::Volume(volume) = set.holder else { continue };
             let blobs = by_volume.remove(&volume).into_iter().flatten();
-            moved.extend(blobs.filter(|blob| !set.has_on(self.parts.node, *blob)));
+            moved.extend(blobs.filter(|blob| !set.expects_part_on(self.parts.node, *blob)));
         }
         Ok(moved)
     }
@@ -287,7 +287,7 @@ impl Sweeper {
                 Ok(mut orphans) => {
                     // A restore that is repeated may be writing the same ID again by now.
                     orphans.retain(|blob| !self.parts.open.protects(*blob));
-                    self.free_all(self.unread(orphans).await).await?;
+                    self.free_all(self.without_blobs_in_use(orphans).await).await?;
                 }
                 Err(error) => self.count_undecided(group, count, &error),
             }
@@ -305,7 +305,7 @@ impl Sweeper {
             Ok(GroupState::Here(view)) => {
                 let count = candidates.len() as u64;
                 match without_reference(view, group, candidates).await {
-                    Ok(orphans) => self.unread(orphans).await,
+                    Ok(orphans) => self.without_blobs_in_use(orphans).await,
                     Err(error) if error.kind() == ErrorKind::Unavailable => {
                         self.count_undecided(group, count, &error);
                         return Ok(());
@@ -325,7 +325,7 @@ impl Sweeper {
     }
 
     /// Filters out the blobs that a download or a backup is still reading, although their object was deleted.
-    async fn unread(&self, mut orphans: Vec<BlobId>) -> Vec<BlobId> {
+    async fn without_blobs_in_use(&self, mut orphans: Vec<BlobId>) -> Vec<BlobId> {
         if !orphans.is_empty() {
             let nodes = self.parts.replicas.borrow().nodes().to_vec();
             let whole: Vec<BlobId> = orphans.iter().map(|blob| blob.whole()).collect();
@@ -355,14 +355,14 @@ mod tests {
         let options = SweepOptions { interval: 1000 * second, grace: 10 * second };
         let mut schedule = Schedule::new(options, start);
         assert_eq!(schedule.due, start + 11 * second);
-        schedule.passed(schedule.due, schedule.due);
+        schedule.on_pass_finished(schedule.due, schedule.due);
         let first = start + 100 * second;
-        schedule.something_left(first);
-        schedule.something_left(first + 5 * second);
+        schedule.on_departure(first);
+        schedule.on_departure(first + 5 * second);
         assert_eq!(schedule.due, first + 11 * second);
-        schedule.passed(schedule.due, first + 12 * second);
+        schedule.on_pass_finished(schedule.due, first + 12 * second);
         assert_eq!(schedule.due, first + 16 * second, "the second one had not been gone for long enough");
-        schedule.passed(schedule.due, first + 17 * second);
+        schedule.on_pass_finished(schedule.due, first + 17 * second);
         assert_eq!(schedule.due, first + 1017 * second);
     }
 }

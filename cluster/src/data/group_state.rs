@@ -67,7 +67,7 @@ impl<Id: Copy + Ord> Departed<Id> {
 
     /// Updates the list of what is on this node. Returns `true` if something has left since the last call, or was never
     /// here.
-    pub fn look(&self, all: impl Iterator<Item = Id>, here: &BTreeSet<Id>) -> bool {
+    pub fn update(&self, all: impl Iterator<Item = Id>, here: &BTreeSet<Id>) -> bool {
         let now = self.clock.now();
         let mut since = self.since.lock();
         since.retain(|id, _| !here.contains(id));

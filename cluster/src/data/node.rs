@@ -14,7 +14,7 @@ use super::blob_changes::BlobQueues;
 use super::counters::{Counters, ReplicationStatus};
 use super::group_state::GroupStates;
 use super::remote_chunks::RemoteChunks;
-use super::repair::{Fetch, Repairer, RepairerParts};
+use super::repair::{ChunkFetcher, Repairer, RepairerParts};
 use super::{Code, DataClient, DataOptions};
 use crate::data::disks::conditions::{Conditions, ConditionsParts, Device};
 use crate::data::disks::free_space::DiskSpaces;
@@ -33,7 +33,7 @@ use crate::data::repair::volume_lists::VolumeLists;
 use crate::data::repair::volume_sync::{JoinPlacement, VolumeSync, VolumeSyncParts};
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::data::write::inbound::Inbound;
-use crate::data::write::intakes::Intakes;
+use crate::data::write::intakes::DiskWriteRates;
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::data::write::{Destination, DestinationParts};
@@ -109,7 +109,7 @@ impl DataNode {
             replicas: replicas.clone(),
         });
         let spaces = DiskSpaces::new(node, disk, chunks.clone(), peers.clone(), replicas.clone());
-        let intakes = Intakes::new(node, peers.clone());
+        let intakes = DiskWriteRates::new(node, peers.clone());
         let holdings = Holdings { node, peers: peers.clone(), chunks: chunks.clone(), replicas: replicas.clone() };
         let readers = Readers::new(node, clock.clone(), peers.clone());
 
@@ -162,7 +162,7 @@ impl DataNode {
             metadata: metadata.clone(),
             references: references.clone(),
             received: received.clone(),
-            fetch: Fetch::new(node, chunks.clone(), remote.clone(), replicas.clone(), repair_rate),
+            fetch: ChunkFetcher::new(node, chunks.clone(), remote.clone(), replicas.clone(), repair_rate),
             queue: queues.repairs.clone(),
             counters: counters.clone(),
         });
@@ -265,7 +265,7 @@ impl DataNode {
 
     /// Returns how much of its groups' data this node has.
     pub fn fill_report(&self) -> FillReport {
-        FillReport::of(&self.passes, &self.counters)
+        FillReport::new(&self.passes, &self.counters)
     }
 
     /// Runs the background work until `stop`. Start it only when every group has applied its log.

@@ -19,7 +19,7 @@ use onggi_storage_engine::env::{BUFFER_BYTES, spawn};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::read::replica_reads::{ReplicaReads, RowSources};
-use crate::data::read::runs::Runs;
+use crate::data::read::runs::PrefetchRuns;
 use crate::data::replica_map::ReplicaSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
@@ -102,13 +102,14 @@ pub(super) fn read(
             let read = read_inline(replicas.clone(), *blob, bytes, range);
             Box::pin(stream::once(read.map_ok(|bytes| Piece { bytes, permit: None })))
         }
-        Content::Blob { blob, .. } if *blob == blob.lasting() => {
+        Content::Blob { blob, .. } if *blob == blob.without_volume() => {
             failed(ErrorKind::Corrupt, format!("{blob:?} was lost or damaged in the backup that was restored"))
         }
         Content::Blob { chunk_bytes: 0, .. } => failed(ErrorKind::Corrupt, "a blob with chunks of 0 bytes".into()),
         Content::Blob { blob, chunk_bytes } => {
-            let (set, chunks) = (replicas.set_of(*blob), whole_chunks(bytes, u64::from(*chunk_bytes), &range));
-            let runs = set.as_ref().and_then(|set| Runs::new(replicas, budget, set, *blob, *chunk_bytes, chunks));
+            let (set, chunks) = (replicas.replica_set_for(*blob), whole_chunks(bytes, u64::from(*chunk_bytes), &range));
+            let runs =
+                set.as_ref().and_then(|set| PrefetchRuns::new(replicas, budget, set, *blob, *chunk_bytes, chunks));
             let read = BlobRead {
                 replicas: replicas.clone(),
                 budget: budget.clone(),
@@ -154,18 +155,18 @@ struct BlobRead {
     /// The replicas at the start. They only decide the sizes of pieces, because the volume may be recoded meanwhile.
     set: Option<Arc<ReplicaSet>>,
     /// Prefetching of runs of chunks. `Some` only on hard disks.
-    runs: Option<Runs>,
+    runs: Option<PrefetchRuns>,
     /// Size of the whole blob.
     bytes: u64,
     next: u64,
     end: u64,
     /// The pieces before `next` that the stream has not returned yet.
-    started: VecDeque<Started>,
+    started: VecDeque<PendingPiece>,
     /// Whether the last piece that was started completed at once, from the cache.
     is_cached: bool,
 }
 
-struct Started {
+struct PendingPiece {
     bytes: u64,
     read: oneshot::Receiver<Result<Bytes>>,
     permit: Option<OwnedSemaphorePermit>,
@@ -178,7 +179,7 @@ impl BlobRead {
         while self.next < self.end && self.started.len() <= self.pieces_ahead() {
             let (chunk, may_wait) = ((self.next / self.chunk_bytes) as u32, self.started.is_empty());
             let is_due = match &mut self.runs {
-                Some(runs) => runs.reach(chunk, may_wait).await,
+                Some(runs) => runs.advance_to(chunk, may_wait).await,
                 None => true,
             };
             if !is_due || !self.start_next() {
@@ -244,8 +245,8 @@ impl BlobRead {
         self.next += bytes;
         let range = offset as u32..(offset + bytes) as u32;
         let (replicas, (sender, read)) = (self.replicas.clone(), oneshot::channel());
-        self.is_cached = run(async move { drop(sender.send(replicas.chunk(chunk, whole, range).await)) });
-        self.started.push_back(Started { bytes, read, permit });
+        self.is_cached = poll_or_spawn(async move { drop(sender.send(replicas.chunk(chunk, whole, range).await)) });
+        self.started.push_back(PendingPiece { bytes, read, permit });
     }
 
     /// Returns where to read if a whole chunk comes next, and parity may take the place of a data shard. A *row*, the same
@@ -275,10 +276,11 @@ impl BlobRead {
                 let bytes = (range.end - start).min(whole.saturating_sub(offset));
                 let (sender, read) = oneshot::channel();
                 senders.push((sender, bytes as usize));
-                pieces.push((offset, Started { bytes: bytes.into(), read, permit: permits.split(1) }));
+                pieces.push((offset, PendingPiece { bytes: bytes.into(), read, permit: permits.split(1) }));
             }
             let (replicas, sources) = (self.replicas.clone(), sources.clone());
-            self.is_cached = run(async move { hand_out(replicas.row(sources, chunk, range).await, senders) });
+            self.is_cached =
+                poll_or_spawn(async move { distribute_row(replicas.row(sources, chunk, range).await, senders) });
         }
         pieces.sort_by_key(|(offset, _)| *offset);
         self.started.extend(pieces.into_iter().map(|(_, piece)| piece).filter(|piece| piece.bytes > 0));
@@ -292,7 +294,7 @@ fn large_piece_bytes(shard_bytes: u32) -> u32 {
 }
 
 /// Polls a read once, and returns whether it completed. If not, it continues in a spawned task.
-fn run(read: impl Future<Output = ()> + Send + 'static) -> bool {
+fn poll_or_spawn(read: impl Future<Output = ()> + Send + 'static) -> bool {
     let mut read = Box::pin(read);
     let is_done = read.as_mut().now_or_never().is_some();
     if !is_done {
@@ -302,7 +304,7 @@ fn run(read: impl Future<Output = ()> + Send + 'static) -> bool {
 }
 
 /// Sends each piece its bytes of a row. An error is sent only to the first piece, where it ends the stream.
-fn hand_out(row: Result<Vec<Bytes>>, mut pieces: Vec<(oneshot::Sender<Result<Bytes>>, usize)>) {
+fn distribute_row(row: Result<Vec<Bytes>>, mut pieces: Vec<(oneshot::Sender<Result<Bytes>>, usize)>) {
     // Sending fails if the stream was dropped.
     match row {
         Ok(shards) => {
@@ -315,7 +317,7 @@ fn hand_out(row: Result<Vec<Bytes>>, mut pieces: Vec<(oneshot::Sender<Result<Byt
     }
 }
 
-impl Started {
+impl PendingPiece {
     async fn finish(self) -> Result<Piece> {
         let bytes = self.read.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "read chunk", panic))??;
         if bytes.len() as u64 != self.bytes {

@@ -15,14 +15,14 @@ use super::chunk_message::ChunkPiece;
 use crate::data::blob_changes::BlobLayout;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
-use crate::peer::{Method, Peers, Way};
+use crate::peer::{CallPath, Method, Peers};
 
 /// The timeout of an append. A disk that takes longer for one chunk counts as failed.
 const APPEND_LIMIT: Duration = Duration::from_secs(10);
 /// The timeout of a sync, which may have to wait for many others.
 const SYNC_LIMIT: Duration = Duration::from_secs(20);
 const READ_LIMIT: Duration = Duration::from_secs(10);
-const TELL_LIMIT: Duration = Duration::from_secs(5);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most bytes of all bodies together that may be in flight to one node. This limits how much memory here a node can
 /// tie up when it stops reading.
 const APPENDING_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -50,8 +50,8 @@ impl RemoteChunks {
     }
 
     /// Returns whether the node is another disk of this process, and is up.
-    pub fn is_neighbour(&self, node: NodeId) -> bool {
-        self.peers.way_to(node) == Way::Process && self.is_up(node)
+    pub fn is_in_same_process(&self, node: NodeId) -> bool {
+        self.peers.call_path_to(node) == CallPath::Process && self.is_up(node)
     }
 
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
@@ -78,7 +78,7 @@ impl RemoteChunks {
     ) -> Result<()> {
         let bytes: usize = payload.iter().map(Bytes::len).sum();
         let permits = bytes.div_ceil(PERMIT_BYTES).min(APPENDING_BYTES_MAX / PERMIT_BYTES) as u32;
-        let room = self.room_to(node);
+        let room = self.append_permits_for(node);
         let closed = |error| Error::caused_by(ErrorKind::Internal, "append chunk", error);
         let _permit = room.acquire_many(permits).await.map_err(closed)?;
         let request = message::append_request(chunk, self.checksum_for(node, checksum), payload);
@@ -91,20 +91,20 @@ impl RemoteChunks {
     }
 
     /// Notifies the node that it lacks part of a blob that it should have.
-    pub async fn tell_lack(&self, node: NodeId, layout: BlobLayout) -> Result<()> {
-        self.peers.call(node, Method::BLOB_LACKS, message::sync_request(&layout), TELL_LIMIT).await.map(drop)
+    pub async fn notify_missing(&self, node: NodeId, layout: BlobLayout) -> Result<()> {
+        self.peers.call(node, Method::BLOB_LACKS, message::sync_request(&layout), NOTIFY_TIMEOUT).await.map(drop)
     }
 
     /// Tells the node that nothing refers to these blobs any more.
-    pub async fn tell_free(&self, node: NodeId, blobs: &[BlobId]) -> Result<()> {
-        self.peers.call(node, Method::BLOB_FREE, message::free_request(blobs), TELL_LIMIT).await.map(drop)
+    pub async fn notify_freed(&self, node: NodeId, blobs: &[BlobId]) -> Result<()> {
+        self.peers.call(node, Method::BLOB_FREE, message::free_request(blobs), NOTIFY_TIMEOUT).await.map(drop)
     }
 
     /// Reads a piece of a chunk from the node, and verifies it.
     pub async fn read(&self, node: NodeId, piece: &ChunkPiece) -> Result<Bytes> {
         let request = message::read_request(piece);
         let answer = self.peers.call_for_pieces(node, Method::CHUNK_READ, request, READ_LIMIT).await?;
-        message::read_read_answer(piece, answer, self.peers.way_to(node))
+        message::decode_read_answer(piece, answer, self.peers.call_path_to(node))
     }
 
     /// Asks a hard disk to read these chunks into its page cache. Needs format level 3.
@@ -116,17 +116,17 @@ impl RemoteChunks {
     /// Reads an inline payload from the node, and verifies it.
     pub async fn read_inline(&self, node: NodeId, blob: BlobId) -> Result<Bytes> {
         let answer = self.peers.call(node, Method::INLINE_READ, message::inline_request(blob), READ_LIMIT).await?;
-        message::read_inline_answer(blob, &answer)
+        message::decode_inline_answer(blob, &answer)
     }
 
     fn checksum_for(&self, node: NodeId, checksum: impl FnOnce() -> u32) -> u32 {
-        match self.peers.way_to(node) {
-            Way::Network => checksum(),
-            Way::Process => 0,
+        match self.peers.call_path_to(node) {
+            CallPath::Network => checksum(),
+            CallPath::Process => 0,
         }
     }
 
-    fn room_to(&self, node: NodeId) -> Arc<Semaphore> {
+    fn append_permits_for(&self, node: NodeId) -> Arc<Semaphore> {
         let mut room = self.room.lock();
         let fresh = || Arc::new(Semaphore::new(APPENDING_BYTES_MAX / PERMIT_BYTES));
         room.entry(node).or_insert_with(fresh).clone()

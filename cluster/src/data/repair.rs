@@ -71,7 +71,7 @@ impl Default for RepairOptions {
 const TICK: Duration = Duration::from_millis(250);
 
 /// The most jobs that are checked with one scan of the chunk index.
-const JOBS_PER_LOOK_MAX: usize = 256;
+const JOBS_PER_BATCH_MAX: usize = 256;
 
 /// The most blobs that are fetched at once. Each holds one chunk in memory.
 pub const FETCHES_MAX: usize = 4;
@@ -83,7 +83,7 @@ const DAMAGED_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Repairer {
     parts: Arc<RepairerParts>,
-    /// When `bring_chunks` last stored a chunk.
+    /// When `fetch_chunks` last stored a chunk.
     brought: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -92,13 +92,13 @@ pub struct RepairerParts {
     pub metadata: MetadataStore,
     pub references: BlobReferences,
     pub received: ReceivedBlobs,
-    pub fetch: Fetch,
+    pub fetch: ChunkFetcher,
     pub queue: RepairQueue,
     pub counters: Arc<Counters>,
 }
 
 /// A job that turned out to be necessary.
-struct Needed {
+struct NeededRepair {
     job: Job,
     /// Numbers of chunks, with their sizes if known.
     chunks: Vec<(u32, Option<u32>)>,
@@ -118,10 +118,11 @@ impl Repairer {
                 self.add_damaged();
                 damaged_due = Instant::now() + DAMAGED_INTERVAL;
             }
-            let jobs = self.work_off(&stop).await;
-            if jobs < JOBS_PER_LOOK_MAX {
+            let jobs = self.process_due_jobs(&stop).await;
+            if jobs < JOBS_PER_BATCH_MAX {
                 let pause = async {
-                    let _filled_or_not = tokio::time::timeout_at(damaged_due, self.parts.queue.filled()).await;
+                    let _filled_or_not =
+                        tokio::time::timeout_at(damaged_due, self.parts.queue.wait_until_not_empty()).await;
                     tokio::time::sleep(TICK).await;
                 };
                 stop.run_until_cancelled(pause).await;
@@ -140,7 +141,7 @@ impl Repairer {
     }
 
     /// Fetches these chunks of a blob, and makes them durable.
-    pub async fn bring_chunks(&self, blob: BlobId, chunks: &[StoredChunk]) -> Result<()> {
+    pub async fn fetch_chunks(&self, blob: BlobId, chunks: &[StoredChunk]) -> Result<()> {
         for (number, bytes) in chunks {
             let payload = self.parts.fetch.chunk(blob.chunk(*number), Some(*bytes)).await?;
             let appended = self.parts.chunks.append(blob.chunk(*number), vec![payload]).await?;
@@ -151,14 +152,14 @@ impl Repairer {
         Ok(())
     }
 
-    pub fn has_brought_within(&self, time: Duration) -> bool {
+    pub fn has_fetched_within(&self, time: Duration) -> bool {
         self.brought.lock().is_some_and(|brought| brought.elapsed() < time)
     }
 
     /// Durably stores a chunk that this node has computed, within the rate limit of repairs.
     pub async fn store_computed(&self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<()> {
         let bytes = payload_bytes(&payload) as u64;
-        self.parts.fetch.rate.keep_pace(bytes).await;
+        self.parts.fetch.rate.throttle(bytes).await;
         let appended = self.parts.chunks.append(chunk, payload).await?;
         self.parts.chunks.sync(&[appended]).await?;
         self.parts.counters.count_repaired(1, bytes);
@@ -167,24 +168,24 @@ impl Repairer {
 
     /// Fetches the missing chunks of a blob that is referenced in a record of this node. Returns the number of bytes
     /// that were missing.
-    pub async fn bring(&self, layout: &BlobLayout, stop: &CancellationToken) -> Result<u64> {
+    pub async fn repair_blob(&self, layout: &BlobLayout, stop: &CancellationToken) -> Result<u64> {
         let stored = self.parts.chunks.chunks_of(vec![layout.blob]).await?.into_iter().flatten().collect::<Vec<_>>();
-        let lacking = lacking(layout, &stored);
+        let lacking = missing_chunks(layout, &stored);
         let bytes = lacking.iter().filter_map(|(_, bytes)| *bytes).map(u64::from).sum();
-        self.parts.bring(&Repair::Blob(*layout), lacking, stop).await?;
+        self.parts.fetch_missing_chunks(&Repair::Blob(*layout), lacking, stop).await?;
         Ok(bytes)
     }
 
     /// Processes the jobs that are due, and returns their number.
-    pub(super) async fn work_off(&self, stop: &CancellationToken) -> usize {
-        let jobs = self.parts.queue.take_due(JOBS_PER_LOOK_MAX);
+    pub(super) async fn process_due_jobs(&self, stop: &CancellationToken) -> usize {
+        let jobs = self.parts.queue.take_due(JOBS_PER_BATCH_MAX);
         let count = jobs.len();
         if count == 0 {
             return 0;
         }
-        match self.parts.needed(jobs).await {
+        match self.parts.filter_needed_jobs(jobs).await {
             Ok(needed) => {
-                let work = |needed| self.parts.clone().work(needed, stop);
+                let work = |needed| self.parts.clone().run_job(needed, stop);
                 stream::iter(needed).map(work).buffer_unordered(FETCHES_MAX).collect::<()>().await;
             }
             Err((error, jobs)) => {
@@ -198,7 +199,7 @@ impl Repairer {
 
 impl RepairerParts {
     /// Returns the jobs that are necessary, and marks the others as done.
-    async fn needed(&self, jobs: Vec<Job>) -> std::result::Result<Vec<Needed>, (Error, Vec<Job>)> {
+    async fn filter_needed_jobs(&self, jobs: Vec<Job>) -> std::result::Result<Vec<NeededRepair>, (Error, Vec<Job>)> {
         let blobs: Vec<BlobId> = jobs.iter().map(|job| job.repair.blob()).collect();
         let stored = match self.chunks.chunks_of(blobs).await {
             Ok(stored) => stored,
@@ -207,7 +208,7 @@ impl RepairerParts {
         let mut needed = Vec::new();
         for (job, stored) in jobs.into_iter().zip(stored) {
             let chunks = match &job.repair {
-                Repair::Blob(layout) => lacking(layout, &stored),
+                Repair::Blob(layout) => missing_chunks(layout, &stored),
                 Repair::Chunk(chunk) => {
                     let known = stored.iter().find(|(number, _)| *number == chunk.number()).map(|(_, bytes)| *bytes);
                     vec![(chunk.number(), known)]
@@ -218,10 +219,10 @@ impl RepairerParts {
                 self.received.close(job.repair.blob());
                 self.queue.done(&job);
             } else {
-                needed.push(Needed { job, chunks });
+                needed.push(NeededRepair { job, chunks });
             }
         }
-        let (in_volumes, mut needed): (Vec<Needed>, Vec<Needed>) =
+        let (in_volumes, mut needed): (Vec<NeededRepair>, Vec<NeededRepair>) =
             needed.into_iter().partition(|needed| self.fetch.is_in_volume(needed.job.repair.blob()));
         let blobs: Vec<BlobId> = needed.iter().map(|needed| needed.job.repair.blob()).collect();
         match referenced(&self.metadata, blobs).await {
@@ -243,7 +244,7 @@ impl RepairerParts {
 
     /// Returns the jobs whose blobs are referenced. The others are retried later, because their commit may still be in
     /// flight.
-    async fn referenced_in_volumes(&self, needed: Vec<Needed>) -> Vec<Needed> {
+    async fn referenced_in_volumes(&self, needed: Vec<NeededRepair>) -> Vec<NeededRepair> {
         let blobs = needed.iter().map(|needed| needed.job.repair.blob());
         let (mut without, mut unknown) = (BTreeSet::new(), BTreeSet::new());
         for (group, blobs) in self.references.by_group(blobs) {
@@ -259,21 +260,21 @@ impl RepairerParts {
         for needed in needed {
             match needed.job.repair.blob() {
                 // The job for a body that is never committed ends here, after its last retry.
-                blob if without.contains(&blob) => self.queue.again_unreferenced(needed.job),
-                blob if unknown.contains(&blob) => _ = self.queue.again(needed.job),
+                blob if without.contains(&blob) => self.queue.requeue_unreferenced(needed.job),
+                blob if unknown.contains(&blob) => _ = self.queue.requeue(needed.job),
                 _ => referenced.push(needed),
             }
         }
         referenced
     }
 
-    async fn work(self: Arc<Self>, needed: Needed, stop: &CancellationToken) {
-        let Needed { job, chunks } = needed;
-        match self.bring(&job.repair, chunks, stop).await {
+    async fn run_job(self: Arc<Self>, needed: NeededRepair, stop: &CancellationToken) {
+        let NeededRepair { job, chunks } = needed;
+        match self.fetch_missing_chunks(&job.repair, chunks, stop).await {
             Ok(()) => self.queue.done(&job),
             // No node has any of the blob: it was deleted, or declared lost. That must not lower the reported fault
             // tolerance.
-            Err(error) if error.kind() == ErrorKind::NotFound => self.queue.again_unreferenced(job),
+            Err(error) if error.kind() == ErrorKind::NotFound => self.queue.requeue_unreferenced(job),
             Err(error) => {
                 let blob = job.repair.blob();
                 if error.kind() == ErrorKind::Corrupt {
@@ -287,14 +288,19 @@ impl RepairerParts {
         }
     }
 
-    async fn bring(&self, repair: &Repair, chunks: Vec<(u32, Option<u32>)>, stop: &CancellationToken) -> Result<()> {
+    async fn fetch_missing_chunks(
+        &self,
+        repair: &Repair,
+        chunks: Vec<(u32, Option<u32>)>,
+        stop: &CancellationToken,
+    ) -> Result<()> {
         let blob = repair.blob();
         if !self.fetch.belongs_here(blob)? {
             return Ok(());
         }
         let mut missing = chunks;
         if let Repair::Blob(layout) = repair {
-            missing = self.settle(layout, missing).await?;
+            missing = self.sync_received_chunks(layout, missing).await?;
         }
         let (mut chunks, mut bytes) = (0, 0);
         for (number, length) in missing {
@@ -320,7 +326,11 @@ impl RepairerParts {
 
     /// Syncs the chunks that were received but not synced, and returns what is still missing. If the writer disappeared
     /// between the last chunk and the sync, most chunks are here, but not durable.
-    async fn settle(&self, layout: &BlobLayout, missing: Vec<(u32, Option<u32>)>) -> Result<Vec<(u32, Option<u32>)>> {
+    async fn sync_received_chunks(
+        &self,
+        layout: &BlobLayout,
+        missing: Vec<(u32, Option<u32>)>,
+    ) -> Result<Vec<(u32, Option<u32>)>> {
         let unsynced = self.received.unsynced(layout.blob);
         if unsynced.is_empty() {
             return Ok(missing);
@@ -333,14 +343,14 @@ impl RepairerParts {
 
     fn try_again(&self, job: Job) {
         let blob = job.repair.blob();
-        if !self.queue.again(job) {
+        if !self.queue.requeue(job) {
             self.counters.count_given_up();
             tracing::warn!(?blob, "gave up the repair of a blob until the next pass over the records");
         }
     }
 }
 
-fn lacking(layout: &BlobLayout, stored: &[StoredChunk]) -> Vec<(u32, Option<u32>)> {
+fn missing_chunks(layout: &BlobLayout, stored: &[StoredChunk]) -> Vec<(u32, Option<u32>)> {
     layout.missing(stored).into_iter().map(|number| (number, Some(layout.bytes_of_chunk(number)))).collect()
 }
 
@@ -360,7 +370,7 @@ async fn referenced(metadata: &MetadataStore, blobs: Vec<BlobId>) -> Result<Vec<
 // Fetches one verified chunk from any node that has it, within the bandwidth for repair. It asks the other replicas
 // first, and then every node of the cluster, because a node that left the group keeps its chunks for a while.
 
-pub struct Fetch {
+pub struct ChunkFetcher {
     node: NodeId,
     /// The local store, which may have another shard of the chunk that is being restored.
     chunks: ChunkStore,
@@ -369,7 +379,7 @@ pub struct Fetch {
     rate: Arc<RepairRate>,
 }
 
-impl Fetch {
+impl ChunkFetcher {
     pub fn new(
         node: NodeId,
         chunks: ChunkStore,
@@ -382,12 +392,12 @@ impl Fetch {
 
     /// Returns whether this node should have the blob at all.
     pub fn belongs_here(&self, blob: BlobId) -> Result<bool> {
-        Ok(self.replicas.borrow().set_of_blob(blob)?.serves(self.node, blob))
+        Ok(self.replicas.borrow().set_for_blob(blob)?.serves(self.node, blob))
     }
 
     /// Returns whether another node may have the blob, too.
     pub fn has_others(&self, blob: BlobId) -> bool {
-        self.replicas.borrow().set_of_blob(blob).is_ok_and(|set| !set.is_only(self.node))
+        self.replicas.borrow().set_for_blob(blob).is_ok_and(|set| !set.is_sole_member(self.node))
     }
 
     pub fn is_in_volume(&self, blob: BlobId) -> bool {
@@ -405,7 +415,7 @@ impl Fetch {
         for node in self.sources(chunk)? {
             match self.remote.read(node, &ChunkPiece::whole(chunk)).await {
                 Ok(payload) if bytes.is_none_or(|bytes| payload.len() as u64 == u64::from(bytes)) => {
-                    self.rate.keep_pace(payload.len() as u64).await;
+                    self.rate.throttle(payload.len() as u64).await;
                     return Ok(payload);
                 }
                 Ok(payload) => {
@@ -424,9 +434,9 @@ impl Fetch {
 
     /// Returns a shard from the node that had it before, or restores it from those of the others.
     async fn shard(&self, chunk: ChunkId, bytes: Option<u32>) -> Result<Bytes> {
-        let set = self.replicas.borrow().set_of_blob(chunk.blob())?;
+        let set = self.replicas.borrow().set_for_blob(chunk.blob())?;
         let recoded = || Error::new(ErrorKind::Unavailable, format!("{chunk:?} is a shard of another code"));
-        let number = set.place_of(chunk.blob()).ok_or_else(recoded)?;
+        let number = set.shard_position(chunk.blob()).ok_or_else(recoded)?;
         let read = |node: NodeId, shard: u8| -> BoxFuture<'static, Result<Bytes>> {
             let chunk = chunk.blob().shard(set.shard_number(shard)).chunk(chunk.number());
             if node == self.node {
@@ -454,13 +464,13 @@ impl Fetch {
             let context = format!("shard {chunk:?} has {} bytes, not {bytes:?}", payload.len());
             return Err(Error::new(ErrorKind::Corrupt, context));
         }
-        self.rate.keep_pace(payload.len() as u64).await;
+        self.rate.throttle(payload.len() as u64).await;
         Ok(payload)
     }
 
     fn sources(&self, chunk: ChunkId) -> Result<Vec<NodeId>> {
         let map = self.replicas.borrow();
-        let set = map.set_of_blob(chunk.blob())?;
+        let set = map.set_for_blob(chunk.blob())?;
         let members = set.members().map(|member| member.node).filter(|node| *node != self.node);
         let members = self.remote.by_distance(members);
         let others = map.nodes().iter().copied().filter(|node| *node != self.node && !set.contains(*node));

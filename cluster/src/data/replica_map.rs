@@ -101,7 +101,7 @@ impl ReplicaSet {
     }
 
     /// Returns the shard numbers of all codes so far, and `None` for copies.
-    pub fn shards_ever(&self) -> impl Iterator<Item = Option<u8>> {
+    pub fn all_shard_numbers(&self) -> impl Iterator<Item = Option<u8>> {
         let last = self.holders().filter_map(|holder| holder.shard).max();
         let had_copies = self.data_shards == 0 || self.recoding.is_sealed;
         last.into_iter().flat_map(|last| 0..=last).map(Some).chain(had_copies.then_some(None))
@@ -113,14 +113,14 @@ impl ReplicaSet {
     }
 
     /// Returns the position of a stored shard in the current code, or `None` if it is not a shard of that code.
-    pub fn place_of(&self, part: BlobId) -> Option<u8> {
+    pub fn shard_position(&self, part: BlobId) -> Option<u8> {
         let place = part.shard_number()?.checked_sub(self.recoding.first_shard as u8)?;
         (self.data_shards > 0 && usize::from(place) < self.voters.len()).then_some(place)
     }
 
     /// Returns whether `part` is a copy or shard of the current code.
-    pub fn is_of_code(&self, part: BlobId) -> bool {
-        if self.data_shards == 0 { part.shard_number().is_none() } else { self.place_of(part).is_some() }
+    pub fn is_current_code(&self, part: BlobId) -> bool {
+        if self.data_shards == 0 { part.shard_number().is_none() } else { self.shard_position(part).is_some() }
     }
 
     /// Returns the size of each copy or shard of a chunk.
@@ -146,13 +146,13 @@ impl ReplicaSet {
     }
 
     /// Returns whether no other node has these bytes, or is getting them.
-    pub fn is_only(&self, node: NodeId) -> bool {
+    pub fn is_sole_member(&self, node: NodeId) -> bool {
         self.members().map(|member| member.node).eq([node])
     }
 
     /// Returns on how many voters data must be durable before it is acknowledged: a majority of copies, or one more
     /// shard than is needed to restore it.
-    pub fn needed(&self) -> usize {
+    pub fn write_quorum(&self) -> usize {
         match self.data_shards {
             0 => majority(self.voters.len()),
             data => usize::from(data) + 1,
@@ -160,8 +160,8 @@ impl ReplicaSet {
     }
 
     /// Returns on how many voters data must be durable to survive `failures` failures.
-    pub fn wanted(&self, failures: usize) -> usize {
-        (usize::from(self.data_shards.max(1)) + failures).min(self.voters.len()).max(self.needed())
+    pub fn preferred_write_quorum(&self, failures: usize) -> usize {
+        (usize::from(self.data_shards.max(1)) + failures).min(self.voters.len()).max(self.write_quorum())
     }
 
     /// Returns the IDs under which `node` should store its parts of a blob, in the current and the next code.
@@ -170,18 +170,18 @@ impl ReplicaSet {
     }
 
     /// Returns whether `part` is a part of a blob that `node` should have.
-    pub fn has_on(&self, node: NodeId, part: BlobId) -> bool {
+    pub fn expects_part_on(&self, node: NodeId, part: BlobId) -> bool {
         self.parts_on(node, part).any(|expected| expected == part)
     }
 
-    /// Like `has_on`, for the current code only.
+    /// Like `expects_part_on`, for the current code only.
     pub fn serves(&self, node: NodeId, part: BlobId) -> bool {
-        self.is_of_code(part) && self.has_on(node, part)
+        self.is_current_code(part) && self.expects_part_on(node, part)
     }
 
     /// Returns on how many voters data must be missing to prove that it was deleted. A group's acknowledged data is on
     /// a majority of the voters. The holders of a volume also change after a disk was lost, so all of them are asked.
-    pub fn absent_on(&self) -> usize {
+    pub fn absence_quorum(&self) -> usize {
         match self.holder {
             Holder::Group(_) => majority(self.voters.len()),
             Holder::Volume(_) => self.voters.len(),
@@ -199,7 +199,7 @@ pub struct ReplicaMap {
     /// The volumes that accept new blobs, keyed by their numbers of data and parity shards. There may be none.
     new: BTreeMap<(u8, usize), Vec<VolumeId>>,
     /// The volumes with blobs from before volumes existed, sorted by their owners.
-    old: Vec<OldBytes>,
+    old: Vec<PreVolumeBlobs>,
     /// Every node of the cluster, whether or not it has replicas.
     nodes: Vec<NodeId>,
     /// The disks that the operator has set aside for groups, unless they have filled up.
@@ -211,7 +211,7 @@ pub struct ReplicaMap {
 
 /// The volumes of the blobs that some owners had before there were volumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct OldBytes {
+struct PreVolumeBlobs {
     owners: RangeRecord,
     /// The volumes, indexed by their part number.
     volumes: Vec<VolumeId>,
@@ -255,7 +255,7 @@ impl ReplicaMap {
         &self.metadata_disks
     }
 
-    pub fn tolerating(self, failures_to_tolerate: usize) -> Self {
+    pub fn with_failures_to_tolerate(self, failures_to_tolerate: usize) -> Self {
         Self { failures_to_tolerate, ..self }
     }
 
@@ -272,7 +272,9 @@ impl ReplicaMap {
             match record.holds {
                 Holds::New => self.new.entry(shards).or_default().push(record.volume),
                 // The parts of the same owners were created together, in this order.
-                Holds::Old { owners, part: 0, .. } => self.old.push(OldBytes { owners, volumes: vec![record.volume] }),
+                Holds::Old { owners, part: 0, .. } => {
+                    self.old.push(PreVolumeBlobs { owners, volumes: vec![record.volume] })
+                }
                 Holds::Old { .. } => {
                     if let Some(first) = self.old.last_mut() {
                         first.volumes.push(record.volume);
@@ -298,11 +300,11 @@ impl ReplicaMap {
     pub fn volume_of(&self, blob: BlobId) -> Option<VolumeId> {
         blob.volume().or_else(|| {
             let old = self.old_bytes_of(blob.owner())?;
-            old.volumes.get(usize::from(old_part(blob.spread(), old.volumes.len() as u16))).copied()
+            old.volumes.get(usize::from(old_part(blob.spread_hash(), old.volumes.len() as u16))).copied()
         })
     }
 
-    fn old_bytes_of(&self, owner: OwnerKey) -> Option<&OldBytes> {
+    fn old_bytes_of(&self, owner: OwnerKey) -> Option<&PreVolumeBlobs> {
         let after = self.old.partition_point(|old| old.owners.first <= owner);
         self.old.get(after.checked_sub(1)?).filter(|old| old.owners.contains(owner))
     }
@@ -314,18 +316,18 @@ impl ReplicaMap {
     }
 
     /// Returns the nodes that have the chunks of a blob.
-    pub fn set_of_blob(&self, blob: BlobId) -> Result<Arc<ReplicaSet>> {
+    pub fn set_for_blob(&self, blob: BlobId) -> Result<Arc<ReplicaSet>> {
         match self.volume_of(blob) {
-            Some(volume) => self.set_of(Holder::Volume(volume)),
-            None => self.set_of_owner(blob.owner()),
+            Some(volume) => self.set_for_holder(Holder::Volume(volume)),
+            None => self.set_for_owner(blob.owner()),
         }
     }
 
-    pub fn set_of_owner(&self, owner: OwnerKey) -> Result<Arc<ReplicaSet>> {
-        self.set_of(Holder::Group(self.group_of(owner)))
+    pub fn set_for_owner(&self, owner: OwnerKey) -> Result<Arc<ReplicaSet>> {
+        self.set_for_holder(Holder::Group(self.group_of(owner)))
     }
 
-    pub fn set_of(&self, holder: Holder) -> Result<Arc<ReplicaSet>> {
+    pub fn set_for_holder(&self, holder: Holder) -> Result<Arc<ReplicaSet>> {
         let set = match holder {
             Holder::Group(group) => self.groups.get(&group),
             Holder::Volume(volume) => self.volumes.get(&volume),
@@ -379,12 +381,12 @@ mod tests {
         let parts = |set: &ReplicaSet, node| set.parts_on(NodeId(node), blob.shard(3)).collect::<Vec<_>>();
         let of_nodes = [5, 6, 7, 8, 9, 1].map(|node| parts(&set, node));
         let shard = |number| vec![blob.shard(number)];
-        assert_eq!((of_nodes, set.needed()), ([shard(0), shard(1), shard(2), shard(3), shard(1), vec![]], 3));
+        assert_eq!((of_nodes, set.write_quorum()), ([shard(0), shard(1), shard(2), shard(3), shard(1), vec![]], 3));
         // Node 5 has one shard, and is getting another one.
         let set = ReplicaSet { target: [5, 6, 5, 8].map(NodeId).into(), ..set };
         assert_eq!((parts(&set, 5), parts(&set, 7)), (vec![blob.shard(0), blob.shard(2)], shard(2)));
         assert!(set.learners().eq([Member { node: NodeId(5), shard: Some(2) }]));
-        assert!(set.has_on(NodeId(5), blob.shard(2)) && !set.has_on(NodeId(5), blob.shard(1)));
+        assert!(set.expects_part_on(NodeId(5), blob.shard(2)) && !set.expects_part_on(NodeId(5), blob.shard(1)));
     }
 
     #[test]
@@ -418,13 +420,13 @@ mod tests {
             record(3, &[4], Holds::Old { owners: upper, part: 1, parts: 2 }),
         ]);
         let nodes =
-            |blob| map.set_of_blob(blob).expect("is known").voters.iter().map(|node| node.0).collect::<Vec<_>>();
+            |blob| map.set_for_blob(blob).expect("is known").voters.iter().map(|node| node.0).collect::<Vec<_>>();
         assert_eq!(nodes(BlobId::in_volume(OwnerKey(half), 1, VolumeId(1), 5)), [1, 2]);
         assert_eq!(nodes(BlobId::new(OwnerKey(5), 1, 5)), [9], "with the group still");
         let old: std::collections::BTreeSet<Vec<u64>> =
             (0..50).map(|random| nodes(BlobId::new(OwnerKey(half + 7), 1, random))).collect();
         assert_eq!(old.into_iter().collect::<Vec<_>>(), [[3], [4]]);
         assert_eq!([1, 2].map(|group| map.is_in_volumes(GroupId(group))), [false, true]);
-        assert!(map.set_of_blob(BlobId::in_volume(OwnerKey(1), 1, VolumeId(7), 5)).is_err(), "not heard of yet");
+        assert!(map.set_for_blob(BlobId::in_volume(OwnerKey(1), 1, VolumeId(7), 5)).is_err(), "not heard of yet");
     }
 }

@@ -425,8 +425,8 @@ async fn is_whole(node: &TestNode, layout: &BlobLayout) -> bool {
 async fn repair(node: &TestNode) {
     node.data.repairer().add_damaged();
     node.repair().await;
-    node.replica.changes.replaced(node.replica.group);
-    node.data.passes().pass_of_next_group(&CancellationToken::new()).await;
+    node.replica.changes.records_replaced(node.replica.group);
+    node.data.passes().run_next_pass(&CancellationToken::new()).await;
 }
 
 async fn sweep(node: &TestNode) {

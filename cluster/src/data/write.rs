@@ -27,16 +27,16 @@ use crate::data::blob_changes::BlobLayout;
 use crate::data::counters::Counters;
 use crate::data::disks::conditions::Conditions;
 use crate::data::disks::free_space::{DiskSpace, DiskSpaces};
-use crate::data::encryption::{DataKey, Sealer, stored_bytes};
+use crate::data::encryption::{BodyEncryptor, DataKey, stored_bytes};
 use crate::data::garbage::FreedQueue;
 use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch, ReplicaSet};
-use crate::data::write::intakes::Intakes;
+use crate::data::write::intakes::DiskWriteRates;
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::relocation::Backlog;
-use crate::data::write::replicated_blob::{Replica, ReplicatedBlob, Waited};
+use crate::data::write::replicated_blob::{Replica, ReplicaWaitOutcome, ReplicatedBlob};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
 use crate::metadata::object::command::NewContent;
@@ -53,7 +53,7 @@ pub struct BlobWriter {
     blob: OpenBlob,
     options: DataOptions,
     /// Encrypts the body. With `None`, it is stored unencrypted.
-    sealer: Option<Sealer>,
+    sealer: Option<BodyEncryptor>,
     /// The chunk that is being filled.
     pending: Vec<Bytes>,
     pending_bytes: usize,
@@ -61,7 +61,7 @@ pub struct BlobWriter {
     bytes: u64,
     next_chunk: u32,
     /// Where the chunks are written. `None` while the body may still be stored inline.
-    way: Option<Way>,
+    way: Option<WriteTarget>,
     /// What is left to copy after a move to another volume.
     backlog: Option<Box<Backlog>>,
     /// The plain size, if the stored bytes of a backup are written.
@@ -79,7 +79,7 @@ impl Drop for BlobWriter {
     }
 }
 
-enum Way {
+enum WriteTarget {
     Local(LocalBlob),
     Replicated(Box<ReplicatedBlob>),
 }
@@ -95,7 +95,7 @@ impl BlobWriter {
             destination,
             blob,
             options,
-            sealer: key.map(Sealer::new),
+            sealer: key.map(BodyEncryptor::new),
             pending: Vec::new(),
             pending_bytes: 0,
             bytes: 0,
@@ -127,7 +127,7 @@ impl BlobWriter {
     /// error.
     pub async fn push(&mut self, bytes: Bytes) -> Result<()> {
         if self.is_copy_due() {
-            self.copy_backlog(relocation::TURN).await?;
+            self.copy_backlog(relocation::COPY_TIME_SLICE).await?;
         }
         let chunk_bytes = self.options.chunk_bytes as usize;
         self.bytes += bytes.len() as u64;
@@ -158,17 +158,17 @@ impl BlobWriter {
 
     fn next_segment(&mut self, has_ended: bool) -> Result<Option<Bytes>> {
         let Some(sealer) = &mut self.sealer else { return Ok(None) };
-        sealer.next(if self.way.is_some() { self.blob.id().lasting() } else { self.blob.id() }, has_ended)
+        sealer.next(if self.way.is_some() { self.blob.id().without_volume() } else { self.blob.id() }, has_ended)
     }
 
     async fn store(&mut self, mut rest: Bytes) -> Result<()> {
         let chunk_bytes = self.options.chunk_bytes as usize;
         while self.pending_bytes + rest.len() >= chunk_bytes {
             let piece = rest.split_to(chunk_bytes - self.pending_bytes);
-            self.keep(piece);
+            self.buffer_piece(piece);
             self.append_pending().await?;
         }
-        self.keep(rest);
+        self.buffer_piece(rest);
         Ok(())
     }
 
@@ -186,7 +186,7 @@ impl BlobWriter {
         }
         if self.may_stay_inline() && !self.begin_small()? {
             while let Some(segment) = self.next_segment(true)? {
-                self.keep(segment);
+                self.buffer_piece(segment);
             }
             let payload = join(std::mem::take(&mut self.pending), self.pending_bytes);
             return Ok(NewContent { bytes: self.bytes, ..NewContent::inline(self.blob.id(), payload) });
@@ -201,23 +201,23 @@ impl BlobWriter {
             if self.backlog.is_some() {
                 self.copy_backlog(Duration::MAX).await?;
             }
-            let Some(Way::Replicated(way)) = &mut self.way else { break };
-            let waited = way.sync(BlobLayout::of_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
-            let Waited::Move(other) = waited else { break };
+            let Some(WriteTarget::Replicated(way)) = &mut self.way else { break };
+            let waited = way.sync(BlobLayout::for_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
+            let ReplicaWaitOutcome::Move(other) = waited else { break };
             self.relocate(other).await?;
         }
         let blob = self.blob.id();
-        let layout = BlobLayout::of_body(blob, self.bytes, chunk_bytes);
+        let layout = BlobLayout::for_body(blob, self.bytes, chunk_bytes);
         let synced_on = match self.way.take() {
-            Some(Way::Local(way)) => {
+            Some(WriteTarget::Local(way)) => {
                 way.finish().await?;
                 vec![self.destination.node()]
             }
-            Some(Way::Replicated(way)) => way.finish(layout),
+            Some(WriteTarget::Replicated(way)) => way.finish(layout),
             None => return Err(Error::new(ErrorKind::Internal, "the body has no destination")),
         };
         // Other replicas have checked this themselves, after their sync.
-        if let Ok(set) = self.destination.replicas.borrow().set_of_blob(blob) {
+        if let Ok(set) = self.destination.replicas.borrow().set_for_blob(blob) {
             set.check_unsealed()?;
         }
         self.abandoned = None;
@@ -235,16 +235,16 @@ impl BlobWriter {
     /// Opens a volume for a small body if it should not be stored inline, and returns whether it did.
     fn begin_small(&mut self) -> Result<bool> {
         let Some((blob, set)) = self.destination.place_small(self.blob.id()) else { return Ok(false) };
-        self.open_way(blob, set)?;
+        self.open_target(blob, set)?;
         Ok(true)
     }
 
     /// Chooses the replicas and starts writing to them, unless that has happened already. The ID of the blob then
     /// contains its volume. `first` is the size of the first chunk.
-    fn begin(&mut self, first: usize) -> Result<&mut Way> {
+    fn begin(&mut self, first: usize) -> Result<&mut WriteTarget> {
         if self.way.is_none() {
             let shards_max = self.options.data_shards_max(first);
-            let (blob, set) = match self.options.is_worth_one_seek(first) {
+            let (blob, set) = match self.options.is_seek_bound(first) {
                 true => self.destination.place_for_one_seek(self.blob.id(), shards_max)?,
                 false => self.destination.place(self.blob.id(), shards_max)?,
             };
@@ -253,24 +253,24 @@ impl BlobWriter {
                 (Some(_), Holder::Volume(volume)) => self.blob.id().moved_to(volume),
                 (Some(_), Holder::Group(_)) => return Err(Error::new(ErrorKind::Unavailable, "no volume takes data")),
             };
-            self.open_way(blob, set)?;
+            self.open_target(blob, set)?;
         }
         self.way.as_mut().ok_or_else(|| Error::new(ErrorKind::Internal, "the body has no destination"))
     }
 
-    fn open_way(&mut self, blob: BlobId, set: Arc<ReplicaSet>) -> Result<()> {
+    fn open_target(&mut self, blob: BlobId, set: Arc<ReplicaSet>) -> Result<()> {
         if blob != self.blob.id() {
             self.blob.replace(blob);
         }
         let may_move = matches!(set.holder, Holder::Volume(_));
-        self.way = Some(match self.destination.only_here(&set) {
-            Some(chunks) => Way::Local(LocalBlob::new(chunks)),
-            None => Way::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, may_move)?)),
+        self.way = Some(match self.destination.local_store_if_sole_member(&set) {
+            Some(chunks) => WriteTarget::Local(LocalBlob::new(chunks)),
+            None => WriteTarget::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, may_move)?)),
         });
         Ok(())
     }
 
-    fn keep(&mut self, piece: Bytes) {
+    fn buffer_piece(&mut self, piece: Bytes) {
         if !piece.is_empty() {
             self.pending_bytes += piece.len();
             self.pending.push(piece);
@@ -285,15 +285,15 @@ impl BlobWriter {
         self.next_chunk += 1;
         let payload = std::mem::take(&mut self.pending);
         self.begin(bytes)?;
-        while let Some(Way::Replicated(way)) = &mut self.way {
-            let waited = way.make_room().await?;
-            let Waited::Move(other) = waited else { break };
+        while let Some(WriteTarget::Replicated(way)) = &mut self.way {
+            let waited = way.wait_for_capacity().await?;
+            let ReplicaWaitOutcome::Move(other) = waited else { break };
             self.relocate(other).await?;
         }
         let chunk = self.blob.id().chunk(number);
         match self.begin(bytes)? {
-            Way::Local(way) => way.append(chunk, payload).await,
-            Way::Replicated(way) => {
+            WriteTarget::Local(way) => way.append(chunk, payload).await,
+            WriteTarget::Replicated(way) => {
                 way.append(chunk, payload);
                 Ok(())
             }
@@ -319,7 +319,7 @@ pub struct DestinationParts {
     pub reads: ReplicaReads,
     pub replicas: ReplicaMapWatch,
     pub spaces: DiskSpaces,
-    pub intakes: Intakes,
+    pub intakes: DiskWriteRates,
     pub conditions: Conditions,
     pub random: Arc<dyn Random>,
     pub repairs: RepairQueue,
@@ -340,7 +340,7 @@ pub struct Destination {
     repairs: RepairQueue,
     pub counters: Arc<Counters>,
     pub background: Arc<Semaphore>,
-    intakes: Intakes,
+    intakes: DiskWriteRates,
     conditions: Conditions,
 }
 
@@ -387,13 +387,13 @@ impl Destination {
     fn place(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
         let random = || self.random.next_u64();
-        let fast = volume_choice::choose(&map, shards_max, &|node| self.look_for_fast(node), random);
-        match fast.or_else(|_| volume_choice::choose(&map, shards_max, &|node| self.look(node), random))? {
+        let fast = volume_choice::choose(&map, shards_max, &|node| self.disk_status_unless_slow(node), random);
+        match fast.or_else(|_| volume_choice::choose(&map, shards_max, &|node| self.disk_status(node), random))? {
             Some(set) => {
-                let set = self.instead_of_silent(&map, &set).unwrap_or(set);
+                let set = self.avoid_unresponsive_disks(&map, &set).unwrap_or(set);
                 Ok((self.blob_in(&set, blob), set))
             }
-            None => Ok((blob, map.set_of_owner(blob.owner())?)),
+            None => Ok((blob, map.set_for_owner(blob.owner())?)),
         }
     }
 
@@ -403,7 +403,7 @@ impl Destination {
         let map = self.replicas.borrow().clone();
         if map.metadata_disks().is_empty() {
             let (placed, set) = self.place(blob, shards_max)?;
-            if map.seeks_to_read(&set, self.chunks.rotates()) <= 1 {
+            if map.seeks_to_read(&set, self.chunks.is_rotational()) <= 1 {
                 return Ok((placed, set));
             }
         }
@@ -412,10 +412,10 @@ impl Destination {
 
     /// If `set` has an unresponsive disk, returns another volume with the same code that has none. A hung disk counts
     /// as up for half a minute, in which a client would use up its attempts there.
-    fn instead_of_silent(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
+    fn avoid_unresponsive_disks(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
         let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
         set.voters.iter().find(|node| is_silent(node))?;
-        let look = |node| if is_silent(&node) { (false, None) } else { self.look_for_fast(node) };
+        let look = |node| if is_silent(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
         let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()??;
         let code = |set: &ReplicaSet| (set.data_shards, set.voters.len());
         (code(&other) == code(set) && !other.voters.iter().any(is_silent)).then_some(other)
@@ -424,8 +424,8 @@ impl Destination {
     /// Chooses a volume for a small blob. Returns `None` if it should be stored inline in the command.
     fn place_small(&self, blob: BlobId) -> Option<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
-        let group = map.set_of_owner(blob.owner()).ok()?;
-        let (look, random) = (|node| self.look_for_fast(node), || self.random.next_u64());
+        let group = map.set_for_owner(blob.owner()).ok()?;
+        let (look, random) = (|node| self.disk_status_unless_slow(node), || self.random.next_u64());
         let has_enough = |node: &NodeId| {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
         };
@@ -436,13 +436,13 @@ impl Destination {
         Some((self.blob_in(&set, blob), set))
     }
 
-    fn look(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
-        (self.spaces.is_up(node), self.spaces.of(node))
+    fn disk_status(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
+        (self.spaces.is_up(node), self.spaces.get(node))
     }
 
     /// Like `look`, but reports a slow disk as down.
-    fn look_for_fast(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
-        if self.remote.is_slow(node) { (false, None) } else { self.look(node) }
+    fn disk_status_unless_slow(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
+        if self.remote.is_slow(node) { (false, None) } else { self.disk_status(node) }
     }
 
     /// Returns the ID that a new blob has in this volume.
@@ -465,37 +465,37 @@ impl Destination {
     /// Returns whether any disk that is up accepts objects, or has not reported its space yet.
     fn has_space(&self) -> bool {
         let has_space =
-            |node: &NodeId| self.spaces.is_up(*node) && self.spaces.of(*node).is_none_or(|space| space.takes_objects);
+            |node: &NodeId| self.spaces.is_up(*node) && self.spaces.get(*node).is_none_or(|space| space.takes_objects);
         // A node that was just founded is not on its own map yet.
         has_space(&self.node) || self.replicas.borrow().nodes().iter().any(has_space)
     }
 
-    pub fn set_of(&self, holder: Holder) -> Result<Arc<ReplicaSet>> {
-        self.replicas.borrow().set_of(holder)
+    pub fn set_for_holder(&self, holder: Holder) -> Result<Arc<ReplicaSet>> {
+        self.replicas.borrow().set_for_holder(holder)
     }
 
     /// Returns on how many voters a body should be durable before it is acknowledged, as long as they are healthy.
-    fn wanted(&self, set: &ReplicaSet) -> usize {
+    fn preferred_write_quorum(&self, set: &ReplicaSet) -> usize {
         match set.holder {
-            Holder::Volume(_) => set.wanted(self.replicas.borrow().failures_to_tolerate()),
-            Holder::Group(_) => set.needed(),
+            Holder::Volume(_) => set.preferred_write_quorum(self.replicas.borrow().failures_to_tolerate()),
+            Holder::Group(_) => set.write_quorum(),
         }
     }
 
     /// Notifies a node that it lacks part of a blob that is about to be referenced. If the message is lost, the node is
     /// asked to compare itself with the other holders.
-    pub async fn tell_lack(&self, node: NodeId, layout: BlobLayout) {
+    pub async fn notify_missing(&self, node: NodeId, layout: BlobLayout) {
         if node == self.node {
             self.repairs.add_referenced([layout]);
-        } else if let Err(error) = self.remote.tell_lack(node, layout).await {
+        } else if let Err(error) = self.remote.notify_missing(node, layout).await {
             tracing::debug!(node = node.0, blob = ?layout.blob, %error, "could not tell a node what it lacks");
-            self.conditions.note_missed(node);
+            self.conditions.note_missed_write(node);
         }
     }
 
     /// Returns this node's own store, if it is the only replica.
-    pub fn only_here(&self, set: &ReplicaSet) -> Option<ChunkStore> {
-        set.is_only(self.node).then(|| self.chunks.clone())
+    pub fn local_store_if_sole_member(&self, set: &ReplicaSet) -> Option<ChunkStore> {
+        set.is_sole_member(self.node).then(|| self.chunks.clone())
     }
 
     pub fn node(&self) -> NodeId {

@@ -34,7 +34,7 @@ impl Machines {
         let host = self.each[host].clone();
         async move {
             for _ in 0..200 * seconds {
-                host.note_use();
+                host.note_client_activity();
                 host.note_commit(Duration::from_millis(commit_ms));
                 sleep(Duration::from_millis(5)).await;
             }
@@ -54,7 +54,7 @@ async fn a_client_of_any_host_is_noticed() {
     for host in &machines.each {
         sleep(IDLE_AFTER).await;
         assert!(machines.are_idle_soon().await);
-        host.note_use();
+        host.note_client_activity();
         assert!(!machines.are_idle_soon().await);
     }
 }
@@ -83,9 +83,9 @@ async fn a_failed_disk_is_reported_by_the_one_beside_it() {
 async fn nobody_is_asked_while_nobody_wants_to_know_and_old_answers_do_not_count() {
     let machines = Machines::new();
     assert!(machines.are_idle_soon().await);
-    sleep(2 * ASK_FOR).await;
+    sleep(2 * POLL_DURATION).await;
     let calls = machines.network.calls();
-    sleep(ASK_FOR).await;
+    sleep(POLL_DURATION).await;
     assert_eq!(machines.network.calls(), calls);
     assert!(!machines.hosts.are_idle());
 }
@@ -103,6 +103,6 @@ async fn a_question_is_no_repair() {
 fn bytes_of_version_1() {
     let state = HostState { is_idle: true, failed: vec![NodeId(3), NodeId(300)], repair_percent: 35 };
     assert_eq!(state.to_bytes().as_ref(), [1, 1, 2, 3, 0xAC, 2, 35]);
-    assert_eq!(HostQuestion { has_repaired: true }.to_bytes().as_ref(), [1, 1]);
+    assert_eq!(HostStateRequest { has_repaired: true }.to_bytes().as_ref(), [1, 1]);
     assert_eq!(HostState::from_bytes(&state.to_bytes()).expect("reads"), state);
 }

@@ -67,19 +67,19 @@ impl RepairShare {
     /// Returns the current period, after evaluating the previous one if it is over.
     fn period(&mut self, now: Instant) -> &mut Period {
         if let Some(ended) = self.period.take_if(|period| period.is_over(now)) {
-            self.judge(ended);
+            self.evaluate_period(ended);
         }
         self.period.get_or_insert_with(|| Period { begun: now, commits: Vec::new(), has_repair: false })
     }
 
-    fn judge(&mut self, Period { mut commits, has_repair, .. }: Period) {
+    fn evaluate_period(&mut self, Period { mut commits, has_repair, .. }: Period) {
         if commits.len() < COMMITS_MIN {
             self.percent = 100;
             return;
         }
         let p99 = percentile(&mut commits, 99);
         // Until the baseline is known, repairs slow down, so that it can be measured.
-        let is_delayed = has_repair && self.usual_p99().is_none_or(|usual| p99 > usual * DELAYED_PERCENT / 100);
+        let is_delayed = has_repair && self.baseline_p99().is_none_or(|usual| p99 > usual * DELAYED_PERCENT / 100);
         if !has_repair || self.percent == PERCENT_MIN {
             if self.usual.len() == USUAL_PERIODS_MAX {
                 self.usual.pop_front();
@@ -90,7 +90,7 @@ impl RepairShare {
         self.percent = percent.clamp(PERCENT_MIN, 100);
     }
 
-    fn usual_p99(&self) -> Option<Duration> {
+    fn baseline_p99(&self) -> Option<Duration> {
         (self.usual.len() >= USUAL_PERIODS_MIN).then(|| percentile(&mut Vec::from(self.usual.clone()), 50))
     }
 }

@@ -31,7 +31,7 @@ pub(crate) async fn run(client: MetadataClient) {
     loop {
         tokio::select! {
             biased;
-            applied = client.system_beyond(seen) => match client.read(Route::System, bucket::query::dropped_buckets).await {
+            applied = client.wait_for_system_index_after(seen) => match client.read(Route::System, bucket::query::dropped_buckets).await {
                 Ok(found) => (marks, seen) = (found, Some(applied)),
                 Err(error) => tracing::debug!(%error, "could not read which buckets were dropped"),
             },

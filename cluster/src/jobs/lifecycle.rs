@@ -90,7 +90,7 @@ impl LifecycleJob {
             let interval = next_day_ms.map_or(INTERVAL, Duration::from_millis).min(INTERVAL);
             tokio::select! {
                 biased;
-                applied = self.client.system_beyond(seen) => {
+                applied = self.client.wait_for_system_index_after(seen) => {
                     match self.client.read(Route::System, lifecycle::query::lifecycle_marks).await {
                         Ok(buckets) => (marked.buckets, seen) = (buckets.into_iter().collect(), Some(applied)),
                         Err(error) => tracing::debug!(%error, "could not read which buckets have lifecycle rules"),
@@ -98,13 +98,13 @@ impl LifecycleJob {
                 }
                 () = tokio::time::sleep(interval), if !marked.buckets.is_empty() => {}
             }
-            self.follow(&mut marked).await;
+            self.process_marked_buckets(&mut marked).await;
             tokio::time::sleep(PAUSE).await;
         }
     }
 
     /// Checks the buckets whose owner's group this node leads, once a day and after each change of their rules.
-    async fn follow(&self, marked: &mut Marked) {
+    async fn process_marked_buckets(&self, marked: &mut Marked) {
         let now_ms = self.client.now_ms();
         // Another node may leave a bucket half done, so forget those that this node does not lead.
         let is_ours = |bucket: &Bucket| self.client.leads(bucket.0.key_of(bucket.1));

@@ -72,7 +72,7 @@ pub(crate) async fn run(client: MetadataClient, retention: TreeRetention, stop: 
             () = stop.cancelled() => return,
             () = tokio::time::sleep(INTERVAL) => {}
         }
-        if let Err(error) = client.keep_trees(retention, &stop).await {
+        if let Err(error) = client.apply_retention_to_trees(retention, &stop).await {
             tracing::warn!(%error, "could not delete everything that has expired in drives");
         }
     }
@@ -88,7 +88,11 @@ struct Tree<'a> {
 
 impl MetadataClient {
     /// Does one pass over all trees whose group this node leads.
-    pub(crate) async fn keep_trees(&self, retention: TreeRetention, stop: &CancellationToken) -> Result<()> {
+    pub(crate) async fn apply_retention_to_trees(
+        &self,
+        retention: TreeRetention,
+        stop: &CancellationToken,
+    ) -> Result<()> {
         let mut after: Option<String> = None;
         while !stop.is_cancelled() {
             let from = after.take();
@@ -97,7 +101,7 @@ impl MetadataClient {
             for (name, record) in &page {
                 let is_ours = name.ends_with(DRIVE_SUFFIX) && !record.pending && self.leads(record.owner.owner_key());
                 if is_ours && !stop.is_cancelled() {
-                    self.keep_tree(name, record.owner, retention).await?;
+                    self.apply_retention_to_tree(name, record.owner, retention).await?;
                 }
             }
             match page.into_iter().last() {
@@ -108,7 +112,7 @@ impl MetadataClient {
         Ok(())
     }
 
-    async fn keep_tree(&self, name: &str, user: UserId, retention: TreeRetention) -> Result<()> {
+    async fn apply_retention_to_tree(&self, name: &str, user: UserId, retention: TreeRetention) -> Result<()> {
         let (owner, name) = (user.owner_key(), name.to_owned());
         let bucket = self.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
         let Some(bucket) = bucket else {
@@ -140,7 +144,7 @@ impl Tree<'_> {
     }
 
     async fn end_uploads(&self, keep: Duration) -> Result<()> {
-        let before_ms = self.past_ms(keep);
+        let before_ms = self.cutoff_ms(keep);
         let mut list = ListUploads { limit: PAGE, ..ListUploads::default() };
         loop {
             let page = list.clone();
@@ -156,7 +160,7 @@ impl Tree<'_> {
     }
 
     async fn drop_copies(&self, keep: Duration) -> Result<()> {
-        let before_ms = self.past_ms(keep);
+        let before_ms = self.cutoff_ms(keep);
         let mut after: Option<EntryId> = None;
         loop {
             let copies = self.read(move |view, tree| tree::query::copies(view, tree, after, PAGE)).await?;
@@ -172,7 +176,7 @@ impl Tree<'_> {
     }
 
     async fn empty_trash(&self, keep: Duration) -> Result<()> {
-        let before_ms = self.past_ms(keep);
+        let before_ms = self.cutoff_ms(keep);
         let mut before_seq = None;
         loop {
             let items = self.read(move |view, tree| tree::query::trash(view, tree, before_seq, PAGE)).await?;
@@ -189,7 +193,7 @@ impl Tree<'_> {
     }
 
     async fn thin_revisions(&self, keep: Option<Duration>) -> Result<()> {
-        let before_ms = keep.map_or(0, |keep| self.past_ms(keep));
+        let before_ms = keep.map_or(0, |keep| self.cutoff_ms(keep));
         let mut thinning = Thinning::new(self.now_ms);
         let mut after: Option<(EntryId, u64)> = None;
         // The file and time of the previous revision in the list. If that belongs to the same file, it replaced the
@@ -209,7 +213,7 @@ impl Tree<'_> {
                     continue;
                 }
                 // A file in the trash is deleted or restored as a whole.
-                let Some(head_ms) = self.live_since(entry).await? else {
+                let Some(head_ms) = self.head_modified_ms(entry).await? else {
                     continue;
                 };
                 if is_spare || replaced.map_or(head_ms, |(_, came_ms)| came_ms) <= before_ms {
@@ -220,24 +224,24 @@ impl Tree<'_> {
     }
 
     /// Returns when the current contents of a file were written, or `None` if the file is not in a folder.
-    async fn live_since(&self, entry: EntryId) -> Result<Option<u64>> {
+    async fn head_modified_ms(&self, entry: EntryId) -> Result<Option<u64>> {
         let found = self.read(move |view, tree| tree::query::find(view, tree, &At::Entry(entry))).await?;
         Ok(found.and_then(|found| found.record.file().map(|file| file.head.modified_ms)))
     }
 
     async fn trim_feed(&self, keep: Duration) -> Result<()> {
-        let trim = TreeChange::TrimFeed { before_ms: self.past_ms(keep), limit: ROWS };
+        let trim = TreeChange::TrimFeed { before_ms: self.cutoff_ms(keep), limit: ROWS };
         // Usually nothing is due, which this read shows without a command. From format level 3 on, the command also
         // notes how far the feed has no vacated places, so that no later read passes those rows again.
         let rows_max = if self.client.level() >= Level(3) { ROWS as usize } else { usize::MAX };
         let oldest = self.read(move |view, tree| tree::query::vacated_places(view, tree, 1, rows_max)).await?;
         let is_due =
-            oldest.is_cut || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < self.past_ms(keep));
+            oldest.is_cut || oldest.places.first().is_some_and(|(_, _, first)| first.time_ms < self.cutoff_ms(keep));
         while is_due && self.change(trim.clone()).await? == (Outcome::Purged { more: true }) {}
         Ok(())
     }
 
-    fn past_ms(&self, ago: Duration) -> u64 {
+    fn cutoff_ms(&self, ago: Duration) -> u64 {
         self.now_ms.saturating_sub(u64::try_from(ago.as_millis()).unwrap_or(u64::MAX))
     }
 

@@ -60,7 +60,7 @@ impl AnnouncementService {
         Self { membership, book }
     }
 
-    async fn take(self, node: NodeId, announcement: Announcement) -> Result<()> {
+    async fn accept(self, node: NodeId, announcement: Announcement) -> Result<()> {
         let Announcement { disk, addresses, release } = announcement;
         check_addresses(&addresses)
             .and_then(|()| check_release(&release))
@@ -78,7 +78,7 @@ impl Handler for AnnouncementService {
             let Caller::Node(node) = from else {
                 return Err(Error::new(ErrorKind::Conflict, "an invited node has no address on record"));
             };
-            service.take(node, Announcement::from_bytes(&payload)?).await?;
+            service.accept(node, Announcement::from_bytes(&payload)?).await?;
             Ok(Payload::new())
         })
     }

@@ -23,7 +23,7 @@ use crate::store_view::StoreView;
 impl Membership {
     /// Records the founder, the certificate authority and the groups. This is idempotent. `authority` is the one that
     /// issued the founder's own certificate.
-    pub async fn found(&self, founder: NewNode, authority: &AuthorityRecord) -> Result<NodeId> {
+    pub async fn bootstrap(&self, founder: NewNode, authority: &AuthorityRecord) -> Result<NodeId> {
         let disk = founder.disk;
         let known =
             self.inner.metadata.read(Route::System, move |view| membership::query::node_of_disk(view, &disk)).await?;

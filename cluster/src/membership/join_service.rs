@@ -17,7 +17,7 @@ use crate::id::{NodeId, TokenId};
 use crate::membership::{JoinToken, Membership, check_zone};
 use crate::metadata::account;
 use crate::metadata::field::{Field, Record};
-use crate::metadata::membership::text::{check_addresses, check_reach, check_release};
+use crate::metadata::membership::text::{check_addresses, check_reachability, check_release};
 use crate::metadata::membership::{self, NewNode, NodeRecord};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::secret_box::MasterKey;
@@ -72,10 +72,11 @@ impl Membership {
         format_level::check(newest, levels.cluster)?;
         let is_known = members.iter().any(|member| member.disk == node.disk);
         if !is_known {
-            check_reach(&node.addresses.peer, &members).map_err(|problem| Error::new(ErrorKind::Conflict, problem))?;
+            check_reachability(&node.addresses.peer, &members)
+                .map_err(|problem| Error::new(ErrorKind::Conflict, problem))?;
         }
         let authority = self.authority().await?;
-        self.welcome(SystemChange::AdmitNode { token, node }, &public_key, &authority).await
+        self.admit_and_issue_certificate(SystemChange::AdmitNode { token, node }, &public_key, &authority).await
     }
 
     /// Admits one more disk of this process, beside a node that is a member. The same disk always gives the same node.
@@ -84,10 +85,10 @@ impl Membership {
         let authority = self.authority().await?;
         // It is the same process, so it can write what this node can.
         let JoinRequest { public_key, node, newest: _ } = request;
-        self.welcome(SystemChange::AdmitDisk { beside, node }, &public_key, &authority).await
+        self.admit_and_issue_certificate(SystemChange::AdmitDisk { beside, node }, &public_key, &authority).await
     }
 
-    async fn welcome(
+    async fn admit_and_issue_certificate(
         &self,
         admission: SystemChange,
         public_key: &[u8; PUBLIC_KEY_BYTES],

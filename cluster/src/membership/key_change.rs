@@ -25,7 +25,7 @@ impl Membership {
 
     /// Begins changing the master key to `new`. The call can be repeated with the same key.
     pub async fn begin_key_change(&self, new: &MasterKey) -> Result<()> {
-        if !self.inner.metadata.reaches(Level(3)).await {
+        if !self.inner.metadata.has_reached_level(Level(3)).await {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 "this requires the new release on all nodes of the cluster",

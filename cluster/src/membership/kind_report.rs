@@ -14,19 +14,19 @@ use crate::metadata::command::Change;
 use crate::metadata::membership::NodeState;
 use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use crate::metadata::system_change::SystemChange;
-use crate::placement::Parts;
+use crate::placement::NodeComponents;
 
 const LEVEL: Level = Level(3);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Groups leave a fast disk while it still accepts their changes: when objects can use less than 1/N of it, and less
 /// than this many bytes.
-const MARGIN_PART: u64 = 20;
+const MARGIN_DIVISOR: u64 = 20;
 const MARGIN_BYTES_MAX: u64 = 2 << 30;
 
 #[derive(Clone)]
 pub(crate) struct KindReport {
-    pub parts: Parts,
+    pub parts: NodeComponents,
     pub kind: DiskKind,
     pub engine: Arc<StorageEngine>,
 }
@@ -35,22 +35,22 @@ impl KindReport {
     /// Runs until dropped.
     pub async fn run(self) {
         loop {
-            if let Err(error) = self.compare().await {
+            if let Err(error) = self.update_record().await {
                 tracing::debug!(%error, "cannot record the kind of this disk; trying again");
             }
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    async fn compare(&self) -> Result<()> {
-        let (node, placement) = (self.parts.node, self.parts.placement.now());
+    async fn update_record(&self) -> Result<()> {
+        let (node, placement) = (self.parts.node, self.parts.placement.current());
         let is_member = placement.nodes.get(&node).is_some_and(|record| record.state != NodeState::Removed);
         let health = self.engine.disk().health();
         let (disk, refused_bytes) = (health.status(), health.take_refused_snapshot_bytes());
         if !is_member || disk.failed.is_some() || self.parts.metadata.level() < LEVEL {
             return Ok(());
         }
-        if !is_worth_a_record(self.kind, node, &placement.disk_kinds) {
+        if !should_record_kind(self.kind, node, &placement.disk_kinds) {
             return Ok(());
         }
         let unknown = DiskKindRecord { node, kind: DiskKind::Unknown, free_bytes_needed: None };
@@ -74,7 +74,7 @@ impl KindReport {
 
 /// Returns whether the kind should be recorded. A hard disk is recorded only once there is an SSD, or to correct its
 /// record.
-fn is_worth_a_record(kind: DiskKind, node: NodeId, recorded: &BTreeMap<NodeId, DiskKindRecord>) -> bool {
+fn should_record_kind(kind: DiskKind, node: NodeId, recorded: &BTreeMap<NodeId, DiskKindRecord>) -> bool {
     kind != DiskKind::Hdd || recorded.values().any(|record| record.node == node || record.kind == DiskKind::Ssd)
 }
 
@@ -88,7 +88,7 @@ fn free_bytes_needed(
     refused_bytes: u64,
     database_bytes: impl FnOnce() -> u64,
 ) -> Option<u64> {
-    let margin_bytes = (total_bytes / MARGIN_PART).min(MARGIN_BYTES_MAX);
+    let margin_bytes = (total_bytes / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX);
     let is_full = free_bytes < recorded.unwrap_or(margin_bytes.max(refused_bytes));
     is_full.then(|| recorded.unwrap_or_else(|| refused_bytes.saturating_add(2 * (database_bytes() + margin_bytes))))
 }
@@ -114,10 +114,10 @@ mod tests {
     fn hard_disks_are_recorded_only_beside_an_ssd() {
         let with = |node: u64, kind: DiskKind| {
             let record = DiskKindRecord { node: NodeId(node), kind, free_bytes_needed: None };
-            is_worth_a_record(DiskKind::Hdd, NodeId(1), &BTreeMap::from([(record.node, record)]))
+            should_record_kind(DiskKind::Hdd, NodeId(1), &BTreeMap::from([(record.node, record)]))
         };
         let found = [with(2, DiskKind::Metadata), with(2, DiskKind::Ssd), with(1, DiskKind::Metadata)];
         assert_eq!(found, [false, true, true]);
-        assert!(is_worth_a_record(DiskKind::Ssd, NodeId(1), &BTreeMap::new()));
+        assert!(should_record_kind(DiskKind::Ssd, NodeId(1), &BTreeMap::new()));
     }
 }

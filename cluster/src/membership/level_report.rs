@@ -45,16 +45,16 @@ impl LevelReport {
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            outgrown = self.level.outgrown() => tracing::error!(error = %outgrown, "this release is too old"),
-            () = self.keep_on_record() => {}
+            outgrown = self.level.wait_until_unsupported() => tracing::error!(error = %outgrown, "this release is too old"),
+            () = self.report_loop() => {}
         }
     }
 
-    async fn keep_on_record(&self) {
+    async fn report_loop(&self) {
         let mut read_at = None;
         loop {
-            let applied = self.system.applied_beyond(read_at).await;
-            match self.compare().await {
+            let applied = self.system.wait_applied_beyond(read_at).await;
+            match self.update_record().await {
                 Ok(()) => read_at = Some(applied),
                 Err(error) => tracing::warn!(%error, "cannot record which formats this node can write; trying again"),
             }
@@ -62,12 +62,12 @@ impl LevelReport {
         }
     }
 
-    async fn compare(&self) -> Result<()> {
+    async fn update_record(&self) -> Result<()> {
         let (node, view) = (self.node, self.system.local_view()?);
         let on_record = blocking::run("read levels", move || read_levels(&view, node)).await?;
         let newest = self.level.newest();
         // A level that is too new ends `run`.
-        let is_known = self.level.heard(on_record.cluster).is_ok();
+        let is_known = self.level.observe(on_record.cluster).is_ok();
         if is_known && on_record.node.is_some_and(|recorded| recorded != newest) {
             // A refusal means that the node has left the cluster, which the next check shows.
             self.metadata.commit(Change::System(SystemChange::ReportLevel { node, newest })).await?;
@@ -79,5 +79,5 @@ impl LevelReport {
 fn read_levels(view: &dyn MetadataView, node: NodeId) -> Result<RecordedLevels> {
     let levels = membership::query::levels(view)?;
     let member = membership::query::node(view, node)?.filter(|record| record.state != NodeState::Removed);
-    Ok(RecordedLevels { cluster: levels.cluster, node: member.map(|_| levels.of(node)) })
+    Ok(RecordedLevels { cluster: levels.cluster, node: member.map(|_| levels.newest_level(node)) })
 }

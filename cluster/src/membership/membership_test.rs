@@ -31,7 +31,7 @@ async fn founded(engine: &TestEngine) -> (Cluster, Membership) {
     let cluster = start(engine).await;
     initialize(&cluster).await;
     let membership = Membership::new(CLUSTER, MASTER_KEY, cluster.metadata(), Environment::real());
-    assert_eq!(membership.found(new_node(1), &authority()).await.unwrap(), NodeId(1));
+    assert_eq!(membership.bootstrap(new_node(1), &authority()).await.unwrap(), NodeId(1));
     (cluster, membership)
 }
 
@@ -56,13 +56,13 @@ async fn a_store_of_one_node_goes_on_record_once() {
     assert!(groups.iter().all(|group| group.voters == [NodeId(1)] && group.target == [NodeId(1)] && group.step == 1));
 
     let standing = cluster.metadata().read(Route::System, membership::query::authority).await.unwrap().unwrap();
-    assert_eq!(membership.found(new_node(1), &standing).await.unwrap(), NodeId(1));
+    assert_eq!(membership.bootstrap(new_node(1), &standing).await.unwrap(), NodeId(1));
     assert_eq!(cluster.metadata().read(Route::System, membership::query::groups).await.unwrap(), groups);
 
-    let other = membership.found(new_node(1), &authority()).await.unwrap_err().to_string();
+    let other = membership.bootstrap(new_node(1), &authority()).await.unwrap_err().to_string();
     expect!["the certificate authority in the data directory is not the one on record in the cluster"]
         .assert_eq(&other);
-    let other = membership.found(new_node(2), &standing).await.unwrap_err().to_string();
+    let other = membership.bootstrap(new_node(2), &standing).await.unwrap_err().to_string();
     expect!["the cluster already has nodes, and this disk belongs to none of them: join with a token instead"]
         .assert_eq(&other);
     cluster.stop().await;

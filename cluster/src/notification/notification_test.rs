@@ -179,8 +179,8 @@ async fn a_mute_target_holds_no_more_connections_for_more_owners() {
         assert!(futures::poll!(&mut told).is_pending());
         tokio::task::yield_now().await;
     }
-    assert_eq!(receivers.called.load(Ordering::Relaxed), TOLD_AT_ONCE_BY_ALL);
-    assert_eq!(sender.send(target("other"), events_of(UserId(1))).await.clocks.len(), TOLD_AT_ONCE);
+    assert_eq!(receivers.called.load(Ordering::Relaxed), SENDS_PER_TARGET_MAX);
+    assert_eq!(sender.send(target("other"), events_of(UserId(1))).await.clocks.len(), SENDS_PER_PAGE_MAX);
 }
 
 /// Returns as many events as are sent at once, each for another key.
@@ -197,7 +197,7 @@ fn events_of(user: UserId) -> Vec<Event> {
         alias: None,
         request: None,
     };
-    (0..TOLD_AT_ONCE as u64).map(|clock| Event { user, clock, record: record(clock) }).collect()
+    (0..SENDS_PER_PAGE_MAX as u64).map(|clock| Event { user, clock, record: record(clock) }).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,7 +50,7 @@ pub struct Authority {
 impl Authority {
     pub fn create(cluster: ClusterId, now_ms: u64) -> Result<Self> {
         let key = KeyPair::generate().map_err(|cause| failed("create the authority's key", cause))?;
-        let params = authority_params(&cluster, moment(now_ms)?);
+        let params = authority_params(&cluster, to_date_time(now_ms)?);
         let certificate =
             params.self_signed(&key).map_err(|cause| failed("create the authority's certificate", cause))?;
         let certificate = Bytes::copy_from_slice(certificate.der());
@@ -82,7 +82,7 @@ impl Authority {
     /// Issues a member's certificate for a key that never leaves the member.
     pub fn issue_node(&self, node: NodeId, public_key: &[u8; PUBLIC_KEY_BYTES], now_ms: u64) -> Result<Bytes> {
         let mut params = self.params(self.peer_name(Caller::Node(node)), now_ms)?;
-        params.not_after = moment(now_ms)? + Duration::days(NODE_CERTIFICATE_DAYS);
+        params.not_after = to_date_time(now_ms)? + Duration::days(NODE_CERTIFICATE_DAYS);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         self.sign(&params, &PublicKey(public_key))
     }
@@ -94,8 +94,8 @@ impl Authority {
 
     /// Issues what a node of this cluster presents to other regions, at either end of a connection.
     pub fn issue_region(&self, now_ms: u64) -> Result<PeerCredentials> {
-        let mut params = self.params(RegionName::of(self.cluster), now_ms)?;
-        params.not_after = moment(now_ms)? + Duration::days(REGION_CERTIFICATE_DAYS);
+        let mut params = self.params(RegionName::for_cluster(self.cluster), now_ms)?;
+        params.not_after = to_date_time(now_ms)? + Duration::days(REGION_CERTIFICATE_DAYS);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         self.issue_with(&params)
     }
@@ -107,7 +107,7 @@ impl Authority {
 
     fn issue_invited(&self, name: impl fmt::Display, now_ms: u64, expires_ms: u64) -> Result<PeerCredentials> {
         let mut params = self.params(name, now_ms)?;
-        params.not_after = moment(expires_ms)?;
+        params.not_after = to_date_time(expires_ms)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.issue_with(&params)
     }
@@ -127,7 +127,7 @@ impl Authority {
         let mut params =
             CertificateParams::new([name.to_string()]).map_err(|cause| failed("name a certificate", cause))?;
         params.distinguished_name = DistinguishedName::new();
-        params.not_before = moment(now_ms)? - SKEW;
+        params.not_before = to_date_time(now_ms)? - SKEW;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         Ok(params)
@@ -177,7 +177,7 @@ fn sealed_name(cluster: &ClusterId) -> String {
     format!("authority of {}", hex::encode(cluster))
 }
 
-fn moment(unix_ms: u64) -> Result<OffsetDateTime> {
+fn to_date_time(unix_ms: u64) -> Result<OffsetDateTime> {
     OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000)
         .map_err(|cause| Error::caused_by(ErrorKind::Internal, "a certificate's time is out of range", cause))
 }

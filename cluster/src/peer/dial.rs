@@ -242,7 +242,7 @@ impl InvitedCall<'_> {
         let limits = PeerLimits::default();
         let dial = Dial {
             address: self.address,
-            config: tls::client_of_invited(self.credentials, self.cluster)?,
+            config: tls::invited_client_config(self.credentials, self.cluster)?,
             // This name is not checked, because an invited node accepts any member.
             server_name: tls::server_name(tls::ANY_NODE, self.cluster)?,
             hello: Hello::new(self.cluster, tls::ANY_NODE, self.disk, Class::Control, self.release),
@@ -258,24 +258,24 @@ impl InvitedCall<'_> {
             ),
             _ => error,
         })?;
-        let answered = tokio::time::timeout(limit, ask(dialed, payload)).await;
-        answered.unwrap_or_else(|_| Err(unknown(&format!("no answer within {limit:?}"))))
+        let answered = tokio::time::timeout(limit, send_join_request(dialed, payload)).await;
+        answered.unwrap_or_else(|_| Err(outcome_unknown(&format!("no answer within {limit:?}"))))
     }
 }
 
-async fn ask(dialed: Dialed, payload: Payload) -> Result<Bytes> {
+async fn send_join_request(dialed: Dialed, payload: Payload) -> Result<Bytes> {
     let Dialed { mut reader, mut writer, .. } = dialed;
     let sent = writer.send(&Outgoing::request(1, Method::JOIN, payload)).await;
-    sent.map_err(|error| unknown(&error.to_string()))?;
+    sent.map_err(|error| outcome_unknown(&error.to_string()))?;
     match reader.next(FRAME_BYTES_MAX).await {
         Ok(Some(Frame::Response { payload, .. })) => Ok(payload),
         Ok(Some(Frame::Failure { kind, text, .. })) => Err(Error::new(kind, text)),
-        Ok(_) => Err(unknown("the connection ended")),
-        Err(error) => Err(unknown(&error.to_string())),
+        Ok(_) => Err(outcome_unknown("the connection ended")),
+        Err(error) => Err(outcome_unknown(&error.to_string())),
     }
 }
 
-fn unknown(why: &str) -> Error {
+fn outcome_unknown(why: &str) -> Error {
     Error::new(ErrorKind::OutcomeUnknown, format!("join: {why}"))
 }
 

@@ -57,7 +57,7 @@ where
 
 /// How a request arrived, and how its answer will return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum CallPath {
     Network,
     /// Through the memory of this process, where data needs no checksum.
     Process,
@@ -68,14 +68,14 @@ pub struct InPieces<F>(pub F);
 
 impl<F> Handler for InPieces<F>
 where
-    F: Fn(Way, Payload) -> BoxFuture<'static, Result<Payload>> + Send + Sync + 'static,
+    F: Fn(CallPath, Payload) -> BoxFuture<'static, Result<Payload>> + Send + Sync + 'static,
 {
     fn handle(&self, _from: Caller, payload: Bytes) -> BoxFuture<'static, Result<Payload>> {
-        self.0(Way::Network, vec![payload])
+        self.0(CallPath::Network, vec![payload])
     }
 
     fn handle_pieces(&self, _from: Caller, payload: Payload) -> BoxFuture<'static, Result<Payload>> {
-        self.0(Way::Process, payload)
+        self.0(CallPath::Process, payload)
     }
 }
 
@@ -99,7 +99,7 @@ impl Handlers {
     }
 
     /// Sets what `Transport::shared_by` returns for this node.
-    pub fn sharing(self, shared: Shared) -> Self {
+    pub fn with_shared(self, shared: Shared) -> Self {
         Self { shared: Some(shared), ..self }
     }
 

@@ -15,19 +15,19 @@ use crate::peer::Payload;
 
 /// Why a peer does not answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trouble {
+pub struct PeerError {
     pub why: String,
     /// The peer refuses this node, because another process runs with its identity.
     pub is_already_running: bool,
 }
 
-impl Trouble {
+impl PeerError {
     pub fn new(why: impl Into<String>) -> Self {
         Self { why: why.into(), is_already_running: false }
     }
 }
 
-pub struct Health {
+pub struct PeerHealth {
     node: NodeId,
     start: Instant,
     /// When the peer was last heard, in microseconds after `start`; 0 for never.
@@ -41,10 +41,10 @@ pub struct Health {
     clock_ahead_ms: AtomicI64,
     down: AtomicBool,
     /// The last reason why it does not answer.
-    trouble: Mutex<Trouble>,
+    trouble: Mutex<PeerError>,
 }
 
-impl Health {
+impl PeerHealth {
     pub fn new(node: NodeId) -> Self {
         let zero = || AtomicU64::new(0);
         Self {
@@ -64,7 +64,7 @@ impl Health {
         !self.down.load(Ordering::Relaxed)
     }
 
-    pub fn heard(&self) {
+    pub fn record_heard(&self) {
         self.heard_us.store(self.now_us(), Ordering::Relaxed);
         self.asked_us.store(0, Ordering::Relaxed);
         if self.down.swap(false, Ordering::Relaxed) {
@@ -72,11 +72,11 @@ impl Health {
         }
     }
 
-    pub fn trouble(&self) -> Option<Trouble> {
+    pub fn last_error(&self) -> Option<PeerError> {
         (!self.is_up()).then(|| self.trouble.lock().clone())
     }
 
-    pub fn went_down(&self, trouble: Trouble) {
+    pub fn mark_down(&self, trouble: PeerError) {
         self.trouble.lock().clone_from(&trouble);
         if !self.down.swap(true, Ordering::Relaxed) {
             tracing::warn!(node = self.node.0, why = trouble.why, "a node is down");
@@ -84,7 +84,7 @@ impl Health {
     }
 
     /// Records that a request was sent which the peer should answer immediately.
-    pub fn asked(&self) {
+    pub fn record_request(&self) {
         // Only the first request counts.
         let _ = self.asked_us.compare_exchange(0, self.now_us().max(1), Ordering::Relaxed, Ordering::Relaxed);
     }
@@ -106,7 +106,7 @@ impl Health {
         self.since(&self.measured_us)
     }
 
-    pub fn measured(&self, round_trip: Duration) {
+    pub fn record_round_trip(&self, round_trip: Duration) {
         self.measured_us.store(self.now_us(), Ordering::Relaxed);
         let sample = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX).max(1);
         let before = self.round_trip_us.load(Ordering::Relaxed);
@@ -144,20 +144,20 @@ impl Health {
 // optional, because not all releases send or request it.
 
 /// Returns the answer to a ping: the current time in milliseconds since 1970.
-pub fn say() -> Payload {
+pub fn encode_ping_answer() -> Payload {
     vec![Bytes::copy_from_slice(&SystemClock.unix_ms().to_be_bytes())]
 }
 
-pub fn read(answer: &[u8]) -> Option<u64> {
+pub fn decode_ping_answer(answer: &[u8]) -> Option<u64> {
     answer.try_into().ok().map(u64::from_be_bytes)
 }
 
 /// Returns how far the other clock is ahead. It was read about half a round trip ago.
 pub fn ahead_ms(theirs_ms: u64, round_trip: Duration) -> i64 {
-    ahead_of(SystemClock.unix_ms(), theirs_ms, round_trip)
+    clock_offset_ms(SystemClock.unix_ms(), theirs_ms, round_trip)
 }
 
-fn ahead_of(ours_ms: u64, theirs_ms: u64, round_trip: Duration) -> i64 {
+fn clock_offset_ms(ours_ms: u64, theirs_ms: u64, round_trip: Duration) -> i64 {
     let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     let since_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
     signed(theirs_ms).saturating_add(signed(since_ms)).saturating_sub(signed(ours_ms))
@@ -168,42 +168,42 @@ mod tests {
     use std::time::Duration;
 
     use crate::id::NodeId;
-    use crate::peer::health::{Health, Trouble, ahead_of, read, say};
+    use crate::peer::health::{PeerError, PeerHealth, clock_offset_ms, decode_ping_answer, encode_ping_answer};
 
     #[tokio::test(start_paused = true)]
     async fn only_a_peer_that_was_asked_is_silent() {
-        let health = Health::new(NodeId(2));
+        let health = PeerHealth::new(NodeId(2));
         let step = Duration::from_secs(3);
         tokio::time::advance(step).await;
         assert_eq!((health.since_heard(), health.silence()), (step, Duration::ZERO));
-        health.asked();
+        health.record_request();
         tokio::time::advance(step).await;
-        health.asked();
+        health.record_request();
         assert_eq!(health.silence(), step);
-        health.went_down(Trouble::new("silent"));
-        assert_eq!((health.is_up(), health.trouble()), (false, Some(Trouble::new("silent"))));
-        health.heard();
-        assert_eq!((health.is_up(), health.trouble()), (true, None));
+        health.mark_down(PeerError::new("silent"));
+        assert_eq!((health.is_up(), health.last_error()), (false, Some(PeerError::new("silent"))));
+        health.record_heard();
+        assert_eq!((health.is_up(), health.last_error()), (true, None));
         assert_eq!((health.since_heard(), health.silence()), (Duration::ZERO, Duration::ZERO));
     }
 
     #[test]
     fn the_round_trip_follows_slowly() {
-        let health = Health::new(NodeId(2));
+        let health = PeerHealth::new(NodeId(2));
         assert_eq!(health.round_trip(), None);
-        health.measured(Duration::from_micros(800));
+        health.record_round_trip(Duration::from_micros(800));
         assert_eq!(health.round_trip(), Some(Duration::from_micros(800)));
-        health.measured(Duration::from_micros(8000));
+        health.record_round_trip(Duration::from_micros(8000));
         assert_eq!(health.round_trip(), Some(Duration::from_micros(1700)));
     }
 
     #[test]
     fn half_a_round_trip_is_the_age_of_the_answer() {
         let round_trip = Duration::from_millis(40);
-        assert_eq!(ahead_of(1_000_020, 1_000_000, round_trip), 0);
-        assert_eq!(ahead_of(1_000_020, 8_200_000, round_trip), 7_200_000);
-        assert_eq!(ahead_of(8_200_020, 1_000_000, round_trip), -7_200_000);
-        assert_eq!(read(&say().concat()).map(|ms| ms > 1_700_000_000_000), Some(true));
-        assert_eq!(read(b""), None, "the first release sends no time");
+        assert_eq!(clock_offset_ms(1_000_020, 1_000_000, round_trip), 0);
+        assert_eq!(clock_offset_ms(1_000_020, 8_200_000, round_trip), 7_200_000);
+        assert_eq!(clock_offset_ms(8_200_020, 1_000_000, round_trip), -7_200_000);
+        assert_eq!(decode_ping_answer(&encode_ping_answer().concat()).map(|ms| ms > 1_700_000_000_000), Some(true));
+        assert_eq!(decode_ping_answer(b""), None, "the first release sends no time");
     }
 }

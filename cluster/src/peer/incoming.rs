@@ -57,7 +57,7 @@ impl Incoming {
         let mut writer = FrameWriter::new(write, mesh.limits.stall);
         let admitted = match reader.next(HELLO_BYTES_MAX).await? {
             Some(Frame::Hello(record)) => admit(server, caller, &record),
-            _ => Err(Refused::for_now("its first frame is not a hello")),
+            _ => Err(Refused::temporary("its first frame is not a hello")),
         };
         match admitted {
             Ok((hello, counted)) => {
@@ -84,7 +84,7 @@ impl Incoming {
         // The queue has capacity for the answers to all requests in progress, so that no handler waits for the
         // connection.
         let (answers, mut queue) = mpsc::channel(requests_max);
-        let work = Work {
+        let work = RequestDispatcher {
             server: server.clone(),
             caller,
             class,
@@ -146,7 +146,7 @@ struct Refused {
 }
 
 impl Refused {
-    fn for_now(why: impl Into<String>) -> Self {
+    fn temporary(why: impl Into<String>) -> Self {
         Self { kind: ErrorKind::Conflict, why: why.into() }
     }
 }
@@ -157,25 +157,28 @@ fn admit(
     record: &Bytes,
 ) -> std::result::Result<(Hello, Option<NodeConnection>), Refused> {
     let mesh = &server.mesh.inner;
-    let hello = Hello::from_bytes(record).map_err(|error| Refused::for_now(error.to_string()))?;
-    hello.check(&mesh.cluster).map_err(Refused::for_now)?;
+    let hello = Hello::from_bytes(record).map_err(|error| Refused::temporary(error.to_string()))?;
+    hello.check(&mesh.cluster).map_err(Refused::temporary)?;
     let Caller::Node(node) = caller else {
         return Ok((hello, None));
     };
     if hello.node != node {
         let why = format!("its hello says node {}, its certificate says node {}", hello.node.0, node.0);
-        return Err(Refused::for_now(why));
+        return Err(Refused::temporary(why));
     }
     if mesh.book.is_removed(node) {
         return Err(Refused { kind: REMOVED, why: format!("node {} was removed from the cluster", node.0) });
     }
     let Some(entry) = mesh.book.get(node) else {
-        return Err(Refused::for_now(format!("node {} is not a member, as far as this node knows", node.0)));
+        return Err(Refused::temporary(format!("node {} is not a member, as far as this node knows", node.0)));
     };
     if entry.disk != hello.disk {
-        return Err(Refused::for_now(format!("node {} is on record with another disk: was it set up again?", node.0)));
+        return Err(Refused::temporary(format!(
+            "node {} is on record with another disk: was it set up again?",
+            node.0
+        )));
     }
-    let Some(counted) = server.count(node, hello.start) else {
+    let Some(counted) = server.register_connection(node, hello.start) else {
         let why = format!("node {} is already running: is this a copy of its data directory?", node.0);
         return Err(Refused { kind: ALREADY_RUNNING, why });
     };
@@ -201,7 +204,7 @@ async fn wait_until_removed(server: &Server, caller: Caller, disk: DiskId) {
     tracing::info!(node = node.0, "closed the connection of a node that left the cluster");
 }
 
-struct Work {
+struct RequestDispatcher {
     server: Arc<Server>,
     caller: Caller,
     class: Class,
@@ -212,17 +215,19 @@ struct Work {
     units_max: usize,
 }
 
-impl Work {
+impl RequestDispatcher {
     async fn read(&self, reader: &mut RequestReader, counted: Option<&NodeConnection>) -> io::Result<()> {
         // A caller that only waits for answers sends nothing either, but such calls do not take this long.
         let idle = self.server.mesh.inner.limits.idle * 2;
         loop {
             let frame = tokio::time::timeout(idle, reader.next(FRAME_BYTES_MAX)).await??;
             if let Some(counted) = counted {
-                counted.heard();
+                counted.record_heard();
             }
             match frame {
-                Some(Frame::Request { call, method: Method::PING, .. }) => self.answer(call, Ok(health::say())).await,
+                Some(Frame::Request { call, method: Method::PING, .. }) => {
+                    self.answer(call, Ok(health::encode_ping_answer())).await
+                }
                 Some(Frame::Request { call, method, payload }) => self.begin(call, method, payload).await,
                 Some(Frame::Goodbye) | None => return Ok(()),
                 Some(Frame::Hello(_) | Frame::Response { .. } | Frame::Failure { .. }) => {

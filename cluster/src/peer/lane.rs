@@ -22,11 +22,11 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{Error, ErrorKind, Result};
 use crate::peer::dial::{DialFault, Dialed, DialedReader, DialedWriter};
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame, Outgoing, Queued};
-use crate::peer::health::{Health, Trouble};
+use crate::peer::health::{PeerError, PeerHealth};
 use crate::peer::limits::{BYTES_QUEUED_MAX, CALLS_IN_FLIGHT_MAX, CALLS_QUEUED_MAX, LogThrottle, PeerLimits};
 use crate::peer::{Class, Method, Payload};
 
-const ROOM_UNIT_BYTES: usize = 1024;
+const QUEUE_UNIT_BYTES: usize = 1024;
 
 /// Opens the connections of a lane.
 pub trait Connect: Send + Sync + 'static {
@@ -41,26 +41,26 @@ pub struct Lane {
 }
 
 struct Shared {
-    pending: Arc<Pending>,
+    pending: Arc<PendingCalls>,
     /// Set after a failed attempt to connect: until when calls are refused, and why.
     refusal: Mutex<Option<(Instant, Arc<str>)>>,
     /// Notified when the connection should be given up.
     suspect: Notify,
     heard: Mutex<Instant>,
-    health: Arc<Health>,
+    health: Arc<PeerHealth>,
     class: Class,
 }
 
 /// A call in progress.
 pub struct LaneCall {
-    waiting: Waiting,
+    waiting: PendingCall,
     shared: Arc<Shared>,
 }
 
 struct QueuedCall {
     call: u64,
     frame: Outgoing,
-    pending: Arc<Pending>,
+    pending: Arc<PendingCalls>,
     _room: OwnedSemaphorePermit,
 }
 
@@ -71,7 +71,7 @@ impl Queued for QueuedCall {
 }
 
 impl Lane {
-    pub fn open(connect: impl Connect, class: Class, health: Arc<Health>, limits: PeerLimits) -> Self {
+    pub fn open(connect: impl Connect, class: Class, health: Arc<PeerHealth>, limits: PeerLimits) -> Self {
         let (queue, calls) = mpsc::channel(CALLS_QUEUED_MAX);
         let (pending, refusal, suspect) = (Arc::default(), Mutex::new(None), Notify::new());
         let heard = Mutex::new(Instant::now());
@@ -79,7 +79,7 @@ impl Lane {
         let backoff = limits.backoff_min;
         let task = LaneTask { connect, calls, shared: shared.clone(), limits, backoff, log: LogThrottle::default() };
         spawn(task.run_supervised());
-        Self { queue, shared, room: Arc::new(Semaphore::new(BYTES_QUEUED_MAX / ROOM_UNIT_BYTES)) }
+        Self { queue, shared, room: Arc::new(Semaphore::new(BYTES_QUEUED_MAX / QUEUE_UNIT_BYTES)) }
     }
 
     /// Starts a call. It is in the queue when this returns.
@@ -87,7 +87,7 @@ impl Lane {
         self.shared.check_refusal()?;
         let bytes = super::payload_bytes(&payload);
         let overloaded = || Error::new(ErrorKind::Overloaded, "the queue of the connection is full");
-        let units = u32::try_from(bytes.div_ceil(ROOM_UNIT_BYTES)).unwrap_or(u32::MAX);
+        let units = u32::try_from(bytes.div_ceil(QUEUE_UNIT_BYTES)).unwrap_or(u32::MAX);
         let room = self.room.clone().try_acquire_many_owned(units).map_err(|_| overloaded())?;
         let waiting = self.shared.pending.add(bytes).ok_or_else(overloaded)?;
         let frame = Outgoing::request(waiting.call, method, payload);
@@ -113,7 +113,7 @@ impl Lane {
 
     /// Closes the connection, if there is one, because nothing comes from the other side. Calls that were sent on it
     /// fail.
-    pub fn give_up_connection(&self) {
+    pub fn drop_connection(&self) {
         self.shared.suspect.notify_waiters();
     }
 }
@@ -139,9 +139,9 @@ impl Shared {
         }
     }
 
-    fn heard(&self) {
+    fn record_heard(&self) {
         *self.heard.lock() = Instant::now();
-        self.health.heard();
+        self.health.record_heard();
     }
 
     fn silence(&self) -> Duration {
@@ -174,7 +174,7 @@ impl<C: Connect> LaneTask<C> {
             match self.connect.connect().await {
                 Ok(dialed) => {
                     self.backoff = self.limits.backoff_min;
-                    self.shared.heard();
+                    self.shared.record_heard();
                     let why = self.serve(dialed, first).await;
                     self.shared.pending.connection_broke(&why);
                 }
@@ -208,7 +208,7 @@ impl<C: Connect> LaneTask<C> {
         let why = error.to_string();
         if self.shared.class == Class::Control {
             let is_already_running = DialFault::find(error) == Some(DialFault::AlreadyRunning);
-            self.shared.health.went_down(Trouble { why: why.clone(), is_already_running });
+            self.shared.health.mark_down(PeerError { why: why.clone(), is_already_running });
         }
         self.log.log(|skipped| tracing::warn!(%error, skipped, "a node cannot be reached"));
         let jitter = rand::random_range(0.0..0.5);
@@ -248,7 +248,7 @@ async fn write_calls(
 async fn read_answers(reader: &mut DialedReader, shared: &Shared) -> std::io::Result<()> {
     loop {
         let frame = reader.next(FRAME_BYTES_MAX).await?;
-        shared.heard();
+        shared.record_heard();
         match frame {
             Some(Frame::Response { call, payload }) => shared.pending.answer(call, Ok(payload)),
             Some(Frame::Failure { call: 0, text, .. }) => return Err(std::io::Error::other(text)),
@@ -265,7 +265,7 @@ async fn read_answers(reader: &mut DialedReader, shared: &Shared) -> std::io::Re
 // have been executed even without an answer, and which were not. A call whose caller is gone leaves nothing behind.
 
 #[derive(Default)]
-pub struct Pending {
+pub struct PendingCalls {
     calls: Mutex<HashMap<u64, Call>>,
     last_call: AtomicU64,
     /// The load of the lane: the bytes of all unanswered calls, plus a fixed amount for each.
@@ -280,13 +280,13 @@ struct Call {
 /// The load of a small call, for comparing connections.
 const CALL_LOAD: usize = 1024;
 
-impl Pending {
+impl PendingCalls {
     pub fn load(&self) -> usize {
         self.load.load(Ordering::Relaxed)
     }
 
     /// Registers a call. Returns `None` if there are too many.
-    pub fn add(self: &Arc<Self>, bytes: usize) -> Option<Waiting> {
+    pub fn add(self: &Arc<Self>, bytes: usize) -> Option<PendingCall> {
         let (answer, answered) = oneshot::channel();
         let call = self.last_call.fetch_add(1, Ordering::Relaxed) + 1;
         let mut calls = self.calls.lock();
@@ -296,7 +296,7 @@ impl Pending {
         calls.insert(call, Call { answer, sent: false });
         let load = CALL_LOAD + bytes;
         self.load.fetch_add(load, Ordering::Relaxed);
-        Some(Waiting { pending: self.clone(), call, answered, load })
+        Some(PendingCall { pending: self.clone(), call, answered, load })
     }
 
     /// Called just before the call is written. Returns `false` if nobody waits for it, so that it need not be written.
@@ -331,14 +331,14 @@ impl Pending {
 }
 
 /// A caller that waits for its answer.
-pub struct Waiting {
-    pending: Arc<Pending>,
+pub struct PendingCall {
+    pending: Arc<PendingCalls>,
     pub call: u64,
     answered: oneshot::Receiver<Result<Bytes>>,
     load: usize,
 }
 
-impl Waiting {
+impl PendingCall {
     pub async fn answer(mut self, limit: Duration) -> Result<Bytes> {
         match tokio::time::timeout(limit, &mut self.answered).await {
             Ok(Ok(answer)) => answer,
@@ -352,7 +352,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for PendingCall {
     fn drop(&mut self) {
         self.pending.calls.lock().remove(&self.call);
         self.pending.load.fetch_sub(self.load, Ordering::Relaxed);
@@ -367,18 +367,18 @@ mod tests {
     use bytes::Bytes;
 
     use crate::error::{ErrorKind, Result};
-    use crate::peer::lane::{Pending, Waiting};
+    use crate::peer::lane::{PendingCall, PendingCalls};
     use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
 
     const LIMIT: Duration = Duration::from_secs(1);
 
-    async fn outcome(waiting: Waiting) -> Result<Bytes, ErrorKind> {
+    async fn outcome(waiting: PendingCall) -> Result<Bytes, ErrorKind> {
         waiting.answer(LIMIT).await.map_err(|error| error.kind())
     }
 
     #[tokio::test(start_paused = true)]
     async fn what_was_not_sent_did_surely_not_happen() {
-        let pending = Arc::new(Pending::default());
+        let pending = Arc::new(PendingCalls::default());
         let (unsent, sent, broken) =
             (pending.add(1).expect("room"), pending.add(1).expect("room"), pending.add(1).expect("room"));
         let unsent_call = unsent.call;
@@ -394,7 +394,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_finds_its_caller_and_a_late_one_nobody() {
-        let pending = Arc::new(Pending::default());
+        let pending = Arc::new(PendingCalls::default());
         let (first, second) = (pending.add(10).expect("room"), pending.add(20).expect("room"));
         assert!(pending.load() > 30);
         let (first_call, second_call) = (first.call, second.call);
@@ -407,7 +407,7 @@ mod tests {
 
     #[test]
     fn they_are_bounded() {
-        let pending = Arc::new(Pending::default());
+        let pending = Arc::new(PendingCalls::default());
         let waiting: Vec<_> = (0..CALLS_IN_FLIGHT_MAX).map(|_| pending.add(0).expect("room")).collect();
         assert!(pending.add(0).is_none());
         drop(waiting);

@@ -89,7 +89,7 @@ impl Network {
 
     /// Returns the transport with which `node` calls others. It is valid from when the node serves until it goes down.
     pub fn peers(&self, node: NodeId) -> Peers {
-        let deaths = self.inner.lock().deaths_of(node);
+        let deaths = self.inner.lock().stop_count(node);
         Arc::new(MemoryPeers { node, deaths, network: self.clone() })
     }
 
@@ -157,7 +157,7 @@ impl Network {
 }
 
 impl NetworkState {
-    fn deaths_of(&self, node: NodeId) -> u64 {
+    fn stop_count(&self, node: NodeId) -> u64 {
         self.deaths.get(&node).copied().unwrap_or_default()
     }
 
@@ -168,7 +168,7 @@ impl NetworkState {
         self.links.retain(|(from, to, _), _| *from != node && *to != node);
     }
 
-    fn note(&mut self, from: NodeId, to: NodeId, method: Method, bytes: usize) {
+    fn record_call(&mut self, from: NodeId, to: NodeId, method: Method, bytes: usize) {
         tracing::debug!(from = from.0, to = to.0, method = method.0, bytes, "call");
         let (calls, sum) = self.calls.entry((from, to, method.0)).or_default();
         (*calls, *sum) = (*calls + 1, *sum + bytes as u64);
@@ -201,11 +201,11 @@ impl MemoryPeers {
         let (from, context) = (self.node, || format!("{method:?} to node {}", to.0));
         let mut inner = self.network.inner.lock();
         let down = |node: NodeId| Error::new(ErrorKind::Unavailable, format!("{}: node {} is down", context(), node.0));
-        let lives = inner.deaths_of(from) == self.deaths;
+        let lives = inner.stop_count(from) == self.deaths;
         let caller = inner.up.get(&from).filter(|_| lives).ok_or_else(|| down(from))?.clone();
         let callee = inner.up.get(&to).ok_or_else(|| down(to))?.clone();
         let payload = concatenate(payload);
-        inner.note(from, to, method, payload.len());
+        inner.record_call(from, to, method, payload.len());
         let (delivery, is_doubled) = (inner.delivery(from, to), inner.is_doubled());
         let (answer, answered) = tokio::sync::oneshot::channel();
         let lives = (caller.life, callee.life.clone());
@@ -265,7 +265,7 @@ impl Transport for MemoryPeers {
 
     fn shared_by(&self, node: NodeId) -> Option<Shared> {
         let inner = self.network.inner.lock();
-        let may_look = inner.shares_memory && inner.deaths_of(self.node) == self.deaths;
+        let may_look = inner.shares_memory && inner.stop_count(self.node) == self.deaths;
         inner.up.get(&node).filter(|_| may_look)?.handlers.shared.clone()
     }
 

@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 use super::address_book::AddressBook;
 use super::authority::PeerCredentials;
 use super::dial::{Dial, Dialed};
-use super::health::Health;
+use super::health::PeerHealth;
 use super::lane::{Connect, Lane};
 use super::limits::{BULK_CONNECTIONS, PeerLimits};
 use super::tls::{self, TlsIdentity};
-use super::{Class, Method, Payload, Transport, Trouble};
+use super::{Class, Method, Payload, PeerError, Transport};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, DiskId, NodeId};
 use crate::peer::dial::{Hello, REMOVED};
@@ -61,7 +61,7 @@ pub(super) struct MeshState {
 }
 
 struct Peer {
-    health: Arc<Health>,
+    health: Arc<PeerHealth>,
     control: Lane,
     bulk: [OnceLock<Lane>; BULK_CONNECTIONS],
     /// When the peer was last called, except for pings. A peer that is not needed gets no pings.
@@ -71,14 +71,14 @@ struct Peer {
 impl Mesh {
     pub fn new(options: MeshOptions) -> Result<Self> {
         let MeshOptions { node, cluster, disk, release, credentials, book, limits } = options;
-        let identity = RwLock::new(TlsIdentity::of_member(&credentials)?);
+        let identity = RwLock::new(TlsIdentity::for_member(&credentials)?);
         let (start, peers, dismissal) = (rand::random(), RwLock::default(), watch::Sender::new(None));
         let inner = MeshState { node, cluster, disk, release, start, identity, book, limits, peers, dismissal };
         Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Waits until another member has said that this node was removed from the cluster.
-    pub async fn dismissed(&self) -> String {
+    pub async fn wait_until_removed(&self) -> String {
         let mut dismissal = self.inner.dismissal.subscribe();
         loop {
             let told = dismissal.borrow_and_update().clone();
@@ -94,7 +94,7 @@ impl Mesh {
 
     /// Uses the new certificate for new connections. Open connections are kept.
     pub fn renew(&self, credentials: &PeerCredentials) -> Result<()> {
-        let identity = TlsIdentity::of_member(credentials)?;
+        let identity = TlsIdentity::for_member(credentials)?;
         *self.inner.identity.write() = identity;
         Ok(())
     }
@@ -107,10 +107,10 @@ impl Mesh {
                 biased;
                 () = stop.cancelled() => return,
                 changed = book.changed() => if changed.is_ok() {
-                    self.inner.forget_strangers();
+                    self.inner.remove_unknown_peers();
                     self.inner.forget_refusals();
                 },
-                () = tokio::time::sleep(self.inner.limits.ping_interval) => self.inner.look_after_peers(),
+                () = tokio::time::sleep(self.inner.limits.ping_interval) => self.inner.check_peers(),
             }
         }
     }
@@ -131,19 +131,19 @@ impl Transport for Mesh {
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        node == self.inner.node || self.inner.known(node).is_none_or(|peer| peer.health.is_up())
+        node == self.inner.node || self.inner.existing_peer(node).is_none_or(|peer| peer.health.is_up())
     }
 
     fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
-        self.inner.known(node)?.health.clock_ahead_ms()
+        self.inner.existing_peer(node)?.health.clock_ahead_ms()
     }
 
-    fn trouble(&self, node: NodeId) -> Option<Trouble> {
-        self.inner.known(node)?.health.trouble()
+    fn last_error(&self, node: NodeId) -> Option<PeerError> {
+        self.inner.existing_peer(node)?.health.last_error()
     }
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.inner.known(node)?.health.round_trip()
+        self.inner.existing_peer(node)?.health.round_trip()
     }
 }
 
@@ -158,17 +158,17 @@ impl MeshState {
 
     /// Allows new attempts to connect, because the node has opened a connection to this one.
     pub fn allow_connecting(&self, node: NodeId) {
-        if let Some(peer) = self.known(node) {
+        if let Some(peer) = self.existing_peer(node) {
             peer.lanes().for_each(Lane::forget_refusal);
         }
     }
 
-    fn known(&self, node: NodeId) -> Option<Arc<Peer>> {
+    fn existing_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.peers.read().get(&node).cloned()
     }
 
     fn peer(self: &Arc<Self>, node: NodeId) -> Result<Arc<Peer>> {
-        if let Some(peer) = self.known(node) {
+        if let Some(peer) = self.existing_peer(node) {
             return Ok(peer);
         }
         if self.book.get(node).is_none() {
@@ -176,7 +176,7 @@ impl MeshState {
         }
         let mut peers = self.peers.write();
         let peer = peers.entry(node).or_insert_with(|| {
-            let health = Arc::new(Health::new(node));
+            let health = Arc::new(PeerHealth::new(node));
             let control = self.open_lane(node, Class::Control, &health);
             let called = RwLock::new(Instant::now());
             Arc::new(Peer { health, control, bulk: Default::default(), called })
@@ -195,12 +195,12 @@ impl MeshState {
         peer.bulk.iter().min_by_key(|slot| load(slot)).map_or(&peer.control, lane_of)
     }
 
-    fn open_lane(self: &Arc<Self>, node: NodeId, class: Class, health: &Arc<Health>) -> Lane {
+    fn open_lane(self: &Arc<Self>, node: NodeId, class: Class, health: &Arc<PeerHealth>) -> Lane {
         let connect = ConnectTo { mesh: Arc::downgrade(self), node, class };
         Lane::open(connect, class, health.clone(), self.limits.clone())
     }
 
-    fn forget_strangers(&self) {
+    fn remove_unknown_peers(&self) {
         let mut peers = self.peers.write();
         peers.retain(|node, _| self.book.get(*node).is_some());
     }
@@ -211,13 +211,13 @@ impl MeshState {
         peers.values().for_each(|peer| peer.lanes().for_each(Lane::forget_refusal));
     }
 
-    fn look_after_peers(self: &Arc<Self>) {
+    fn check_peers(self: &Arc<Self>) {
         let peers = self.peers.read();
         for peer in peers.values() {
             let called = peer.called.read().elapsed() < self.limits.idle;
             // Callers avoid a node that is down, so it has to be pinged until it is found again.
             if called || !peer.health.is_up() {
-                peer.look_after(&self.limits);
+                peer.ping_if_due(&self.limits);
             }
         }
     }
@@ -228,32 +228,32 @@ impl Peer {
         std::iter::once(&self.control).chain(self.bulk.iter().filter_map(OnceLock::get))
     }
 
-    fn look_after(self: &Arc<Self>, limits: &PeerLimits) {
-        self.notice_silence(limits.down_after);
+    fn ping_if_due(self: &Arc<Self>, limits: &PeerLimits) {
+        self.mark_down_if_silent(limits.down_after);
         let was_heard = self.health.since_heard() < limits.ping_interval;
         if was_heard && self.health.since_measured() < limits.measure_interval {
             return;
         }
         // A refused ping is ignored, because the peer is tried again after its backoff.
         let Ok(ping) = self.control.call(Method::PING, Vec::new()) else { return };
-        self.health.asked();
+        self.health.record_request();
         let (peer, limit, start) = (self.clone(), limits.down_after, Instant::now());
         spawn(async move {
             match ping.answer(limit).await {
                 Ok(answer) => {
                     let round_trip = start.elapsed();
-                    peer.health.measured(round_trip);
-                    peer.health.record_clock(health::read(&answer), round_trip);
+                    peer.health.record_round_trip(round_trip);
+                    peer.health.record_clock(health::decode_ping_answer(&answer), round_trip);
                 }
-                Err(_) => peer.notice_silence(limit),
+                Err(_) => peer.mark_down_if_silent(limit),
             }
         });
     }
 
-    fn notice_silence(&self, down_after: Duration) {
+    fn mark_down_if_silent(&self, down_after: Duration) {
         if self.health.silence() >= down_after && self.health.is_up() {
-            self.health.went_down(Trouble::new("it does not answer"));
-            self.lanes().for_each(Lane::give_up_connection);
+            self.health.mark_down(PeerError::new("it does not answer"));
+            self.lanes().for_each(Lane::drop_connection);
         }
     }
 }

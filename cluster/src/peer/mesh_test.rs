@@ -136,7 +136,7 @@ impl Cluster {
 
     /// Connects to Berta like Anna would, except for what a test changes.
     async fn dial(&self, as_node: PeerCredentials, hello: Hello) -> Result<Dialed> {
-        let config = TlsIdentity::of_member(&as_node)?.client;
+        let config = TlsIdentity::for_member(&as_node)?.client;
         let server_name = tls::server_name(BERTA, CLUSTER)?;
         let limits = patient();
         let (connect, handshake, stall) = (limits.connect, limits.handshake, limits.stall);
@@ -576,10 +576,10 @@ async fn a_removed_node_is_told_so_and_an_unknown_one_may_try_again() {
     let berta = BTreeMap::from([(BERTA, cluster.book.get(BERTA).expect("is there"))]);
     cluster.book.replace(berta);
     assert_eq!(cluster.call(Method::PROPOSE, Vec::new()).await.expect_err("unknown").kind(), ErrorKind::Unavailable);
-    assert!(cluster.anna.dismissed().now_or_never().is_none());
+    assert!(cluster.anna.wait_until_removed().now_or_never().is_none());
     cluster.book.set_removed(BTreeSet::from([ANNA]));
     let why = tokio::time::timeout(LIMIT, async {
-        let told = cluster.anna.dismissed();
+        let told = cluster.anna.wait_until_removed();
         tokio::pin!(told);
         loop {
             let _refused = cluster.call(Method::PROPOSE, Vec::new()).await;

@@ -13,7 +13,7 @@ use onggi_storage_engine::env::spawn;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::peer::server::LocalNodes;
-use crate::peer::{Caller, Mesh, Method, Payload, Shared, Transport, Trouble, Way, concatenate};
+use crate::peer::{CallPath, Caller, Mesh, Method, Payload, PeerError, Shared, Transport, concatenate};
 
 pub struct Neighbours {
     mesh: Mesh,
@@ -74,8 +74,8 @@ impl Transport for Neighbours {
         .boxed()
     }
 
-    fn way_to(&self, node: NodeId) -> Way {
-        if self.here.get(node).is_some() { Way::Process } else { Way::Network }
+    fn call_path_to(&self, node: NodeId) -> CallPath {
+        if self.here.get(node).is_some() { CallPath::Process } else { CallPath::Network }
     }
 
     fn shared_by(&self, node: NodeId) -> Option<Shared> {
@@ -91,11 +91,11 @@ impl Transport for Neighbours {
         self.here.get(node).map_or_else(|| self.mesh.clock_ahead_ms(node), |_| Some(0))
     }
 
-    fn trouble(&self, node: NodeId) -> Option<Trouble> {
+    fn last_error(&self, node: NodeId) -> Option<PeerError> {
         match self.here.get(node) {
-            Some(None) => Some(Trouble::new("its disk is not in use")),
+            Some(None) => Some(PeerError::new("its disk is not in use")),
             Some(Some(_)) => None,
-            None => self.mesh.trouble(node),
+            None => self.mesh.last_error(node),
         }
     }
 
@@ -106,9 +106,9 @@ impl Transport for Neighbours {
 
 // The network of a node that has no peers.
 
-pub struct Alone;
+pub struct NoPeers;
 
-impl Transport for Alone {
+impl Transport for NoPeers {
     fn call(&self, to: NodeId, method: Method, _: Payload, _: Duration) -> BoxFuture<'static, Result<Bytes>> {
         let context = format!("{method:?} to node {}: this node has no peers", to.0);
         Box::pin(ready(Err(Error::new(ErrorKind::Unavailable, context))))

@@ -74,7 +74,7 @@ impl Server {
         if self.open.load(Ordering::Relaxed) >= connections_max {
             return Err(io::Error::other("too many connections are open"));
         }
-        let open = Open::new(&self);
+        let open = OpenConnectionGuard::new(&self);
         let incoming = Incoming::accept(asked, &self).await?;
         Ok(async move {
             incoming.serve(&self).await;
@@ -86,7 +86,7 @@ impl Server {
     /// is closed: the node dropped it after a network failure that only this side has not noticed. Returns `None` if
     /// another process with this node's identity is still active. A node that was merely restarted has closed its old
     /// connections, or has been silent on them since.
-    pub fn count(self: &Arc<Self>, node: NodeId, start: u64) -> Option<NodeConnection> {
+    pub fn register_connection(self: &Arc<Self>, node: NodeId, start: u64) -> Option<NodeConnection> {
         let (heard, superseded) = (Mutex::new(Instant::now()), CancellationToken::new());
         let connection = Arc::new(Connection { start, heard, superseded });
         let mut by_node = self.by_node.lock();
@@ -105,16 +105,16 @@ impl Server {
     }
 }
 
-struct Open(Arc<Server>);
+struct OpenConnectionGuard(Arc<Server>);
 
-impl Open {
+impl OpenConnectionGuard {
     fn new(server: &Arc<Server>) -> Self {
         server.open.fetch_add(1, Ordering::Relaxed);
         Self(server.clone())
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
@@ -134,7 +134,7 @@ pub(super) struct NodeConnection {
 
 impl NodeConnection {
     /// Records that something was received on the connection.
-    pub fn heard(&self) {
+    pub fn record_heard(&self) {
         *self.connection.heard.lock() = Instant::now();
     }
 
@@ -212,7 +212,7 @@ impl LocalNodes {
             };
             let (nodes, refused) = (self.clone(), refused.clone());
             spawn(async move {
-                let taken = tokio::time::timeout(handshake, nodes.take(tcp)).await;
+                let taken = tokio::time::timeout(handshake, nodes.accept(tcp)).await;
                 drop(turn);
                 match taken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                     Ok(serving) => serving.await,
@@ -223,15 +223,15 @@ impl LocalNodes {
     }
 
     /// Accepts a connection, and returns a future that serves it.
-    async fn take(&self, tcp: TcpStream) -> io::Result<impl Future<Output = ()> + use<>> {
+    async fn accept(&self, tcp: TcpStream) -> io::Result<impl Future<Output = ()> + use<>> {
         tcp.set_nodelay(true)?;
         let asked = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
         let server =
-            self.asked_for(&asked).ok_or_else(|| io::Error::other("the requested node is not on this host"))?;
+            self.requested_server(&asked).ok_or_else(|| io::Error::other("the requested node is not on this host"))?;
         server.admit(asked).await
     }
 
-    fn asked_for(&self, asked: &StartHandshake<TcpStream>) -> Option<Arc<Server>> {
+    fn requested_server(&self, asked: &StartHandshake<TcpStream>) -> Option<Arc<Server>> {
         let name = asked.client_hello().server_name().and_then(PeerName::parse);
         match name.map(|name| name.bearer) {
             Some(Caller::Node(node)) if node != tls::ANY_NODE => self.get(node)?,

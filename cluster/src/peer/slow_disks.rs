@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::error::Result;
 use crate::id::NodeId;
-use crate::peer::{Method, Payload, Peers, Shared, Transport, Trouble, Way};
+use crate::peer::{CallPath, Method, Payload, PeerError, Peers, Shared, Transport};
 
 /// Wraps a transport, and adds the slow disks that this node knows of.
 pub struct SlowDisks {
@@ -28,7 +28,7 @@ impl SlowDisks {
     }
 
     /// Notes that the disk of `node` counts as slow for `time` from now.
-    pub fn note(&self, node: NodeId, time: Duration) {
+    pub fn mark_slow(&self, node: NodeId, time: Duration) {
         self.until.write().insert(node, Instant::now() + time);
     }
 }
@@ -48,8 +48,8 @@ impl Transport for SlowDisks {
         self.peers.call_for_pieces(to, method, payload, limit)
     }
 
-    fn way_to(&self, node: NodeId) -> Way {
-        self.peers.way_to(node)
+    fn call_path_to(&self, node: NodeId) -> CallPath {
+        self.peers.call_path_to(node)
     }
 
     fn shared_by(&self, node: NodeId) -> Option<Shared> {
@@ -64,8 +64,8 @@ impl Transport for SlowDisks {
         self.until.read().get(&node).is_some_and(|until| Instant::now() < *until)
     }
 
-    fn trouble(&self, node: NodeId) -> Option<Trouble> {
-        self.peers.trouble(node)
+    fn last_error(&self, node: NodeId) -> Option<PeerError> {
+        self.peers.last_error(node)
     }
 
     fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {

@@ -35,7 +35,7 @@ pub struct TlsIdentity {
 }
 
 impl TlsIdentity {
-    pub fn of_member(credentials: &PeerCredentials) -> Result<Self> {
+    pub fn for_member(credentials: &PeerCredentials) -> Result<Self> {
         let (provider, roots) = (Arc::new(ring::default_provider()), roots(credentials)?);
         let client = client(credentials, None)?;
         let callers = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
@@ -44,7 +44,7 @@ impl TlsIdentity {
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(failed)?
-            .with_client_cert_verifier(Arc::new(Callers { webpki: callers }))
+            .with_client_cert_verifier(Arc::new(CallerCertVerifier { webpki: callers }))
             .with_single_cert(credentials.chain(), credentials.private_key())
             .map_err(failed)?;
         server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -54,7 +54,7 @@ impl TlsIdentity {
 }
 
 /// Returns the configuration of an invited node. It accepts any member, because it does not know their numbers.
-pub fn client_of_invited(credentials: &PeerCredentials, cluster: ClusterId) -> Result<Arc<ClientConfig>> {
+pub fn invited_client_config(credentials: &PeerCredentials, cluster: ClusterId) -> Result<Arc<ClientConfig>> {
     client(credentials, Some(cluster)).map(Arc::new)
 }
 
@@ -67,7 +67,7 @@ fn client(credentials: &PeerCredentials, any_of: Option<ClusterId>) -> Result<Cl
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Members { webpki, any_of }));
+        .with_custom_certificate_verifier(Arc::new(MemberCertVerifier { webpki, any_of }));
     with_certificate(client, credentials)
 }
 
@@ -106,7 +106,7 @@ pub fn is_expired(error: &std::io::Error) -> bool {
 
 /// Runs `verify` and ignores the certificate's dates: if they do not cover `now`, it runs again at a time at which the
 /// certificate is valid.
-fn at_any_time<T>(
+fn verify_ignoring_dates<T>(
     now: UnixTime,
     verify: impl Fn(UnixTime) -> std::result::Result<T, rustls::Error>,
 ) -> std::result::Result<T, rustls::Error> {
@@ -121,13 +121,13 @@ fn at_any_time<T>(
 
 /// Checks that a server is a member.
 #[derive(Debug)]
-struct Members {
+struct MemberCertVerifier {
     webpki: Arc<WebPkiServerVerifier>,
     /// Accept any member of this cluster, not only the one that was called.
     any_of: Option<ClusterId>,
 }
 
-impl ServerCertVerifier for Members {
+impl ServerCertVerifier for MemberCertVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -145,7 +145,9 @@ impl ServerCertVerifier for Members {
                 server_name(node, cluster).map_err(|error| rustls::Error::General(error.to_string()))?
             }
         };
-        at_any_time(now, |time| self.webpki.verify_server_cert(end_entity, intermediates, &name, ocsp_response, time))
+        verify_ignoring_dates(now, |time| {
+            self.webpki.verify_server_cert(end_entity, intermediates, &name, ocsp_response, time)
+        })
     }
 
     fn verify_tls12_signature(
@@ -173,11 +175,11 @@ impl ServerCertVerifier for Members {
 
 /// Checks that a caller is a member, or has an invitation that is valid now.
 #[derive(Debug)]
-struct Callers {
+struct CallerCertVerifier {
     webpki: Arc<dyn ClientCertVerifier>,
 }
 
-impl ClientCertVerifier for Callers {
+impl ClientCertVerifier for CallerCertVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.webpki.root_hint_subjects()
     }
@@ -190,7 +192,7 @@ impl ClientCertVerifier for Callers {
     ) -> std::result::Result<ClientCertVerified, rustls::Error> {
         let verify = |time| self.webpki.verify_client_cert(end_entity, intermediates, time);
         match name_of(end_entity) {
-            Some(PeerName { bearer: Caller::Node(_), .. }) => at_any_time(now, verify),
+            Some(PeerName { bearer: Caller::Node(_), .. }) => verify_ignoring_dates(now, verify),
             _ => verify(now),
         }
     }

@@ -13,7 +13,7 @@ use crate::placement::planner::{NodeState, NodeView};
 
 /// Returns the SSDs that get volumes only as a last resort. A host with more SSDs than other disks has none, because the
 /// few others would take part in every write.
-pub(super) fn spared(nodes: &[NodeView]) -> BTreeSet<NodeId> {
+pub(super) fn reserved_ssds(nodes: &[NodeView]) -> BTreeSet<NodeId> {
     let mut hosts: BTreeMap<HostId, (Vec<NodeId>, usize)> = BTreeMap::new();
     let holding = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
     for node in holding.filter(|node| !node.role.is_metadata_only) {

@@ -8,7 +8,7 @@ use crate::metadata::key::OwnerSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::spread;
 use crate::metadata::view::{MetadataView, record};
-use crate::raft::work::{Halving, Middle};
+use crate::raft::work::{Middle, SplitPointFinder};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct GroupLoad {
@@ -31,7 +31,7 @@ impl GroupLoad {
         self.middle.map_or(0, |middle| middle.smaller_half(self.entries()))
     }
 
-    pub fn of(view: &dyn MetadataView, range: RangeRecord) -> Result<Self> {
+    pub fn measure(view: &dyn MetadataView, range: RangeRecord) -> Result<Self> {
         let (mut load, mut of_keys, mut last_user) = (Self::default(), Vec::new(), None);
         for owner in spread::keys_in(view, range)? {
             let found: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
@@ -50,8 +50,8 @@ impl GroupLoad {
             load.totals.bytes += bytes;
             of_keys.push((owner, entries(&totals)));
         }
-        let mut halving = Halving::of(load.entries());
-        of_keys.into_iter().for_each(|(owner, entries)| halving.pass(owner, entries));
+        let mut halving = SplitPointFinder::new(load.entries());
+        of_keys.into_iter().for_each(|(owner, entries)| halving.add_owner(owner, entries));
         load.middle = halving.middle();
         Ok(load)
     }
@@ -78,7 +78,7 @@ mod tests {
             view.put(OwnerSpace(OwnerKey(owner)).owner(), record.to_bytes());
             view.put(OwnerSpace(OwnerKey(owner)).bucket_name("b"), bytes::Bytes::new());
         }
-        GroupLoad::of(&view, RangeRecord { first: OwnerKey(10), last: OwnerKey(19) }).unwrap()
+        GroupLoad::measure(&view, RangeRecord { first: OwnerKey(10), last: OwnerKey(19) }).unwrap()
     }
 
     #[test]

@@ -19,9 +19,9 @@ use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::peer::{Caller, Handlers, Method, Payload};
-use crate::placement::Parts;
+use crate::placement::NodeComponents;
 use crate::placement::load::GroupLoad;
-use crate::raft::work::Work;
+use crate::raft::work::GroupOperations;
 use crate::raft::{Group, GroupSet};
 
 /// The timeout of a call. Reading a group with a million owners takes some seconds.
@@ -33,7 +33,7 @@ const SURVEYS_MAX: usize = 8;
 /// Reports the load of groups. Cheap to clone.
 #[derive(Clone)]
 pub struct LoadReporter {
-    parts: Parts,
+    parts: NodeComponents,
 }
 
 /// The state of a group of owners at one moment.
@@ -46,7 +46,7 @@ pub struct GroupReport {
     /// The size and leader of the group, or `None` if no node that has it could be asked.
     pub survey: Option<Survey>,
     /// The group's recent operations, or `None` if it has no leader, or the leader could not be asked.
-    pub work: Option<Work>,
+    pub work: Option<GroupOperations>,
     /// The group that is being split off.
     pub child: Option<GroupId>,
 }
@@ -63,22 +63,22 @@ pub enum SplitPoint {
 }
 
 impl LoadReporter {
-    pub fn new(parts: Parts) -> Self {
+    pub fn new(parts: NodeComponents) -> Self {
         Self { parts }
     }
 
     pub fn handlers(groups: &Arc<GroupSet>, placement: &PlacementView, handlers: Handlers) -> Handlers {
         let (all, placement) = (groups.clone(), placement.clone());
         let survey = move |_from: Caller, payload: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let (groups, placement) = (all.clone(), placement.now());
+            let (groups, placement) = (all.clone(), placement.current());
             Box::pin(async move {
-                let group = asked(&groups, &payload)?;
-                Ok(vec![survey_here(&group, &placement).await?.to_bytes()])
+                let group = requested_group(&groups, &payload)?;
+                Ok(vec![local_survey(&group, &placement).await?.to_bytes()])
             })
         };
         let all = groups.clone();
         let work = move |_from: Caller, payload: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let work = asked(&all, &payload).and_then(|group| work_here(&group));
+            let work = requested_group(&all, &payload).and_then(|group| local_work(&group));
             Box::pin(std::future::ready(work.map(|work| vec![work.to_bytes()])))
         };
         handlers.with(Method::GROUP_SURVEY, survey).with(Method::GROUP_WORK, work)
@@ -86,7 +86,7 @@ impl LoadReporter {
 
     /// Returns a report about every group of owners, in the order of their owners.
     pub async fn reports(&self) -> Vec<GroupReport> {
-        let placement = self.parts.placement.now();
+        let placement = self.parts.placement.current();
         let groups = placement.map.partitions().iter().map(|partition| partition.group);
         stream::iter(groups.collect::<Vec<_>>())
             .map(|group| self.report(group, placement.clone()))
@@ -114,13 +114,13 @@ impl LoadReporter {
     /// Returns the size and leader of a group according to one of its replicas, which may be slightly out of date.
     pub async fn survey(&self, group: GroupId) -> Result<Survey> {
         match self.parts.groups.find(group) {
-            Some(here) => survey_here(&here, &self.parts.placement.now()).await,
+            Some(here) => local_survey(&here, &self.parts.placement.current()).await,
             None => self.ask(group, Method::GROUP_SURVEY).await,
         }
     }
 
     /// Returns the work of the group's leader in the last minute.
-    pub async fn work(&self, group: GroupId) -> Result<Work> {
+    pub async fn work(&self, group: GroupId) -> Result<GroupOperations> {
         match self.parts.groups.find(group).and_then(|here| here.work()) {
             Some(work) => Ok(work),
             None => self.ask(group, Method::GROUP_WORK).await,
@@ -129,7 +129,7 @@ impl LoadReporter {
 
     /// Asks the voters one after the other, until one has the answer.
     async fn ask<A: Record>(&self, group: GroupId, method: Method) -> Result<A> {
-        let placement = self.parts.placement.now();
+        let placement = self.parts.placement.current();
         let mut failure = Error::new(ErrorKind::Unavailable, format!("no other node with group {} is up", group.0));
         for node in
             placement.voters(group).iter().filter(|node| **node != self.parts.node && self.parts.peers.is_up(**node))
@@ -149,7 +149,7 @@ impl LoadReporter {
         group: GroupId,
         point: SplitPoint,
     ) -> Result<std::result::Result<GroupId, Refusal>> {
-        let placement = self.parts.placement.now();
+        let placement = self.parts.placement.current();
         if placement.map.range_of(group).is_none() {
             return Ok(Err(Refusal::NoSuchGroup));
         }
@@ -180,23 +180,23 @@ impl LoadReporter {
 }
 
 /// Returns the group that a request names.
-fn asked(groups: &GroupSet, request: &[u8]) -> Result<Arc<Group>> {
+fn requested_group(groups: &GroupSet, request: &[u8]) -> Result<Arc<Group>> {
     let SurveyRequest { group } = Record::from_bytes(request)?;
     let absent = || Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0));
     groups.find(group).ok_or_else(absent)
 }
 
-fn work_here(group: &Group) -> Result<Work> {
+fn local_work(group: &Group) -> Result<GroupOperations> {
     let elsewhere = || Error::new(ErrorKind::NotLeader, format!("group {} is led by another node", group.id().0));
     group.work().ok_or_else(elsewhere)
 }
 
-async fn survey_here(group: &Group, placement: &Placement) -> Result<Survey> {
+async fn local_survey(group: &Group, placement: &Placement) -> Result<Survey> {
     let view = group.local_view()?;
     let Some(range) = surveyed_range(group.owners(), placement.map.range_of(group.id())) else {
         return Err(Error::new(ErrorKind::Unavailable, format!("the range of group {} is not known", group.id().0)));
     };
-    let load = blocking::run("survey a group", move || GroupLoad::of(&view, range)).await?;
+    let load = blocking::run("survey a group", move || GroupLoad::measure(&view, range)).await?;
     Ok(Survey { leader: group.leader_hint(), load })
 }
 
@@ -236,7 +236,7 @@ mod tests {
     use crate::metadata::membership::RangeRecord;
     use crate::placement::load::GroupLoad;
     use crate::placement::load_reporter::{Survey, SurveyRequest, surveyed_range};
-    use crate::raft::work::{Middle, Work};
+    use crate::raft::work::{GroupOperations, Middle};
 
     #[test]
     fn a_group_is_surveyed_where_its_state_and_the_map_agree() {
@@ -266,8 +266,8 @@ mod tests {
         let bytes = [1, 1, 2, 6, 1, 2, 3, 4, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5];
         assert_eq!(survey.to_bytes().as_ref(), bytes);
         assert_eq!(Survey::from_bytes(&bytes).unwrap(), survey);
-        let (work, bytes) = (Work { operations: 300, middle }, [1, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5]);
+        let (work, bytes) = (GroupOperations { operations: 300, middle }, [1, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5]);
         assert_eq!(work.to_bytes().as_ref(), bytes);
-        assert_eq!(Work::from_bytes(&bytes).unwrap(), work);
+        assert_eq!(GroupOperations::from_bytes(&bytes).unwrap(), work);
     }
 }

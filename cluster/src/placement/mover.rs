@@ -72,7 +72,9 @@ impl PlacementUpdater {
             if self.system.is_stalled() {
                 self.follow_others().await;
             }
-            let Ok(applied) = timeout(STALLED_INTERVAL, self.system.applied_beyond(read_at)).await else { continue };
+            let Ok(applied) = timeout(STALLED_INTERVAL, self.system.wait_applied_beyond(read_at)).await else {
+                continue;
+            };
             match read_placement(&self.system).await {
                 Ok(placement) => {
                     self.publish(placement);

@@ -22,7 +22,7 @@ use crate::placement::planner::layout::Layout;
 use crate::placement::planner::topology::Topology;
 
 pub use disks::{member_hosts, on_disks};
-pub use topology::tie;
+pub use topology::tie_breaker;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeState {
@@ -76,11 +76,11 @@ pub struct Moves {
 
 /// Places every group on `replication` hosts, or as many as there are.
 pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Plan {
-    let topology = Topology::of(nodes);
+    let topology = Topology::new(nodes);
     let known: BTreeMap<NodeId, &NodeView> = nodes.iter().map(|view| (view.node, view)).collect();
-    let replication = odd(replication);
+    let replication = round_down_to_odd(replication);
     let host_count = topology.hosts().len();
-    let size = odd(replication.min(host_count));
+    let size = round_down_to_odd(replication.min(host_count));
     let mut ordered: Vec<&GroupView> = groups.iter().collect();
     ordered.sort_unstable_by_key(|group| group.group);
 
@@ -91,7 +91,7 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
             // Without a majority no change of members can be agreed on. The group is left as it is, so that its voters
             // can return.
             targets.insert(group.group, sorted(group.target.clone()));
-        } else if host_count == 1 && is_on_two_sound_disks(group, &known) {
+        } else if host_count == 1 && is_on_two_healthy_disks(group, &known) {
             // A split during a move gives the new group the disks of both places. It keeps them until `disks` decides.
             targets.insert(group.group, sorted(group.target.clone()));
         } else if size_to_keep(group, replication) > host_count {
@@ -100,7 +100,7 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
             free.push(group);
         }
     }
-    // With two hosts for three replicas, a group has one replica (see `odd`) and stays on its host. If groups were
+    // With two hosts for three replicas, a group has one replica (see `round_down_to_odd`) and stays on its host. If groups were
     // spread over both hosts, each failure would stop half of the store, and the third host would move everything
     // again. So the second host waits for the third.
     let waits_for_hosts = size == 1 && replication >= 3;
@@ -119,12 +119,12 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
 pub fn leaders(nodes: &[NodeView], groups: &[GroupView]) -> BTreeMap<GroupId, NodeId> {
     let voters = groups.iter().map(|group| (group.group, group.voters.clone())).collect();
     let unled: Vec<GroupView> = groups.iter().map(|group| GroupView { leader: None, ..group.clone() }).collect();
-    leaders::choose(&unled, &voters, &Topology::of(nodes))
+    leaders::choose(&unled, &voters, &Topology::new(nodes))
 }
 
 /// Like `leaders`, for each of the `classes` of all groups.
 pub fn leaders_in(placement: &Placement, nodes: &[NodeView]) -> BTreeMap<GroupId, NodeId> {
-    let groups = placement.groups.values().map(GroupView::of).collect();
+    let groups = placement.groups.values().map(GroupView::from_record).collect();
     classes(placement, groups).iter().flat_map(|class| leaders(nodes, class)).collect()
 }
 
@@ -137,7 +137,7 @@ pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupVi
 }
 
 fn balanced(topology: &Topology, groups: &[&GroupView], size: usize) -> Vec<(GroupId, Vec<NodeId>)> {
-    let mut layout = Layout::keep(topology, groups, size);
+    let mut layout = Layout::from_current(topology, groups, size);
     layout.fill();
     balance::level(&mut layout);
     balance::reclaim(&mut layout);
@@ -152,11 +152,11 @@ fn size_to_keep(group: &GroupView, replication: usize) -> usize {
 
 /// Rounds down to an odd number of replicas. One more replica needs a larger majority and survives no more failures.
 /// With two voters, the loss of *either* node would stop the group, so on two nodes a group has only one.
-fn odd(count: usize) -> usize {
+fn round_down_to_odd(count: usize) -> usize {
     count - usize::from(count > 0 && count.is_multiple_of(2))
 }
 
-fn is_on_two_sound_disks(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {
+fn is_on_two_healthy_disks(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {
     let is_sound = |node: &NodeId| known.get(node).is_some_and(|view| view.takes_replicas());
     group.target.len() == 2 && group.target.iter().all(is_sound)
 }
@@ -208,7 +208,7 @@ fn sorted(mut nodes: Vec<NodeId>) -> Vec<NodeId> {
 }
 
 impl NodeView {
-    pub fn of(record: &NodeRecord, up: bool) -> Self {
+    pub fn from_record(record: &NodeRecord, up: bool) -> Self {
         let state = match record.state {
             membership::NodeState::Active => NodeState::Active,
             membership::NodeState::Draining => NodeState::Draining,
@@ -218,9 +218,9 @@ impl NodeView {
         Self { node: record.node, host: record.host, zone, weight: record.weight, state, up, role }
     }
 
-    /// Like `of`, with the role of the disk.
+    /// Like `from_record`, with the role of the disk.
     pub fn in_placement(placement: &Placement, record: &NodeRecord, up: bool) -> Self {
-        Self { role: placement.role(record.node), ..Self::of(record, up) }
+        Self { role: placement.role(record.node), ..Self::from_record(record, up) }
     }
 
     /// Whether groups and volumes may be placed on the node.
@@ -231,7 +231,7 @@ impl NodeView {
 
 impl GroupView {
     /// Converts a record. The leader and the size are left empty, because the record does not contain them.
-    pub fn of(record: &GroupRecord) -> Self {
+    pub fn from_record(record: &GroupRecord) -> Self {
         let GroupRecord { group, voters, target, .. } = record.clone();
         Self { group, voters, target, leader: None, bytes: 0 }
     }

@@ -47,7 +47,7 @@ impl GroupProgress {
 impl Progress {
     /// Computes the progress. `planned` says where each group should be. A group that is already moving goes to its
     /// recorded target first.
-    pub fn of(
+    pub fn compute(
         placement: &Placement,
         planned: &BTreeMap<GroupId, Vec<NodeId>>,
         reports: &BTreeMap<NodeId, FillReport>,
@@ -60,7 +60,7 @@ impl Progress {
             if *target == record.voters {
                 continue;
             }
-            let fill = |node: &NodeId| reports.get(node)?.of_group(record.group).copied();
+            let fill = |node: &NodeId| reports.get(node)?.for_group(record.group).copied();
             // The system group has no blobs.
             let bytes = match record.group {
                 GroupId::SYSTEM => Some(0),
@@ -154,7 +154,7 @@ mod tests {
         ]);
         let planned = [(GroupId(0), nodes(&[1, 4])), (GroupId(2), nodes(&[2, 3, 4])), (GroupId(3), nodes(&[1, 2, 3]))];
         let reports = reports(&[(1, 0, &[(1, 100, 0), (2, 60, 0)]), (4, 10, &[(1, 100, 30)])]);
-        let progress = Progress::of(&placement, &planned.into(), &reports);
+        let progress = Progress::compute(&placement, &planned.into(), &reports);
         let copy = |bytes, bytes_left| {
             vec![CopyProgress { node: NodeId(4), bytes: Some(bytes), bytes_left: Some(bytes_left) }]
         };
@@ -170,15 +170,15 @@ mod tests {
     #[test]
     fn what_nobody_has_counted_is_not_guessed() {
         let placement = placement(&[(1, &[1], &[1, 2, 3])]);
-        let progress = Progress::of(&placement, &BTreeMap::new(), &reports(&[(1, 0, &[]), (2, 5, &[])]));
+        let progress = Progress::compute(&placement, &BTreeMap::new(), &reports(&[(1, 0, &[]), (2, 5, &[])]));
         assert_eq!((progress.groups[0].bytes_left(), progress.seconds_left), (None, None));
-        let waits = Progress::of(&placement, &BTreeMap::new(), &reports(&[(1, 0, &[(1, 9, 0)]), (2, 0, &[])]));
+        let waits = Progress::compute(&placement, &BTreeMap::new(), &reports(&[(1, 0, &[(1, 9, 0)]), (2, 0, &[])]));
         assert_eq!((waits.groups[0].bytes_left(), waits.seconds_left), (Some(18), None), "nothing comes yet");
     }
 
     #[test]
     fn nothing_left_takes_no_time() {
         let placement = placement(&[(1, &[1, 2, 3], &[1, 2, 3])]);
-        assert_eq!(Progress::of(&placement, &BTreeMap::new(), &BTreeMap::new()).seconds_left, Some(0));
+        assert_eq!(Progress::compute(&placement, &BTreeMap::new(), &BTreeMap::new()).seconds_left, Some(0));
     }
 }

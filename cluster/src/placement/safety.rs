@@ -76,17 +76,19 @@ pub struct SafetyOptions {
 }
 
 impl Safety {
-    pub fn of(
+    pub fn compute(
         placement: &Placement,
         options: SafetyOptions,
         condition: impl Fn(NodeId) -> Option<Condition>,
         space: impl Fn(NodeId) -> Option<DiskSpace>,
     ) -> Self {
         let conditions = placement.nodes.keys().filter_map(|node| Some((*node, condition(*node)?)));
-        let working = Working { placement, nodes: conditions.filter(|(_, condition)| !condition.has_failed).collect() };
+        let working =
+            HealthyNodes { placement, nodes: conditions.filter(|(_, condition)| !condition.has_failed).collect() };
         let is_up = |node: NodeId| working.nodes.contains_key(&node);
         let up = |nodes: &[NodeId]| nodes.iter().copied().filter(|node| is_up(*node)).collect::<Vec<NodeId>>();
-        let spaces = working.nodes.keys().filter_map(|node| Some((*node, working.share_of(*node, space(*node)?))));
+        let spaces =
+            working.nodes.keys().filter_map(|node| Some((*node, working.share_of_free_space(*node, space(*node)?))));
         let spaces: BTreeMap<NodeId, DiskSpace> = spaces.collect();
         let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
         let to_fetch = bytes_to_fetch(placement, &spaces);
@@ -125,7 +127,7 @@ fn hard_disks_missing(placement: &Placement, setting: Tolerance) -> u64 {
     }
     let nodes: Vec<NodeView> =
         placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
-    let home = volumes::home(&nodes, placement.groups.values().map(|record| record.target.as_slice()));
+    let home = volumes::home_host(&nodes, placement.groups.values().map(|record| record.target.as_slice()));
     home.map_or(0, |home| tolerance::hard_disks_missing(&nodes, home) as u64)
 }
 
@@ -153,14 +155,14 @@ enum Domain {
 type DomainOf<'a> = &'a dyn Fn(&NodeId) -> Domain;
 
 /// The nodes that are up and whose disks work.
-struct Working<'a> {
+struct HealthyNodes<'a> {
     placement: &'a Placement,
     nodes: BTreeMap<NodeId, Condition>,
 }
 
-impl Working<'_> {
+impl HealthyNodes<'_> {
     fn host_of(&self, node: NodeId) -> HostId {
-        self.placement.nodes.get(&node).map_or(HostId::begun_by(node), |record| record.host)
+        self.placement.nodes.get(&node).map_or(HostId::from_first_node(node), |record| record.host)
     }
 
     fn disk_of(&self, node: NodeId) -> Domain {
@@ -169,41 +171,50 @@ impl Working<'_> {
     }
 
     /// Divides the free space of a file system among its directories.
-    fn share_of(&self, node: NodeId, space: DiskSpace) -> DiskSpace {
+    fn share_of_free_space(&self, node: NodeId, space: DiskSpace) -> DiskSpace {
         let file_system = |node: NodeId| Some((self.host_of(node), self.nodes.get(&node)?.device?.file_system));
         let Some(own) = file_system(node) else { return space };
         let sharing = self.nodes.keys().filter(|other| file_system(**other) == Some(own)).count();
         DiskSpace { free_bytes: space.free_bytes / sharing as u64, ..space }
     }
 
-    fn those(&self, nodes: &[NodeId], holds: impl Fn(&Condition) -> bool) -> Vec<NodeId> {
+    fn filter_nodes(&self, nodes: &[NodeId], holds: impl Fn(&Condition) -> bool) -> Vec<NodeId> {
         nodes.iter().copied().filter(|node| self.nodes.get(node).is_some_and(&holds)).collect()
     }
 
     /// Returns how many failure domains may fail, which is the minimum over all volumes and groups.
     fn may_fail(&self, domain_of: DomainOf<'_>) -> u64 {
-        let volumes = self.placement.volumes.values().map(|volume| self.spare_of_volume(volume, domain_of));
-        let groups = self.placement.groups.values().map(|group| self.spare_of_group(group, domain_of));
+        let volumes = self.placement.volumes.values().map(|volume| self.volume_tolerance(volume, domain_of));
+        let groups = self.placement.groups.values().map(|group| self.group_tolerance(group, domain_of));
         volumes.chain(groups).min().unwrap_or(0)
     }
 
-    fn spare_of_volume(&self, volume: &VolumeRecord, domain_of: DomainOf<'_>) -> u64 {
+    fn volume_tolerance(&self, volume: &VolumeRecord, domain_of: DomainOf<'_>) -> u64 {
         let to_read = usize::from(volume.data_shards).max(1);
-        let intact = self.those(&volume.holders, |condition| !condition.damaged_volumes.contains(&volume.volume));
-        let complete = self.those(&intact, |condition| condition.is_complete);
+        let intact =
+            self.filter_nodes(&volume.holders, |condition| !condition.damaged_volumes.contains(&volume.volume));
+        let complete = self.filter_nodes(&intact, |condition| condition.is_complete);
         // At most this many holders can have missed any one write, because every body was acknowledged by a write
         // quorum.
-        let left_out = volume.holders.len().saturating_sub(ReplicaSet::from(volume).needed());
-        spare(&complete, to_read, domain_of).max(spare(&intact, to_read + left_out, domain_of))
+        let left_out = volume.holders.len().saturating_sub(ReplicaSet::from(volume).write_quorum());
+        tolerated_failures(&complete, to_read, domain_of).max(tolerated_failures(
+            &intact,
+            to_read + left_out,
+            domain_of,
+        ))
     }
 
     /// Returns how many failure domains a group can lose. A group that is moving may have its new voters already, or
     /// need a majority of both sets.
-    fn spare_of_group(&self, group: &GroupRecord, domain_of: DomainOf<'_>) -> u64 {
+    fn group_tolerance(&self, group: &GroupRecord, domain_of: DomainOf<'_>) -> u64 {
         let of_voters = |voters: &[NodeId]| {
             // With an even number of voters, which only the disks of one process have, half of them can take over.
             let needed = if voters.len().is_multiple_of(2) { voters.len() / 2 } else { majority(voters.len()) };
-            spare(&self.those(voters, |condition| !condition.failed_groups.contains(&group.group)), needed, domain_of)
+            tolerated_failures(
+                &self.filter_nodes(voters, |condition| !condition.failed_groups.contains(&group.group)),
+                needed,
+                domain_of,
+            )
         };
         of_voters(&group.voters).min(of_voters(&group.target))
     }
@@ -212,7 +223,11 @@ impl Working<'_> {
 /// Returns how many disks or hosts (`domain_of`) may fail, whichever they are, so that `needed` of these replicas or
 /// shards are left.
 /// A disk may have two shards.
-fn spare<FailureDomain: Ord>(up: &[NodeId], needed: usize, domain_of: impl Fn(&NodeId) -> FailureDomain) -> u64 {
+fn tolerated_failures<FailureDomain: Ord>(
+    up: &[NodeId],
+    needed: usize,
+    domain_of: impl Fn(&NodeId) -> FailureDomain,
+) -> u64 {
     let mut by_domain: BTreeMap<FailureDomain, usize> = BTreeMap::new();
     up.iter().for_each(|node| *by_domain.entry(domain_of(node)).or_default() += 1);
     let mut largest_first: Vec<usize> = by_domain.into_values().collect();

@@ -7,7 +7,7 @@ use crate::data::Code;
 use crate::id::HostId;
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::volume::PARITY_SHARDS_MAX;
-use crate::placement::fast_disks::spared;
+use crate::placement::fast_disks::reserved_ssds;
 use crate::placement::planner::{NodeState, NodeView, member_hosts};
 
 /// From this many failure domains on, the cluster tolerates two failures unless the operator says otherwise.
@@ -55,7 +55,7 @@ impl Tolerance {
 /// `fast_disks_given` says whether a second one will follow.
 pub fn failures_to_keep(recorded: usize, nodes: &[NodeView], fast_disks_given: usize) -> usize {
     let fast_disks = nodes.iter().filter(|node| node.role.tier != Tier::Usual).count();
-    let has_lone_ssd = fast_disks == 1 && fast_disks_given <= 1 && !spared(nodes).is_empty();
+    let has_lone_ssd = fast_disks == 1 && fast_disks_given <= 1 && !reserved_ssds(nodes).is_empty();
     if has_lone_ssd { 2 } else { recorded }
 }
 
@@ -81,7 +81,7 @@ pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
 /// Like `failure_domains`, without the SSDs that are reserved for groups. If they counted, four hard disks and two SSDs
 /// would have five voters and five shards: each small write would wait for a hard disk, and each large one fill an SSD.
 pub fn domains_without_ssds(nodes: &[NodeView], home: HostId) -> usize {
-    let ssds = spared(nodes);
+    let ssds = reserved_ssds(nodes);
     let others: Vec<NodeView> = nodes.iter().filter(|node| !ssds.contains(&node.node)).cloned().collect();
     failure_domains(&others, home)
 }
@@ -94,7 +94,7 @@ mod tests {
     fn nodes(count: u64, is_one_host: bool) -> Vec<NodeView> {
         let view = |node| NodeView {
             host: HostId(if is_one_host { 1 } else { node }),
-            ..NodeView::of(&crate::testing::node_record(NodeId(node)), true)
+            ..NodeView::from_record(&crate::testing::node_record(NodeId(node)), true)
         };
         (1..=count).map(view).collect()
     }

@@ -19,11 +19,11 @@ use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::{PARITY_SHARDS_MAX, VolumeRecord};
 use crate::placement::fast_disks;
-use crate::placement::planner::{NodeState, NodeView, member_hosts, tie};
+use crate::placement::planner::{NodeState, NodeView, member_hosts, tie_breaker};
 use crate::placement::tolerance::{DISKS_FOR_TWO_MIN, domains_without_ssds, failure_domains};
 
 pub use balance::balance;
-pub use recoding::{Sizes, begin_recodings, tend_recodings};
+pub use recoding::{Sizes, advance_recodings, begin_recodings};
 
 /// The number of volumes on each disk. When a disk is lost, this many others can help to replace it, and no volume is
 /// more than a small part of a disk.
@@ -34,14 +34,14 @@ const COPIES_ON_HOSTS: usize = 3;
 const SHARDS: [(usize, Shards); 4] = [(12, (8, 2)), (8, (5, 2)), (6, (3, 2)), (4, (2, 1))];
 const COPIES: Shards = (0, 0);
 /// 1/N of each disk is reserved for new data: additional copies of old data do not use it.
-const KEPT_PART: u64 = 4;
+const RESERVED_SPACE_DIVISOR: u64 = 4;
 
 /// The numbers of data and parity shards.
 type Shards = (u16, usize);
 
 /// The settings that the planned volumes should meet.
 #[derive(Clone, Copy, Debug)]
-pub struct Aim {
+pub struct VolumeGoal {
     /// The host that has the groups, while there are fewer than three.
     pub home: HostId,
     pub code: Code,
@@ -109,11 +109,11 @@ enum Purpose {
 }
 
 /// How many other holders of a volume are in a domain, and how many of these on the same disk.
-type Crowd = (usize, usize);
+type DomainOverlap = (usize, usize);
 
 /// Returns the host that holds everything while there are fewer than three: the one that has the most replicas of
 /// `groups`.
-pub fn home<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) -> Option<HostId> {
+pub fn home_host<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) -> Option<HostId> {
     let host_of: BTreeMap<NodeId, HostId> = nodes.iter().map(|view| (view.node, view.host)).collect();
     let mut held: BTreeMap<HostId, usize> = BTreeMap::new();
     for host in groups.flatten().filter_map(|node| host_of.get(node)) {
@@ -123,7 +123,7 @@ pub fn home<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) 
 }
 
 /// Returns the changes that are due.
-pub fn steps(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
+pub fn steps(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
     let mut all = Disks::new(disks, aim.home, volumes, |_| true);
     let (mut steps, mut new) = (Vec::new(), BTreeMap::<Shards, usize>::new());
     for volume in volumes {
@@ -161,7 +161,7 @@ pub fn steps(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) -> Vec<Volu
 /// Returns whether a volume takes new blobs. It does not while a domain has two of its shards: one shard of a blob may
 /// be missing when it is acknowledged, and then the loss of two more would be too much.
 pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool {
-    let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::of(record, true)).collect();
+    let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::from_record(record, true)).collect();
     let by_host = member_hosts(&nodes) >= HOSTS_MIN;
     let domains: BTreeMap<NodeId, FailureDomain> =
         nodes.iter().map(|node| (node.node, domain(node, by_host))).collect();
@@ -209,20 +209,20 @@ impl<'a> Disks<'a> {
             known,
             by_host,
             domains: failure_domains(&nodes, home),
-            spared: fast_disks::spared(&nodes),
+            spared: fast_disks::reserved_ssds(&nodes),
             domains_without_ssds: domains_without_ssds(&nodes, home),
             data_shards_max: volumes.iter().map(|volume| volume.data_shards).max().unwrap_or(0),
             volume_counts,
         }
     }
 
-    fn is_spared(&self, node: NodeId) -> bool {
+    fn is_reserved_ssd(&self, node: NodeId) -> bool {
         self.spared.contains(&node)
     }
 
     /// Returns the number of copies for new volumes. On a machine with too few working disks, new data has fewer copies
     /// until there is another disk.
-    fn copies(&self, aim: Aim) -> usize {
+    fn copies(&self, aim: VolumeGoal) -> usize {
         let full = full_copies(self.by_host, aim.failures);
         if self.by_host { full } else { full.min(self.usable.len()).max(1) }
     }
@@ -236,7 +236,7 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns the code for large blobs, if there are enough domains. Domains that are down count too.
-    fn shards(&self, aim: Aim) -> Option<Shards> {
+    fn shards(&self, aim: VolumeGoal) -> Option<Shards> {
         match aim.code {
             Code::Copies => None,
             Code::Shards(data) if self.domains >= usize::from(data) + PARITY_SHARDS_MAX => {
@@ -263,12 +263,12 @@ impl<'a> Disks<'a> {
             0 => majority(volume.holders.len()),
             data_shards => usize::from(data_shards) + 1,
         };
-        let is_apart = |(at, node): (usize, &NodeId)| self.crowd(&target[..at], *node) == (0, 0);
+        let is_apart = |(at, node): (usize, &NodeId)| self.overlap(&target[..at], *node) == (0, 0);
         (volume.data_shards == 0 || target.iter().enumerate().all(is_apart))
             && (volume.holders.iter().filter(is_up).count() >= needed || target.iter().all(|node| is_up(&node)))
     }
 
-    fn crowd(&self, others: &[NodeId], node: NodeId) -> Crowd {
+    fn overlap(&self, others: &[NodeId], node: NodeId) -> DomainOverlap {
         let domain = self.domain_of(node);
         let beside = others.iter().filter(|other| self.domain_of(**other) == domain);
         (beside.count(), others.iter().filter(|other| **other == node).count())
@@ -276,7 +276,7 @@ impl<'a> Disks<'a> {
 
     /// Returns a step if shards should move: from domains that are lost or being emptied, and from crowded ones to
     /// emptier ones. Each shard that stays keeps its position in the code.
-    fn new_places_of_shards(&mut self, volume: &VolumeRecord) -> Option<VolumeStep> {
+    fn new_shard_target(&mut self, volume: &VolumeRecord) -> Option<VolumeStep> {
         let is_up = |node: &&NodeId| self.known.get(*node).is_some_and(|disk| disk.node.up);
         if volume.holders.iter().filter(is_up).count() < usize::from(volume.data_shards) {
             return None;
@@ -289,7 +289,7 @@ impl<'a> Disks<'a> {
         numbers.sort_by_key(|number| volume.holders.get(*number) == target.get(*number));
         for number in numbers {
             let node = target.remove(number);
-            let crowd = self.crowd(&target, node);
+            let crowd = self.overlap(&target, node);
             let is_usable = self.usable.iter().any(|disk| disk.node.node == node);
             // A disk that became a metadata disk keeps a shard that would be less safe elsewhere.
             let is_set_aside = |disk: &&DiskView| disk.node.role.is_metadata_only && disk.node.takes_replicas();
@@ -298,10 +298,11 @@ impl<'a> Disks<'a> {
                 // Writers count each node once, so a node with a shard gets another one only if there is no other way.
                 let is_free =
                     purpose == Purpose::Crowded || !volume.holders.contains(other) || volume.holders[number] == *other;
-                let there = self.crowd(&target, *other);
+                let there = self.overlap(&target, *other);
                 is_free && (!works || there < crowd || !is_usable && there == crowd)
             };
-            let other = if is_usable && crowd == (0, 0) { None } else { self.next(volume.volume, &target, purpose) };
+            let other =
+                if is_usable && crowd == (0, 0) { None } else { self.best_node(volume.volume, &target, purpose) };
             let other = other.filter(is_better);
             other.iter().for_each(|other| *self.volume_counts.entry(*other).or_default() += 1);
             target.insert(number, other.unwrap_or(node));
@@ -311,9 +312,9 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns a step if the volume should move.
-    fn new_target(&mut self, volume: &VolumeRecord, aim: Aim) -> Option<VolumeStep> {
+    fn new_target(&mut self, volume: &VolumeRecord, aim: VolumeGoal) -> Option<VolumeStep> {
         if volume.data_shards > 0 {
-            return self.new_places_of_shards(volume);
+            return self.new_shard_target(volume);
         }
         let is_up = |node: &NodeId| self.known.get(node).is_some_and(|disk| disk.node.up);
         if !volume.holders.iter().any(is_up) {
@@ -339,7 +340,7 @@ impl<'a> Disks<'a> {
         let is_whole = target.len() == volume.target.len();
         let purpose = if is_whole { Purpose::Extra } else { Purpose::Needed };
         while target.len() < self.copies(aim).max(volume.target.len()) {
-            let Some(node) = self.next(volume.volume, &target, purpose) else { break };
+            let Some(node) = self.best_node(volume.volume, &target, purpose) else { break };
             target.push(node);
         }
         // Holders that cannot be replaced stay on record, in case they return.
@@ -364,7 +365,7 @@ impl<'a> Disks<'a> {
     fn place(&mut self, volume: VolumeId, width: usize) -> Vec<NodeId> {
         let mut holders = Vec::new();
         while holders.len() < width
-            && let Some(node) = self.next(volume, &holders, Purpose::Needed)
+            && let Some(node) = self.best_node(volume, &holders, Purpose::Needed)
         {
             *self.volume_counts.entry(node).or_default() += 1;
             holders.push(node);
@@ -375,10 +376,11 @@ impl<'a> Disks<'a> {
     /// Returns the best node for one more replica beside `target`. It prefers a zone with few of them, then a hard
     /// disk, then a disk with few replicas for its weight. Where domains have two shards, an emptier domain comes
     /// first, and then another disk of the same host.
-    fn next(&self, volume: VolumeId, target: &[NodeId], purpose: Purpose) -> Option<NodeId> {
+    fn best_node(&self, volume: VolumeId, target: &[NodeId], purpose: Purpose) -> Option<NodeId> {
         let most = if purpose == Purpose::Crowded { PARITY_SHARDS_MAX } else { 1 };
-        let is_apart = |disk: &&&DiskView| self.crowd(target, disk.node.node).0 < most;
-        let spares = |space: &DiskSpace| space.free_bytes * KEPT_PART >= space.free_bytes + space.used_bytes;
+        let is_apart = |disk: &&&DiskView| self.overlap(target, disk.node.node).0 < most;
+        let spares =
+            |space: &DiskSpace| space.free_bytes * RESERVED_SPACE_DIVISOR >= space.free_bytes + space.used_bytes;
         let has_space = |disk: &&&DiskView| {
             disk.space.is_none_or(|space| space.takes_objects && (purpose != Purpose::Extra || spares(&space)))
         };
@@ -391,9 +393,9 @@ impl<'a> Disks<'a> {
             count * 1_000_000 / u64::from(disk.node.weight.max(1))
         };
         let rank = |disk: &&&DiskView| {
-            let tie = tie(GroupId(volume.0), disk.node.node);
-            let is_spared = self.is_spared(disk.node.node);
-            (self.crowd(target, disk.node.node), in_zone(&disk.node.zone), is_spared, load(disk), tie)
+            let tie = tie_breaker(GroupId(volume.0), disk.node.node);
+            let is_spared = self.is_reserved_ssd(disk.node.node);
+            (self.overlap(target, disk.node.node), in_zone(&disk.node.zone), is_spared, load(disk), tie)
         };
         let answers = |disk: &&&DiskView| !disk.is_away;
         self.usable

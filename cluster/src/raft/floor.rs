@@ -110,7 +110,7 @@ pub struct Confirmations {
 }
 
 impl Confirmations {
-    pub fn of(&self, group: GroupId, peer: NodeId) -> Arc<Confirmed> {
+    pub fn for_member(&self, group: GroupId, peer: NodeId) -> Arc<Confirmed> {
         let mut by_member = self.by_member.lock();
         if let Some(confirmed) = by_member.get(&(group, peer)).and_then(Weak::upgrade) {
             return confirmed;
@@ -145,7 +145,7 @@ struct Refusal {
 }
 
 impl Refusals {
-    pub fn refused(&self, term: u64, index: u64) {
+    pub fn record_refusal(&self, term: u64, index: u64) {
         let mut last = self.last.lock();
         *last = Some(match *last {
             Some(before) if before.term == term && index >= before.index => {
@@ -175,7 +175,7 @@ impl Refusals {
         self.overwritten.get().copied()
     }
 
-    pub fn accepted(&self) {
+    pub fn record_acceptance(&self) {
         *self.last.lock() = None;
     }
 
@@ -235,15 +235,16 @@ mod tests {
     #[test]
     fn what_was_confirmed_counts_within_a_term_and_a_membership() {
         let confirmations = Confirmations::default();
-        let (stream, heartbeat) = (confirmations.of(GroupId(1), NodeId(2)), confirmations.of(GroupId(1), NodeId(2)));
+        let (stream, heartbeat) =
+            (confirmations.for_member(GroupId(1), NodeId(2)), confirmations.for_member(GroupId(1), NodeId(2)));
         stream.note(7, 100);
         stream.note(7, 90);
         assert!(heartbeat.has(7, 100) && !heartbeat.has(7, 101) && !heartbeat.has(8, 5));
         stream.note(8, 40);
         assert!(!heartbeat.has(8, 41) && !heartbeat.has(7, 40));
-        assert!(!confirmations.of(GroupId(1), NodeId(3)).has(8, 40));
+        assert!(!confirmations.for_member(GroupId(1), NodeId(3)).has(8, 40));
         drop((stream, heartbeat));
-        assert!(!confirmations.of(GroupId(1), NodeId(2)).has(8, 40), "it left, and deleted its log");
+        assert!(!confirmations.for_member(GroupId(1), NodeId(2)).has(8, 40), "it left, and deleted its log");
     }
 
     #[test]
@@ -261,18 +262,18 @@ mod tests {
     async fn a_leader_that_goes_back_has_lost_nothing() {
         let refusals = Refusals::default();
         for index in (0..20).rev() {
-            refusals.refused(3, index);
+            refusals.record_refusal(3, index);
             tokio::time::advance(INSISTS_FOR).await;
             assert_eq!(refusals.lost(), None, "it looks for the end of the log");
         }
         for _ in 0..INSISTS_MIN {
             assert_eq!(refusals.lost(), None);
-            refusals.refused(4, 50);
+            refusals.record_refusal(4, 50);
         }
         assert_eq!(refusals.lost(), None, "at once says nothing");
         tokio::time::advance(INSISTS_FOR).await;
         assert_eq!(refusals.lost(), Some(50));
-        refusals.accepted();
+        refusals.record_acceptance();
         assert_eq!(refusals.lost(), None);
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::disk::{Health, WriteFor};
+use onggi_storage_engine::disk::{Health, WritePurpose};
 use onggi_storage_engine::env::spawn_blocking;
 use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::jobs;
@@ -37,7 +37,7 @@ use crate::format_level::FormatLevel;
 use crate::id::{GroupId, NodeId};
 use crate::metadata::outcome::Outcome;
 use crate::raft::floor::Refusals;
-use crate::raft::heartbeats::{ElectionTimer, HandingOver};
+use crate::raft::heartbeats::{ElectionTimer, LeadershipTransfer};
 use crate::raft::linearizable::ReadRounds;
 use crate::raft::options::{Applied, EncodedCommand, StoredMembership, TypeConfig};
 use crate::raft::work::WorkMeter;
@@ -81,7 +81,7 @@ pub struct Group {
     pub(super) gate: Arc<ReadGate>,
     pub(super) reads: Arc<ReadRounds>,
     pub(super) patience: ElectionTimer,
-    pub(super) handing_over: HandingOver,
+    pub(super) handing_over: LeadershipTransfer,
     /// Index after the last entry that was committed when the last heartbeat was made. The next heartbeat sends it
     /// (`heartbeats`).
     pub(super) beat_committed: AtomicU64,
@@ -119,7 +119,7 @@ pub struct GroupStatus {
 
 impl Group {
     /// Opens the group, and applies the log entries that the flushed state lacks, as far as they are known to be
-    /// committed. An empty group stays empty until `found` is called, or a leader adds this node to it.
+    /// committed. An empty group stays empty until `bootstrap` is called, or a leader adds this node to it.
     pub async fn open(options: GroupOptions) -> Result<Self> {
         let (id, node, store, files) =
             (options.keys.group(), options.node, options.metadata_store, options.snapshot_files);
@@ -134,7 +134,7 @@ impl Group {
             StateMachine::open(store.clone(), keys.clone(), gate.clone(), level, blob_changes, snapshots).await?;
         let log_state = options.log_store.state(id.0)?;
         let last_index = log_state.last;
-        let promise = VoteRestriction::of(&log_state)?;
+        let promise = VoteRestriction::from_log_state(&log_state)?;
         let floor = Floor::new(id, keys.floor(), state_machine.is_empty() && last_index.is_none());
         let state_machine_use = Arc::new(Semaphore::new(1));
         let state_machine = state_machine.held_by(state_machine_use.clone().try_acquire_owned().ok());
@@ -149,7 +149,7 @@ impl Group {
         let (network, reads) = (options.network, Arc::new(ReadRounds::new()));
         let options = options.raft;
         let patience = ElectionTimer::new(options.election_min, options.election_max);
-        let (handing_over, beat_committed) = (HandingOver::default(), AtomicU64::new(0));
+        let (handing_over, beat_committed) = (LeadershipTransfer::default(), AtomicU64::new(0));
         let group = Self {
             id,
             node,
@@ -177,7 +177,7 @@ impl Group {
         let membership_index = group.membership().await?.log_id().as_ref().map(|log_id| log_id.index);
         let vote = group.raft.with_raft_state(|state| state.vote_ref().leader_id).await;
         let vote = vote.map_err(|fatal| group.internal("read the vote", fatal))?;
-        group.gate.votes_for(vote);
+        group.gate.record_vote(vote);
         group.gate.started(LogStart { membership_index, term: vote.term });
         Ok(group)
     }
@@ -187,7 +187,7 @@ impl Group {
     }
 
     /// Makes this node the only voter of a group, unless the group already has members.
-    pub async fn found(&self) -> Result<()> {
+    pub async fn bootstrap(&self) -> Result<()> {
         let initialized = self.raft.is_initialized().await.map_err(|fatal| self.internal("read the log", fatal))?;
         if initialized || self.promise.log_id().is_some() {
             return Ok(());
@@ -228,7 +228,7 @@ impl Group {
             failed => self.failed("propose", failed),
         })?;
         self.check_disk()?;
-        self.disk.admit(WriteFor::Changing)?;
+        self.disk.admit(WritePurpose::Changing)?;
         if self.is_leader() && !self.majority_is_up() {
             return Err(Error::new(
                 ErrorKind::Unavailable,
@@ -337,7 +337,7 @@ impl Group {
         let (store, keys) = (self.store.clone(), self.keys.clone());
         let deleted = spawn_blocking(move || {
             let mut batch = store.batch();
-            keys.of_state(&store.snapshot())?.delete(&mut batch);
+            keys.state_keys(&store.snapshot())?.delete(&mut batch);
             store.apply(batch)
         });
         deleted.await.map_err(|panic| self.internal("delete the records", panic))??;
@@ -407,7 +407,7 @@ impl Group {
         let poison = self.disk.poison();
         let kind = match poison.fault() {
             _ if self.has_other_voters() => ErrorKind::Unavailable,
-            _ if !poison.is_curable() => ErrorKind::Internal,
+            _ if !poison.is_recoverable() => ErrorKind::Internal,
             Some(DiskFault::NoSpace) if !self.disk.has_journal() => ErrorKind::Full,
             Some(DiskFault::NoSpace | DiskFault::Shortage) => ErrorKind::Overloaded,
             _ => ErrorKind::Internal,

@@ -60,7 +60,7 @@ impl GroupKeys {
     }
 
     /// Returns the keys of a group that was never split.
-    pub fn of_owners(group: GroupId, map: &PartitionMap) -> Self {
+    pub fn for_owner_group(group: GroupId, map: &PartitionMap) -> Self {
         let range = map.range_of(group);
         Self::new(group, OwnersRange { founded: range, mapped: range, floor: 0 })
     }
@@ -91,7 +91,7 @@ impl GroupKeys {
     }
 
     /// Returns the range of owners of the state in `view`, if it has any.
-    pub fn held(&self, view: &MetadataSnapshot) -> Result<Option<RangeRecord>> {
+    pub fn owner_range(&self, view: &MetadataSnapshot) -> Result<Option<RangeRecord>> {
         match view.get(&GroupSpace(self.group).range())? {
             Some(range) => Ok(Some(RangeRecord::from_bytes(&range)?)),
             None if view.get(&self.applied())?.is_some() => Ok(self.owners.founded),
@@ -100,22 +100,22 @@ impl GroupKeys {
     }
 
     /// Returns the key ranges of the state in `view`.
-    pub fn of_state(&self, view: &MetadataSnapshot) -> Result<StateKeys> {
-        Ok(self.of_range(self.held(view)?))
+    pub fn state_keys(&self, view: &MetadataSnapshot) -> Result<StateKeys> {
+        Ok(self.keys_for_range(self.owner_range(view)?))
     }
 
     /// Returns the key ranges of a state whose `RangeRecord` is `range`.
-    pub fn of_recorded(&self, range: Option<RangeRecord>) -> StateKeys {
-        self.of_range(range.or(self.owners.founded))
+    pub fn keys_for_recorded_range(&self, range: Option<RangeRecord>) -> StateKeys {
+        self.keys_for_range(range.or(self.owners.founded))
     }
 
-    fn of_range(&self, range: Option<RangeRecord>) -> StateKeys {
+    fn keys_for_range(&self, range: Option<RangeRecord>) -> StateKeys {
         let mut keys = StateKeys { records: vec![GroupSpace(self.group).all()], payloads: Vec::new() };
         if self.group == GroupId::SYSTEM {
             keys.records.push(SystemSpace.all());
         }
         if let Some(RangeRecord { first, last }) = range {
-            keys.records.push(OwnerSpace::of_range(first, last));
+            keys.records.push(OwnerSpace::owners_between(first, last));
             let blobs_from = first.to_bytes().to_vec();
             // After the last possible owner, the range ends with FF bytes, one more than a blob id has.
             let blobs_to =
@@ -135,9 +135,9 @@ mod tests {
     fn the_groups_share_the_key_space_without_gap_or_overlap() {
         let map = PartitionMap::even(16).split(GroupId(3), OwnerKey((2 << 60) + 5), GroupId(17)).unwrap();
         let numbers = map.partitions().iter().map(|partition| partition.group);
-        let keys_of = |group| (group, GroupKeys::of_owners(group, &map).of_recorded(None));
+        let keys_of = |group| (group, GroupKeys::for_owner_group(group, &map).keys_for_recorded_range(None));
         let mut groups: Vec<(GroupId, StateKeys)> = numbers.map(keys_of).collect();
-        groups.push((GroupId::SYSTEM, GroupKeys::system().of_recorded(None)));
+        groups.push((GroupId::SYSTEM, GroupKeys::system().keys_for_recorded_range(None)));
         let holders = |ranges: fn(&StateKeys) -> &[KeyRange], key: &[u8]| -> Vec<GroupId> {
             let holds =
                 |(_, keys): &&(GroupId, StateKeys)| ranges(keys).iter().any(|range| range.bounds().contains(&key));

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use onggi_storage_engine::disk::WriteFor;
+use onggi_storage_engine::disk::WritePurpose;
 use openraft::async_runtime::WatchReceiver;
 use openraft::impls::EmptyNode;
 use openraft::{ChangeMembers, ServerState};
@@ -49,7 +49,7 @@ impl Group {
     /// Returns the new voters of a change whose joint membership is committed, but not yet replaced by the final one.
     /// Usually, the caller that began the change completes it right away. If that caller is gone, the change must be
     /// requested again.
-    pub fn half_changed_voters(&self) -> Option<BTreeSet<NodeId>> {
+    pub fn pending_joint_voters(&self) -> Option<BTreeSet<NodeId>> {
         let metrics = self.metrics.borrow_watched();
         let last = &metrics.membership_config;
         let joint = last.membership().get_joint_config();
@@ -60,20 +60,20 @@ impl Group {
     /// Returns whether the group is running and its disk works. This needs its own check, because after a failure
     /// openraft keeps reporting the last state, and the leader of an idle group does not even notice that its disk has
     /// failed.
-    pub(super) fn is_at_work(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         self.metrics.borrow_watched().running_state.is_ok() && self.disk.poison().check().is_ok()
     }
 
     /// Returns whether this replica still serves the group. It does not after a failure if other voters can continue
     /// without it. An only voter serves reads for as long as it can.
-    pub fn takes_part(&self) -> bool {
-        self.is_at_work() || !self.has_other_voters()
+    pub fn is_participating(&self) -> bool {
+        self.is_healthy() || !self.has_other_voters()
     }
 
     /// Returns whether this replica falls behind the others, because its disk is slow or too full to take entries.
     pub fn is_stalled(&self) -> bool {
-        let is_full = self.disk.admit(WriteFor::Replicating).is_err() && self.is_at_work();
-        is_full && self.has_other_voters() && !self.is_leader() || self.stands_aside()
+        let is_full = self.disk.admit(WritePurpose::Replicating).is_err() && self.is_healthy();
+        is_full && self.has_other_voters() && !self.is_leader() || self.should_be_avoided()
     }
 
     /// Returns whether this replica is far behind its leader, which may last for minutes if it needs a snapshot. Never true
@@ -91,13 +91,13 @@ impl Group {
 
     pub fn is_leader(&self) -> bool {
         let leads = self.metrics.borrow_watched().state == ServerState::Leader;
-        leads && self.takes_part()
+        leads && self.is_participating()
     }
 
     /// Returns the last leader that this node has heard of.
     pub fn leader_hint(&self) -> Option<NodeId> {
         let leader = self.metrics.borrow_watched().current_leader.map(NodeId);
-        leader.filter(|_| self.takes_part())
+        leader.filter(|_| self.is_participating())
     }
 
     /// Returns how many entries `node` lacks, according to its last answer; `None` if this node does not lead or `node`
@@ -113,7 +113,7 @@ impl Group {
     /// has caught up.
     pub async fn add_learner(&self, node: NodeId) -> Result<()> {
         if self.voters().contains(&node) || self.learners().contains(&node) {
-            return self.only_if_leader("add a learner");
+            return self.require_leader("add a learner");
         }
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(node.0, EmptyNode::new())]))).await
     }
@@ -121,7 +121,7 @@ impl Group {
     /// Removes a learner. A voter must be removed with `change_voters` instead.
     pub async fn remove_learner(&self, node: NodeId) -> Result<()> {
         if !self.learners().contains(&node) {
-            return self.only_if_leader("remove a learner");
+            return self.require_leader("remove a learner");
         }
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node.0]))).await
     }
@@ -131,7 +131,7 @@ impl Group {
     /// committed, and then hands over.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<()> {
         if self.members_are_settled() && self.voters() == voters {
-            return self.only_if_leader("change the voters");
+            return self.require_leader("change the voters");
         }
         self.change(ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|node| node.0).collect())).await
     }
@@ -143,8 +143,8 @@ impl Group {
         if self.leader_hint() == Some(to) {
             return Ok(());
         }
-        self.only_if_leader("hand over leadership")?;
-        self.handing_over.begins_in(self.status().term);
+        self.require_leader("hand over leadership")?;
+        self.handing_over.begin_in_term(self.status().term);
         self.raft
             .trigger()
             .transfer_leader(to.0)
@@ -191,13 +191,13 @@ impl Group {
     /// Checks that the disk takes entries from the leader. A disk that has used up its reserve leaves them to the other
     /// voters if those are known to be a majority. Otherwise no delete and no move could be committed without it.
     pub(super) fn admit_replication(&self) -> Result<()> {
-        let Err(refusal) = self.disk.admit(WriteFor::Replicating) else { return Ok(()) };
+        let Err(refusal) = self.disk.admit(WritePurpose::Replicating) else { return Ok(()) };
         let has_reserve = |node: NodeId| node != self.node && self.network.reserves.lock().get(&node) == Some(&true);
         let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
         if voters.have_majority(has_reserve) {
             return Err(refusal.into());
         }
-        Ok(self.disk.admit(WriteFor::Changing)?)
+        Ok(self.disk.admit(WritePurpose::Changing)?)
     }
 
     /// Fails if the leader with this vote has sent entries that contradict what is committed here.
@@ -230,7 +230,7 @@ impl Group {
         is_voter_in(self.metrics.borrow_watched().membership_config.membership(), self.node)
     }
 
-    fn only_if_leader(&self, verb: &str) -> Result<()> {
+    fn require_leader(&self, verb: &str) -> Result<()> {
         if self.is_leader() { Ok(()) } else { Err(Error::new(ErrorKind::NotLeader, self.context(verb))) }
     }
 }

@@ -34,7 +34,7 @@ use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::Peers;
 
 /// Pause after a background open or retirement has failed, because each attempt may read gigabytes.
-const LATE_RETRY: Duration = Duration::from_secs(30);
+const BACKGROUND_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Configuration and components that all groups of the node share.
 #[derive(Clone)]
@@ -97,9 +97,10 @@ impl GroupSet {
 
     /// Opens the groups of owners that this node founds. They open concurrently, so that their elections share syncs of
     /// the log.
-    pub async fn found_all(&self, map: &PartitionMap) -> Result<()> {
+    pub async fn bootstrap_all(&self, map: &PartitionMap) -> Result<()> {
         let groups: BTreeSet<GroupId> = map.partitions().iter().map(|partition| partition.group).collect();
-        let opened = groups.iter().map(|group| self.open_group(GroupKeys::of_owners(*group, map), Opening::Found));
+        let opened =
+            groups.iter().map(|group| self.open_group(GroupKeys::for_owner_group(*group, map), Opening::Found));
         try_join_all(opened).await.map(|_| ())
     }
 
@@ -112,7 +113,7 @@ impl GroupSet {
     /// (`LogStore::forget`). Can be repeated after a crash or an error, and works for a group that is not open.
     pub async fn retire(&self, keys: GroupKeys) -> Result<()> {
         let id = keys.group();
-        let _change = self.change(id)?;
+        let _change = self.begin_change(id)?;
         let open = self.owners_mut(|owners| owners.remove(&id));
         // A group that is not open is opened first, which completes an interrupted install.
         let group = match open {
@@ -139,7 +140,11 @@ impl GroupSet {
     /// Runs `change`, which opens or retires a group. If it has to wait for the install of a large snapshot, it
     /// continues in the background, so that it delays neither a start nor other groups. Does nothing while such a
     /// change is running.
-    pub async fn now_or_late(self: &Arc<Self>, group: GroupId, change: BoxFuture<'static, Result<()>>) -> Result<()> {
+    pub async fn run_now_or_in_background(
+        self: &Arc<Self>,
+        group: GroupId,
+        change: BoxFuture<'static, Result<()>>,
+    ) -> Result<()> {
         let is_running = self.late.lock().get(&group).is_some_and(|task| !task.is_finished());
         if is_running {
             return Ok(());
@@ -153,7 +158,7 @@ impl GroupSet {
         let task = async move {
             if let Err(error) = change.await {
                 tracing::warn!(group = group.0, %error, "cannot open or retire a group; trying again");
-                set.jobs.stop_token().run_until_cancelled(tokio::time::sleep(LATE_RETRY)).await;
+                set.jobs.stop_token().run_until_cancelled(tokio::time::sleep(BACKGROUND_RETRY_PAUSE)).await;
                 return;
             }
             set.late.lock().remove(&group);
@@ -268,7 +273,7 @@ impl GroupSet {
         }
         tracing::error!(group = id.0, "the Raft core of a group panicked; the group is reopened");
         let reopened = async {
-            let _change = self.change(id)?;
+            let _change = self.begin_change(id)?;
             if !self.find(id).is_some_and(|open| std::ptr::eq(&*open, panicked)) {
                 // The group was removed from this node in the meantime.
                 return Ok(());
@@ -296,7 +301,7 @@ impl GroupSet {
 
     async fn open_group(&self, keys: GroupKeys, opening: Opening) -> Result<Arc<Group>> {
         let id = keys.group();
-        let _change = self.change(id)?;
+        let _change = self.begin_change(id)?;
         if let Some(group) = self.find(id) {
             return Ok(group);
         }
@@ -317,7 +322,7 @@ impl GroupSet {
         change(&mut self.owners.write())
     }
 
-    fn change(&self, group: GroupId) -> Result<Changing<'_>> {
+    fn begin_change(&self, group: GroupId) -> Result<Changing<'_>> {
         let mut changing = self.changing.lock();
         if group == GroupId::SYSTEM || !changing.insert(group) {
             return Err(Error::new(ErrorKind::Unavailable, format!("group {} is being opened or closed", group.0)));
@@ -351,7 +356,7 @@ async fn open(
     let deadline = Instant::now() + limit;
     let start = async {
         if opening == Opening::Found {
-            group.found().await?;
+            group.bootstrap().await?;
         }
         group.become_ready(deadline).await
     };

@@ -97,7 +97,7 @@ impl Group {
 
     /// Starts the first election of a new group at once, and repeats it until somebody leads. There is no earlier
     /// leader to wait for.
-    pub async fn stand_first(&self) {
+    pub async fn run_first_election(&self) {
         let deadline = Instant::now() + FIRST_ELECTION_TIME_MAX;
         while self.leader_hint().is_none() && Instant::now() < deadline {
             // Fails only when the group stops.
@@ -121,7 +121,11 @@ impl GroupSet {
 
     /// Returns whether a group may be opened here. It may if this disk has its state, log or snapshot, or if none of
     /// `others` can write to the range of its owners.
-    pub async fn has_space_for(&self, keys: &GroupKeys, others: impl IntoIterator<Item = GroupKeys>) -> Result<bool> {
+    pub async fn can_open_without_overlap(
+        &self,
+        keys: &GroupKeys,
+        others: impl IntoIterator<Item = GroupKeys>,
+    ) -> Result<bool> {
         let (store, log_store) = (self.metadata_store().clone(), self.log_store().clone());
         let of_open = |others: GroupKeys| match self.find(others.group()) {
             Some(open) => (open.keys.as_ref().clone(), true),
@@ -132,12 +136,12 @@ impl GroupSet {
         let (keys, files) = (keys.clone(), self.snapshot_files().clone());
         let look = move || {
             let disk = Disk { view: store.snapshot(), log_store, files };
-            if disk.holds(&keys)? || disk.can_restore(&keys)? {
+            if disk.has_state(&keys)? || disk.can_restore(&keys)? {
                 return Ok(true);
             }
             let Some(wanted) = keys.mapped() else { return Ok(false) };
             for (others, is_open) in others {
-                if disk.reach(&others, is_open)?.is_some_and(|range| range.overlaps(&wanted)) {
+                if disk.writable_range(&others, is_open)?.is_some_and(|range| range.overlaps(&wanted)) {
                     return Ok(false);
                 }
             }
@@ -154,7 +158,7 @@ struct Disk {
 }
 
 impl Disk {
-    fn holds(&self, keys: &GroupKeys) -> Result<bool> {
+    fn has_state(&self, keys: &GroupKeys) -> Result<bool> {
         Ok(self.view.get(&keys.applied())?.is_some())
     }
 
@@ -166,9 +170,9 @@ impl Disk {
 
     /// Returns the range that a group may write to: that of its state or, without a state, the one that it can get from
     /// its disk or leader.
-    fn reach(&self, keys: &GroupKeys, is_open: bool) -> Result<Option<RangeRecord>> {
-        if self.holds(keys)? {
-            return Ok(keys.held(&self.view)?);
+    fn writable_range(&self, keys: &GroupKeys, is_open: bool) -> Result<Option<RangeRecord>> {
+        if self.has_state(keys)? {
+            return Ok(keys.owner_range(&self.view)?);
         }
         Ok(match self.can_restore(keys)? {
             true => keys.founded(),
@@ -183,7 +187,7 @@ impl Disk {
 pub async fn flush_first_state(store: &MetadataStore, log_store: &LogStore, keys: &GroupKeys) -> Result<()> {
     let log = log_store.state(keys.group().0)?;
     let is_new = log.last.is_none() && log.purged.is_none();
-    if is_new && store.get(&keys.applied()).await?.is_some() && store.persisted(&keys.applied()).await?.is_none() {
+    if is_new && store.get(&keys.applied()).await?.is_some() && store.get_persisted(&keys.applied()).await?.is_none() {
         store.flush().await?;
     }
     Ok(())

@@ -44,7 +44,7 @@ async fn system_state_machine(engine: &StorageEngine) -> StateMachine {
     let store = engine.metadata_store().clone();
     let clock = engine.environment().clock.clone();
     let blob_changes = BlobQueues::new(clock, std::time::Duration::ZERO).changes();
-    let snapshots = Snapshots::new(store.clone(), keys.clone(), SnapshotFiles::of(engine));
+    let snapshots = Snapshots::new(store.clone(), keys.clone(), SnapshotFiles::from_engine(engine));
     let (gate, level) = (Arc::new(ReadGate::new(NodeId(1))), FormatLevel::default());
     StateMachine::open(store, keys, gate, level, blob_changes, snapshots).await.expect("opens")
 }
@@ -159,14 +159,16 @@ async fn an_install_that_was_cut_short_is_done_again() {
     // A crash has interrupted the install: the file and the intent are complete, but the records were not replaced.
     let other = TestEngine::new();
     let target = other.open().await;
-    SnapshotFiles::of(&target)
-        .write(state, &SnapshotFiles::of(&target).staging_path(GroupId::SYSTEM))
+    SnapshotFiles::from_engine(&target)
+        .write(state, &SnapshotFiles::from_engine(&target).staging_path(GroupId::SYSTEM))
         .await
         .expect("writes");
     let intent = target.snapshots_directory().join("group-0.install");
     std::fs::write(&intent, b"install\n").expect("writes");
     let keys = Arc::new(GroupKeys::system());
-    snapshot_install::resume(target.metadata_store(), &keys, &SnapshotFiles::of(&target)).await.expect("resumes");
+    snapshot_install::resume(target.metadata_store(), &keys, &SnapshotFiles::from_engine(&target))
+        .await
+        .expect("resumes");
     assert_eq!(records(&source, &keys), records(&target, &keys));
     assert!(!intent.exists());
 }
@@ -182,7 +184,7 @@ async fn a_damaged_snapshot_is_refused_whatever_byte_is_wrong() {
     let mut state_machine = system_state_machine(&engine).await;
     let built = state_machine.try_create_snapshot_builder(true).await.expect("a builder").build_snapshot().await;
     let super::snapshot::SnapshotData::State(state) = built.expect("builds").snapshot else { panic!("no state") };
-    let files = SnapshotFiles::of(&engine);
+    let files = SnapshotFiles::from_engine(&engine);
     let path = files.staging_path(GroupId::SYSTEM);
     files.write(state, &path).await.expect("writes");
     let whole = std::fs::read(&path).expect("reads");
@@ -202,7 +204,8 @@ async fn a_snapshot_of_several_blocks_has_every_record_and_is_shorter_from_level
     let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
     let options = EngineOptions::new(PathBuf::from("/drive"));
     let engine = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
-    let (store, files, keys) = (engine.metadata_store(), SnapshotFiles::of(&engine), Arc::new(GroupKeys::system()));
+    let (store, files, keys) =
+        (engine.metadata_store(), SnapshotFiles::from_engine(&engine), Arc::new(GroupKeys::system()));
     let mut sizes = Vec::new();
     for level in [Level(2), Level(3)] {
         let mut batch = store.batch();
@@ -233,7 +236,7 @@ async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
     let options = EngineOptions::new(PathBuf::from("/drive"));
     let kept_back = options.reserve.store_bytes;
     let engine = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
-    let (store, files) = (engine.metadata_store(), SnapshotFiles::of(&engine));
+    let (store, files) = (engine.metadata_store(), SnapshotFiles::from_engine(&engine));
     let mut batch = store.batch();
     ["anna", "berta", "clara"].iter().for_each(|name| batch.put(&SystemSpace.user_name(name), &[7; 1 << 20]));
     store.apply(batch).expect("writes");

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use onggi_storage_engine::disk::WriteFor;
+use onggi_storage_engine::disk::WritePurpose;
 use onggi_storage_engine::env::spawn;
 use onggi_storage_engine::format::Record;
 use openraft::ServerState;
@@ -52,7 +52,7 @@ impl HeartbeatTimer {
             if Instant::now() >= next_heartbeat {
                 next_heartbeat = Instant::now() + self.heartbeat;
                 if self.peers.is_slow(groups.system().node) {
-                    groups.all().into_iter().for_each(Group::leave_to_faster_voters);
+                    groups.all().into_iter().for_each(Group::transfer_to_faster_voter);
                 }
                 // At most one heartbeat at a time to each node, because more would not help a slow one.
                 in_flight.retain(|_, message| !message.is_finished());
@@ -62,9 +62,9 @@ impl HeartbeatTimer {
                     }
                 }
             }
-            groups.select(|group| group.patience.is_over()).into_iter().for_each(Group::stand_for_election);
+            groups.select(|group| group.patience.has_expired()).into_iter().for_each(Group::start_election);
             next_look = next_heartbeat;
-            groups.for_each(|group| next_look = next_look.min(group.patience.ends()));
+            groups.for_each(|group| next_look = next_look.min(group.patience.deadline()));
             next_look = next_look.max(Instant::now() + step);
         }
     }
@@ -107,18 +107,18 @@ pub fn answer_heartbeat(groups: &GroupSet, from: NodeId, message: &Heartbeat) ->
 impl Group {
     /// Adds a beat for each other member, if this node leads the group and is not giving up leadership.
     fn add_beats(&self, beats: &mut BTreeMap<NodeId, Vec<Beat>>) {
-        if !self.takes_part() {
+        if !self.is_participating() {
             return;
         }
         let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let hands_over = self.handing_over.is_in(metrics.current_term);
+        let hands_over = self.handing_over.is_active_in_term(metrics.current_term);
         // A leader that was removed from the voters is about to hand over, too.
         let stays = !hands_over && is_voter_in(membership, self.node);
         if metrics.state != ServerState::Leader || !stays {
             return;
         }
-        self.patience.leads();
+        self.patience.on_leading();
         let committed_next = metrics.local_committed.map_or(0, |log_id| log_id.index + 1);
         let committed_next = self.beat_committed.swap(committed_next, Ordering::Relaxed);
         let beat = Beat { group: self.id, term: metrics.current_term, committed_next };
@@ -133,19 +133,19 @@ impl Group {
         if metrics.current_leader != Some(leader.0) || metrics.current_term != beat.term {
             return false;
         }
-        self.patience.heard();
+        self.patience.on_leader_heard();
         metrics.local_committed.map_or(0, |log_id| log_id.index + 1) >= beat.committed_next
     }
 
     /// Starts an election if the other voters would vote for this node. Does nothing if this node leads.
-    fn stand_for_election(self: Arc<Self>) {
-        self.patience.stood();
-        if self.is_leader() || self.lets_others_stand() {
+    fn start_election(self: Arc<Self>) {
+        self.patience.on_election_started();
+        if self.is_leader() || self.defers_election() {
             return;
         }
         let voters = self.voters();
-        if !voters.contains(&self.node) || self.disk.admit(WriteFor::Voting).is_err() {
-            return self.look_for(voters);
+        if !voters.contains(&self.node) || self.disk.admit(WritePurpose::Voting).is_err() {
+            return self.ping_voters(voters);
         }
         // In a separate task, so that a group with a full queue does not delay the others.
         spawn(async move {
@@ -158,7 +158,7 @@ impl Group {
 
     /// Pings the voters to find out which ones are reachable. A candidate learns this from its vote requests, but a
     /// node that is not a voter, or has no disk space for a vote, does not send any.
-    fn look_for(&self, voters: BTreeSet<NodeId>) {
+    fn ping_voters(&self, voters: BTreeSet<NodeId>) {
         for voter in voters.into_iter().filter(|voter| *voter != self.node) {
             // The result is not needed here, because the transport records which peers are up (`majority_is_up`).
             spawn(self.network.peers.call(voter, Method::PING, Vec::new(), self.options.majority_limit));
@@ -176,11 +176,11 @@ impl Group {
     pub(super) fn refuse_pre_vote(&self) -> Option<VoteResponse<TypeConfig>> {
         // These borrow the metrics themselves, so they must be evaluated first. A second borrow while the first is held
         // would deadlock with a waiting writer.
-        let (majority_is_up, takes_part) = (self.majority_is_up(), self.takes_part());
+        let (majority_is_up, takes_part) = (self.majority_is_up(), self.is_participating());
         let metrics = self.metrics.borrow_watched();
         let has_leader = match metrics.state {
-            ServerState::Leader => majority_is_up && !self.handing_over.is_in(metrics.current_term),
-            _ => metrics.current_leader.is_some() && self.patience.is_content(),
+            ServerState::Leader => majority_is_up && !self.handing_over.is_active_in_term(metrics.current_term),
+            _ => metrics.current_leader.is_some() && self.patience.has_recent_leader(),
         };
         (has_leader && takes_part).then(|| VoteResponse::new(metrics.vote, None, false))
     }
@@ -206,28 +206,28 @@ impl ElectionTimer {
     pub fn new(min: Duration, max: Duration) -> Self {
         let [heard_us, waiting_us, patience_us] = [(); 3].map(|()| AtomicU64::new(0));
         let patience = Self { min, max, start: Instant::now(), heard_us, waiting_us, patience_us };
-        patience.draw(min, max);
+        patience.randomize_timeout(min, max);
         patience
     }
 
     /// Called when the leader has sent a message, or this node has voted for a candidate.
-    pub fn heard(&self) {
+    pub fn on_leader_heard(&self) {
         let now = self.now_us();
         self.heard_us.store(now, Ordering::Relaxed);
         self.waiting_us.store(now, Ordering::Relaxed);
         if self.patience_us.load(Ordering::Relaxed) < micros(self.min) {
-            self.draw(self.min, self.max);
+            self.randomize_timeout(self.min, self.max);
         }
     }
 
     /// Called while this node leads. Restarts the timeout.
-    pub fn leads(&self) {
+    pub fn on_leading(&self) {
         self.waiting_us.store(self.now_us(), Ordering::Relaxed);
     }
 
     /// Whether a leader was heard so recently that this node should refuse other candidates. Elections that this node
     /// started do not count. Otherwise, two nodes without a leader would refuse each other for ever.
-    pub fn is_content(&self) -> bool {
+    pub fn has_recent_leader(&self) -> bool {
         self.since(&self.heard_us) < micros(self.min)
     }
 
@@ -235,24 +235,24 @@ impl ElectionTimer {
         Duration::from_micros(self.since(&self.heard_us))
     }
 
-    pub fn is_over(&self) -> bool {
-        self.ends() <= Instant::now()
+    pub fn has_expired(&self) -> bool {
+        self.deadline() <= Instant::now()
     }
 
     /// Returns when the timeout ends, unless a leader is heard before.
-    pub fn ends(&self) -> Instant {
+    pub fn deadline(&self) -> Instant {
         let end_us = self.waiting_us.load(Ordering::Relaxed) + self.patience_us.load(Ordering::Relaxed);
         self.start + Duration::from_micros(end_us)
     }
 
     /// Called when this node starts an election. The next timeout is only half as long, because the other nodes know by
     /// then that there is no leader.
-    pub fn stood(&self) {
+    pub fn on_election_started(&self) {
         self.waiting_us.store(self.now_us(), Ordering::Relaxed);
-        self.draw(self.min / 2, self.max / 2);
+        self.randomize_timeout(self.min / 2, self.max / 2);
     }
 
-    fn draw(&self, from: Duration, to: Duration) {
+    fn randomize_timeout(&self, from: Duration, to: Duration) {
         self.patience_us.store(rand::random_range(micros(from)..=micros(to)), Ordering::Relaxed);
     }
 
@@ -273,17 +273,17 @@ fn micros(duration: Duration) -> u64 {
 // its term. If the other node does not take over, this leader must not prevent an election.
 
 #[derive(Default)]
-pub struct HandingOver {
+pub struct LeadershipTransfer {
     /// The term of the last transfer. 0 means none, because the first term is 1.
     term: AtomicU64,
 }
 
-impl HandingOver {
-    pub fn begins_in(&self, term: u64) {
+impl LeadershipTransfer {
+    pub fn begin_in_term(&self, term: u64) {
         self.term.store(term, Ordering::Relaxed);
     }
 
-    pub fn is_in(&self, term: u64) -> bool {
+    pub fn is_active_in_term(&self, term: u64) -> bool {
         term != 0 && self.term.load(Ordering::Relaxed) == term
     }
 }
@@ -302,16 +302,16 @@ mod tests {
         for _ in 0..50 {
             let patience = ElectionTimer::new(min, max);
             tokio::time::advance(min - Duration::from_millis(1)).await;
-            assert!(patience.is_content() && !patience.is_over());
+            assert!(patience.has_recent_leader() && !patience.has_expired());
             tokio::time::advance(max - min + Duration::from_millis(1)).await;
-            assert!(patience.is_over() && !patience.is_content());
-            patience.stood();
-            assert!(!patience.is_over() && !patience.is_content(), "it waits, but has heard nobody");
+            assert!(patience.has_expired() && !patience.has_recent_leader());
+            patience.on_election_started();
+            assert!(!patience.has_expired() && !patience.has_recent_leader(), "it waits, but has heard nobody");
             tokio::time::advance(max / 2).await;
-            assert!(patience.is_over());
-            patience.heard();
+            assert!(patience.has_expired());
+            patience.on_leader_heard();
             tokio::time::advance(min - Duration::from_millis(1)).await;
-            assert!(!patience.is_over(), "full again");
+            assert!(!patience.has_expired(), "full again");
         }
     }
 
@@ -321,9 +321,9 @@ mod tests {
         let patience = ElectionTimer::new(min, max);
         for _ in 0..10 {
             tokio::time::advance(min / 2).await;
-            assert!(!patience.is_over() && patience.ends() > Instant::now());
-            patience.leads();
+            assert!(!patience.has_expired() && patience.deadline() > Instant::now());
+            patience.on_leading();
         }
-        assert!(!patience.is_content());
+        assert!(!patience.has_recent_leader());
     }
 }

@@ -74,7 +74,7 @@ async fn start() -> BTreeMap<NodeId, Node> {
             peers: Arc::new(mesh.clone()),
             log_store: engine.log_store().clone(),
             metadata_store: engine.metadata_store().clone(),
-            snapshot_files: SnapshotFiles::of(&engine),
+            snapshot_files: SnapshotFiles::from_engine(&engine),
             blob_changes: BlobQueues::new(Arc::new(SystemClock), Duration::ZERO).changes(),
             disk: engine.disk().health().clone(),
             level: FormatLevel::default(),
@@ -118,9 +118,9 @@ async fn idle_groups() {
     measure("three nodes with the system group of one").await;
     let map = PartitionMap::even(GROUPS);
     let start = Instant::now();
-    nodes[&ANNA].groups.found_all(&map).await.expect("founds");
+    nodes[&ANNA].groups.bootstrap_all(&map).await.expect("founds");
     for node in [BERTA, CLARA] {
-        let keys = (0..GROUPS).map(|group| GroupKeys::of_owners(GroupId(group + 1), &map));
+        let keys = (0..GROUPS).map(|group| GroupKeys::for_owner_group(GroupId(group + 1), &map));
         for opened in join_all(keys.map(|keys| nodes[&node].groups.open_member(keys))).await {
             opened.expect("opens");
         }

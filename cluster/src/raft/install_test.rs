@@ -49,7 +49,7 @@ fn state_of(engine: &StorageEngine, keys: &GroupKeys) -> GroupState {
 
 /// Writes the file and the intent, as an install does before it changes any record.
 async fn begin_install(engine: &StorageEngine, state: GroupState) -> Arc<SnapshotFile> {
-    let (files, group) = (SnapshotFiles::of(engine), state.keys.group());
+    let (files, group) = (SnapshotFiles::from_engine(engine), state.keys.group());
     let file = files.write(Arc::new(state), &files.staging_path(group)).await.expect("writes");
     files.fs.open(&files.directory.join(format!("group-{}.install", group.0)), OpenMode::CreateNew).expect("creates");
     file
@@ -101,7 +101,7 @@ fn a_start_does_not_wait_for_a_large_install_and_its_group_opens_later() {
         let cluster = Box::pin(start_founder(open().await.expect("opens"))).await;
         initialize(&cluster).await;
         let authority = AuthorityRecord { certificate: Bytes::from_static(b"a"), sealed_key: Bytes::from_static(b"b") };
-        cluster.membership().expect("is a member").found(new_node(ANNA), &authority).await.expect("founds");
+        cluster.membership().expect("is a member").bootstrap(new_node(ANNA), &authority).await.expect("founds");
         cluster.metadata().create_bucket(UserId::ROOT, "b".to_owned(), String::new()).await.expect("commits");
         let owner = UserId::ROOT.owner_key();
         let keys = cluster.placement().keys_of(cluster.placement().group_of(owner));
@@ -133,8 +133,8 @@ fn a_start_does_not_wait_for_a_large_install_and_its_group_opens_later() {
 fn a_group_that_is_retired_during_an_install_leaves_nothing() {
     simulate(1, async || {
         let (nodes, map) = (Nodes::start(NetworkOptions::default()).await, PartitionMap::even(4));
-        let (groups, keys) = (nodes.groups(BERTA), GroupKeys::of_owners(GROUP, &map));
-        nodes.groups(ANNA).found_all(&map).await.expect("founds");
+        let (groups, keys) = (nodes.groups(BERTA), GroupKeys::for_owner_group(GROUP, &map));
+        nodes.groups(ANNA).bootstrap_all(&map).await.expect("founds");
         let replica = groups.open_member(keys.clone()).await.expect("opens");
         let file = begin_install(nodes.engine(BERTA), state_of(nodes.engine(ANNA), &keys)).await;
         let AppliedRecord { last_applied, membership } = file.applied().clone();
@@ -156,7 +156,10 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
         assert_eq!(begun.await.expect_err("would replace the file").kind(), ErrorKind::Unavailable);
 
         let (set, retired) = (groups.clone(), keys.clone());
-        groups.now_or_late(GROUP, async move { set.retire(retired).await }.boxed()).await.expect("does not wait");
+        groups
+            .run_now_or_in_background(GROUP, async move { set.retire(retired).await }.boxed())
+            .await
+            .expect("does not wait");
         // Longer than a stop waits for an install.
         tokio::time::sleep(Duration::from_secs(35)).await;
         assert!(groups.has_late_groups() && groups.find(GROUP).is_none());
@@ -182,15 +185,15 @@ fn an_interrupted_install_deletes_nothing_of_a_group_that_was_split_off() {
         put(source, &GroupSpace(GROUP).request(1), &[7; 1 << 20]);
         put(source, &GroupSpace(GROUP).range(), &lower.to_bytes());
 
-        assert!(groups.has_space_for(&child, [parent.clone()]).await.expect("looks"));
+        assert!(groups.can_open_without_overlap(&child, [parent.clone()]).await.expect("looks"));
         let file = begin_install(engine, state_of(source, &parent)).await;
         assert!(
-            !groups.has_space_for(&child, [parent.clone()]).await.expect("looks"),
+            !groups.can_open_without_overlap(&child, [parent.clone()]).await.expect("looks"),
             "it may be from before the split"
         );
         assert!(groups.has_leftovers(GROUP).await.expect("looks"));
 
-        let (store, files, parent) = (engine.metadata_store(), SnapshotFiles::of(engine), Arc::new(parent));
+        let (store, files, parent) = (engine.metadata_store(), SnapshotFiles::from_engine(engine), Arc::new(parent));
         let of_child = OwnerSpace(upper.first).owner();
         put(engine, &of_child, b"a record of the child");
         let in_second_block = 3 << 19;

@@ -45,13 +45,13 @@ pub struct ReadGate {
     sole_voter: AtomicBool,
     /// True while a snapshot replaces the state record by record.
     installing: AtomicBool,
-    seen: Mutex<Seen>,
+    seen: Mutex<ReadGateState>,
     /// The range in the applied state. Updated after the state was written, and before any caller gets an answer.
     owners: Mutex<Option<RangeRecord>>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct ReadGateState {
     /// The state of the log at startup, or `None` until it was read. The gate cannot open before.
     start: Option<LogStart>,
     /// Index of the last membership that is known to be in the log.
@@ -104,7 +104,7 @@ impl ReadGate {
         *self.owners.lock()
     }
 
-    pub fn decides_about(&self, owners: Option<RangeRecord>) {
+    pub fn set_owners(&self, owners: Option<RangeRecord>) {
         *self.owners.lock() = owners;
     }
 
@@ -139,7 +139,7 @@ impl ReadGate {
     }
 
     /// Records a vote. Must be called before the vote is stored.
-    pub fn votes_for(&self, leader: LeaderId) {
+    pub fn record_vote(&self, leader: LeaderId) {
         let mut seen = self.seen.lock();
         seen.vote = seen.vote.max(Some(leader));
     }
@@ -149,14 +149,14 @@ impl ReadGate {
     }
 
     /// Records a commit. Must be called before the entries up to `index` are applied.
-    pub fn commits(&self, index: u64) {
+    pub fn record_commit(&self, index: u64) {
         let mut seen = self.seen.lock();
         seen.committed = seen.committed.max(Some(index));
     }
 
     /// Records a commit that is being sent. Must be called before another node is told that the entries up to `index`
     /// are committed.
-    pub fn sends_commit(&self, index: u64) {
+    pub fn record_sent_commit(&self, index: u64) {
         let mut seen = self.seen.lock();
         seen.sent = seen.sent.max(Some(index));
     }
@@ -264,7 +264,7 @@ impl Group {
         let snapshot = self.store.snapshot();
         // All groups of a node share its store, so the view is limited to the owners of this group. They are read after
         // the snapshot was taken, so that they are not older than it.
-        let view = StoreView::of_owners(snapshot, self.gate.owners());
+        let view = StoreView::for_owners(snapshot, self.gate.owners());
         // Checked after the view was taken. If no install has begun by then, the view is complete.
         if self.gate.is_installing() {
             return Err(Error::new(
@@ -314,7 +314,7 @@ impl Group {
 
     /// Waits until this node has applied more than `index`, and returns the last applied index. Never returns if the
     /// group has stopped.
-    pub async fn applied_beyond(&self, index: Option<u64>) -> u64 {
+    pub async fn wait_applied_beyond(&self, index: Option<u64>) -> u64 {
         let mut metrics = self.metrics.clone();
         loop {
             let applied = metrics.borrow_and_update().last_applied.map(|log_id| log_id.index);
@@ -430,22 +430,22 @@ mod tests {
     fn a_leadership_lasts_from_an_applied_entry_of_its_own_to_the_next_membership_or_vote() {
         let gate = started(0, 0);
         let index = || gate.leadership().map(|(_, index)| index);
-        gate.votes_for(LeaderId { term: 1, node_id: 1 });
-        gate.commits(5);
+        gate.record_vote(LeaderId { term: 1, node_id: 1 });
+        gate.record_commit(5);
         gate.applied(Some(&log_id(2, 4)), &member(0, &[1, 2, 3]));
         assert_eq!(index(), None, "the leader before may have committed more");
         gate.applied(Some(&log_id(1, 5)), &member(0, &[1, 2, 3]));
         assert_eq!(index(), Some(5));
-        gate.sends_commit(6);
+        gate.record_sent_commit(6);
         assert_eq!(index(), Some(6), "a follower may show it already");
         gate.membership_appended(8, &voters(&[1, 2]));
         assert_eq!(index(), None);
-        gate.commits(8);
+        gate.record_commit(8);
         gate.applied(Some(&log_id(1, 7)), &member(0, &[1, 2, 3]));
         assert_eq!(index(), None, "the voters are not those of the log");
         gate.applied(Some(&log_id(1, 8)), &member(8, &[1, 2]));
         assert_eq!(index(), Some(8));
-        gate.votes_for(LeaderId { term: 2, node_id: 2 });
+        gate.record_vote(LeaderId { term: 2, node_id: 2 });
         assert_eq!(index(), None);
     }
 

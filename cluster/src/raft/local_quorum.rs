@@ -30,11 +30,11 @@ impl Group {
     pub fn in_process(peers: &Peers, node: NodeId, group: GroupId) -> Option<Arc<Self>> {
         let shared = peers.shared_by(node)?;
         let groups = shared.downcast_ref::<GroupSet>()?;
-        groups.find(group).filter(|replica| replica.is_at_work())
+        groups.find(group).filter(|replica| replica.is_healthy())
     }
 
     /// Like `linearizable_view`, but returns `None` if that needs a message or a wait.
-    pub fn view_at_once(&self) -> Option<StoreView> {
+    pub fn try_linearizable_view(&self) -> Option<StoreView> {
         let index = self.local_read_index()?;
         if self.applied_index() >= Some(index) { self.local_view().ok() } else { None }
     }

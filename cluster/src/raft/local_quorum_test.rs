@@ -8,7 +8,7 @@ use crate::testing::simulate;
 async fn in_one_process() -> Nodes {
     let nodes = Nodes::start_as_voters().await;
     nodes.network.share_memory();
-    nodes.until("a leader is confirmed", |nodes| nodes.system(CLARA).view_at_once().is_some()).await;
+    nodes.until("a leader is confirmed", |nodes| nodes.system(CLARA).try_linearizable_view().is_some()).await;
     nodes
 }
 
@@ -22,9 +22,9 @@ fn every_replica_reads_what_was_acknowledged_and_one_that_lags_waits() {
             assert!(user_names(&view).contains("first"));
         }
         nodes.network.isolate(CLARA, [ANNA, BERTA]);
-        assert!(nodes.system(CLARA).view_at_once().is_some(), "needs no message");
+        assert!(nodes.system(CLARA).try_linearizable_view().is_some(), "needs no message");
         create_user(nodes.system(ANNA), "second").await.expect("commits");
-        assert!(nodes.system(CLARA).view_at_once().is_none());
+        assert!(nodes.system(CLARA).try_linearizable_view().is_none());
         let read = tokio::time::timeout(Duration::from_secs(1), nodes.system(CLARA).linearizable_view()).await;
         assert!(!matches!(read, Ok(Ok(_))));
     });

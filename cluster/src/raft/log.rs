@@ -138,7 +138,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.gate.votes_for(vote.leader_id);
+        self.gate.record_vote(vote.leader_id);
         self.store.save_vote(self.group.0, VoteRecord(*vote).to_bytes()).await.map_err(io::Error::other)
     }
 
@@ -146,7 +146,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     /// election, but none is lost.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        self.gate.commits(committed.index);
+        self.gate.record_commit(committed.index);
         self.store.save_committed(self.group.0, LogIdRecord(committed).to_bytes()).await.map_err(io::Error::other)
     }
 

@@ -105,7 +105,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> PeerGroup {
         let peer = NodeId(target);
-        let confirmed = self.network.confirmations.of(self.group, peer);
+        let confirmed = self.network.confirmations.for_member(self.group, peer);
         PeerGroup { group: self.group, peer, network: self.network.clone(), confirmed, gate: self.gate.clone() }
     }
 }
@@ -140,7 +140,12 @@ impl PeerGroup {
         }
     }
 
-    async fn ask<A: Record>(&self, method: Method, message: &impl Record, limit: Duration) -> Result<A, RpcError> {
+    async fn call_and_decode<A: Record>(
+        &self,
+        method: Method,
+        message: &impl Record,
+        limit: Duration,
+    ) -> Result<A, RpcError> {
         let answer = self.call(method, vec![message.to_bytes()], limit).await?;
         decode(&answer)
     }
@@ -159,7 +164,7 @@ impl PeerGroup {
     ) -> impl Future<Output = Result<AppendEntriesResponse<TypeConfig>, RpcError>> + Send + use<> {
         // Record the commit here, because openraft sends it to the other members before it passes it to the log.
         if let Some(committed) = request.leader_commit {
-            self.gate.sends_commit(committed.index);
+            self.gate.record_sent_commit(committed.index);
         }
         let payload = encode_append(self.group, &request);
         let answer = self.call(Method::RAFT_APPEND, payload, self.network.append_limit);
@@ -250,7 +255,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = VoteMessage { group: self.group, request };
-        Ok(self.ask::<VoteAnswer>(Method::RAFT_VOTE, &message, option.soft_ttl()).await?.0)
+        Ok(self.call_and_decode::<VoteAnswer>(Method::RAFT_VOTE, &message, option.soft_ttl()).await?.0)
     }
 
     /// The default implementation of openraft treats an unreachable peer as a granted pre-vote. This one must not.
@@ -260,7 +265,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = VoteMessage { group: self.group, request };
-        Ok(self.ask::<VoteAnswer>(Method::RAFT_PRE_VOTE, &message, option.soft_ttl()).await?.0)
+        Ok(self.call_and_decode::<VoteAnswer>(Method::RAFT_PRE_VOTE, &message, option.soft_ttl()).await?.0)
     }
 
     async fn transfer_leader(
@@ -269,7 +274,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let message = TransferMessage { group: self.group, request };
-        Ok(self.ask::<TransferAnswer>(Method::RAFT_TRANSFER_LEADER, &message, option.soft_ttl()).await?.0)
+        Ok(self.call_and_decode::<TransferAnswer>(Method::RAFT_TRANSFER_LEADER, &message, option.soft_ttl()).await?.0)
     }
 
     async fn full_snapshot(

@@ -79,8 +79,8 @@ fn whoever_waits_for_more_to_be_applied_is_woken_by_it() {
         create_user(nodes.system(ANNA), "before").await.expect("commits");
         let index = nodes.system(ANNA).read_index().await.expect("leads");
         let follower = nodes.system(CLARA);
-        assert!(follower.applied_beyond(None).await <= index, "something is there already");
-        let more = follower.applied_beyond(Some(index));
+        assert!(follower.wait_applied_beyond(None).await <= index, "something is there already");
+        let more = follower.wait_applied_beyond(Some(index));
         let (more, created) = tokio::join!(tokio::time::timeout(LIMIT, more), async {
             tokio::time::sleep(Duration::from_millis(50)).await;
             create_user(nodes.system(ANNA), "after").await
@@ -378,8 +378,8 @@ fn a_group_is_retired_and_comes_back() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         let map = PartitionMap::even(4);
-        let keys = || GroupKeys::of_owners(GroupId(1), &map);
-        nodes.groups(ANNA).found_all(&map).await.expect("founds");
+        let keys = || GroupKeys::for_owner_group(GroupId(1), &map);
+        nodes.groups(ANNA).bootstrap_all(&map).await.expect("founds");
         let at_anna = nodes.groups(ANNA).get(GroupId(1)).expect("open");
         let at_berta = nodes.groups(BERTA).open_member(keys()).await.expect("opens");
         assert!(at_berta.is_catching_up() && !at_anna.is_catching_up(), "her reads go to Anna");
@@ -421,8 +421,8 @@ fn who_left_and_comes_back_votes_for_no_lesser_log() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
         let map = PartitionMap::even(4);
-        let keys = || GroupKeys::of_owners(GroupId(1), &map);
-        nodes.groups(ANNA).found_all(&map).await.expect("founds");
+        let keys = || GroupKeys::for_owner_group(GroupId(1), &map);
+        nodes.groups(ANNA).bootstrap_all(&map).await.expect("founds");
         let at_anna = nodes.groups(ANNA).get(GroupId(1)).expect("open");
         nodes.groups(BERTA).open_member(keys()).await.expect("opens");
         at_anna.add_learner(BERTA).await.expect("adds");

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use onggi_storage_engine::disk::WriteFor;
+use onggi_storage_engine::disk::WritePurpose;
 use onggi_storage_engine::env::spawn;
 use onggi_storage_engine::format::Record;
 use openraft::EntryPayload;
@@ -48,12 +48,12 @@ pub fn serve_groups(groups: &Arc<GroupSet>, handlers: Handlers) -> Handlers {
         let service =
             Service { groups: groups.clone(), receiver: receiver.clone(), answered_early: answered_early.clone() };
         move |from: Caller, payload: Bytes| -> Answer {
-            let answer = node_of(from).and_then(|from| serve(&service, from, payload));
+            let answer = calling_node(from).and_then(|from| serve(&service, from, payload));
             answer.unwrap_or_else(|error| ready(Err(error)).boxed())
         }
     };
     handlers
-        .sharing(groups.clone())
+        .with_shared(groups.clone())
         .with(Method::RAFT_APPEND, service(Service::append))
         .with(Method::RAFT_VOTE, service(Service::vote))
         .with(Method::RAFT_PRE_VOTE, service(Service::pre_vote))
@@ -74,7 +74,7 @@ impl Service {
     fn append(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let (group, request) = decode_append(&payload)?;
         let group = self.group_led_by(from, group, &request.vote)?;
-        if is_of_a_stale_stream(&request) {
+        if is_from_stale_stream(&request) {
             return Err(Error::new(ErrorKind::Unavailable, "the append has a commit of a later term than its leader"));
         }
         // openraft would answer only after the install. Heartbeats would pile up until they block the connection.
@@ -92,40 +92,42 @@ impl Service {
             // Reads need this answer, and it stores no vote.
             group.disk.poison().check()?;
         } else {
-            group.disk.admit(WriteFor::Voting)?;
+            group.disk.admit(WritePurpose::Voting)?;
         }
         group.check_history(
             &request.vote,
             request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
         )?;
         group.admit_entries(request.prev_log_id.as_ref(), &request.entries)?;
-        if is_answered_at_once(&group, &request)
+        if can_answer_early(&group, &request)
             && let Ok(permit) = self.answered_early.clone().try_acquire_owned()
         {
-            group.refusals.accepted();
-            group.patience.heard();
+            group.refusals.record_acceptance();
+            group.patience.on_leader_heard();
             // Pass the request to openraft anyway, so that the group learns what is committed.
-            spawn(queued_now(async move {
+            spawn(enqueue_now(async move {
                 let answer = group.raft.append_entries(request).await;
                 drop(permit);
-                answered(&group, answer.map(AppendAnswer))
+                encode_answer(&group, answer.map(AppendAnswer))
             }));
             return Ok(ready(Ok(vec![AppendAnswer(AppendEntriesResponse::Success).to_bytes()])).boxed());
         }
         let (term, previous) = (request.vote.leader_id.term, request.prev_log_id);
-        Ok(queued_now(async move {
+        Ok(enqueue_now(async move {
             let answer = group.raft.append_entries(request).await;
             match (&answer, previous) {
-                (Ok(AppendEntriesResponse::Conflict), Some(previous)) => group.refusals.refused(term, previous.index),
+                (Ok(AppendEntriesResponse::Conflict), Some(previous)) => {
+                    group.refusals.record_refusal(term, previous.index)
+                }
                 (Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)), _) => {
-                    group.refusals.accepted()
+                    group.refusals.record_acceptance()
                 }
                 _ => {}
             }
             if !matches!(answer, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
-                group.patience.heard();
+                group.patience.on_leader_heard();
             }
-            answered(&group, answer.map(AppendAnswer))
+            encode_answer(&group, answer.map(AppendAnswer))
         }))
     }
 
@@ -137,17 +139,17 @@ impl Service {
     fn vote(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let message = VoteMessage::from_bytes(&payload)?;
         let group = self.group_led_by(from, message.group, &message.request.vote)?;
-        group.disk.admit(WriteFor::Voting)?;
+        group.disk.admit(WritePurpose::Voting)?;
         if let Some(refusal) = group.refuse_by_promise(&message.request) {
             return Ok(ready(Ok(vec![VoteAnswer(refusal).to_bytes()])).boxed());
         }
-        Ok(queued_now(async move {
+        Ok(enqueue_now(async move {
             let answer = group.raft.vote(message.request).await;
             // Gives the candidate time to become the leader.
             if answer.as_ref().is_ok_and(|answer| answer.vote_granted) {
-                group.patience.heard();
+                group.patience.on_leader_heard();
             }
-            answered(&group, answer.map(VoteAnswer))
+            encode_answer(&group, answer.map(VoteAnswer))
         }))
     }
 
@@ -157,16 +159,16 @@ impl Service {
         if let Some(refusal) = group.refuse_by_promise(&message.request).or_else(|| group.refuse_pre_vote()) {
             return Ok(ready(Ok(vec![VoteAnswer(refusal).to_bytes()])).boxed());
         }
-        Ok(queued_now(async move {
+        Ok(enqueue_now(async move {
             let answer = group.raft.pre_vote(message.request).await;
-            answered(&group, answer.map(VoteAnswer))
+            encode_answer(&group, answer.map(VoteAnswer))
         }))
     }
 
     fn transfer_leader(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let message = TransferMessage::from_bytes(&payload)?;
         let group = self.group_led_by(from, message.group, message.request.from_leader())?;
-        Ok(queued_now(async move {
+        Ok(enqueue_now(async move {
             if group.is_behind_promise().await {
                 return Err(Error::new(ErrorKind::Unavailable, "this replica has not caught up"));
             }
@@ -184,7 +186,7 @@ impl Service {
         if group.gate.is_installing() {
             return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
-        group.disk.admit(WriteFor::Storing)?;
+        group.disk.admit(WritePurpose::Storing)?;
         if begin.file_bytes == 0 {
             self.receiver.admit(begin.group)?;
             return Ok(ready(Ok(vec![SnapshotBegun(0).to_bytes()])).boxed());
@@ -248,7 +250,7 @@ async fn install(group: Arc<Group>, received: Received, file: SnapshotFile) -> R
 /// Whether the request has a commit of a later term than its leader, which cannot know of it. openraft 0.10.0-alpha.37
 /// sends such a request when a replication stream outlives its leader's term on a node that leads again. The receiver
 /// would apply entries that were overwritten.
-fn is_of_a_stale_stream(request: &AppendRequest) -> bool {
+fn is_from_stale_stream(request: &AppendRequest) -> bool {
     let leader = request.vote.leader_id;
     request.leader_commit.is_some_and(|commit| commit.leader_id.term > leader.term)
 }
@@ -256,7 +258,7 @@ fn is_of_a_stale_stream(request: &AppendRequest) -> bool {
 /// Returns whether an append can be answered without openraft: it has no entries, follows one that is synced here, and
 /// comes from the leader that has this node's vote. Reads confirm the leader with such appends, and openraft would
 /// answer only after syncing all *later* entries too.
-fn is_answered_at_once(group: &Group, request: &AppendRequest) -> bool {
+fn can_answer_early(group: &Group, request: &AppendRequest) -> bool {
     if !request.entries.is_empty() {
         return false;
     }
@@ -268,14 +270,14 @@ fn is_answered_at_once(group: &Group, request: &AppendRequest) -> bool {
     is_synced && vote.is_some_and(|vote| vote.0 == request.vote)
 }
 
-fn node_of(from: Caller) -> Result<NodeId> {
+fn calling_node(from: Caller) -> Result<NodeId> {
     match from {
         Caller::Node(node) => Ok(node),
         Caller::Join(_) => Err(Error::new(ErrorKind::Conflict, "a joining node is not a member of any group")),
     }
 }
 
-fn answered<R: Record>(group: &Group, answer: std::result::Result<R, RaftError<TypeConfig>>) -> Result<Payload> {
+fn encode_answer<R: Record>(group: &Group, answer: std::result::Result<R, RaftError<TypeConfig>>) -> Result<Payload> {
     match answer {
         Ok(answer) => Ok(vec![answer.to_bytes()]),
         Err(error) => Err(group.internal("answer a peer", error)),
@@ -284,7 +286,7 @@ fn answered<R: Record>(group: &Group, answer: std::result::Result<R, RaftError<T
 
 /// Polls `work` once right away, which puts its message into the group's queue, after those that arrived before. The
 /// task budget of tokio is turned off, because it could make the first poll do nothing.
-fn queued_now(work: impl Future<Output = Result<Payload>> + Send + 'static) -> Answer {
+fn enqueue_now(work: impl Future<Output = Result<Payload>> + Send + 'static) -> Answer {
     let mut work = tokio::task::unconstrained(work).boxed();
     match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => ready(answer).boxed(),
@@ -316,7 +318,7 @@ mod tests {
             let is_answered = |previous| {
                 let request =
                     AppendRequest { vote, prev_log_id: Some(previous), entries: Vec::new(), leader_commit: None };
-                is_answered_at_once(berta, &request)
+                can_answer_early(berta, &request)
             };
             nodes.until("Berta has synced it", |_| is_answered(early)).await;
 
@@ -348,7 +350,7 @@ mod tests {
             let progress = anna.raft.watch_log_progress().get().expect("has a log");
             let (vote, prev_log_id) = (progress.vote, progress.last_log_id);
             let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
-            nodes.until("Berta has synced it", |_| is_answered_at_once(berta, &request)).await;
+            nodes.until("Berta has synced it", |_| can_answer_early(berta, &request)).await;
 
             nodes.set_sync_time(BERTA, Duration::from_secs(1));
             create_user(anna, "late").await.expect("commits with Clara");
@@ -375,9 +377,9 @@ mod tests {
             entries: Vec::new(),
             leader_commit: committed_in.map(|term| LogId { leader_id: LeaderId { term, node_id: 2 }, index: 13 }),
         };
-        assert!(is_of_a_stale_stream(&request(1, Some(3))));
+        assert!(is_from_stale_stream(&request(1, Some(3))));
         for fine in [request(3, Some(3)), request(3, Some(1)), request(1, None)] {
-            assert!(!is_of_a_stale_stream(&fine), "{fine:?}");
+            assert!(!is_from_stale_stream(&fine), "{fine:?}");
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::raft::options::LogId;
 pub struct VoteRestriction(Option<LogId>);
 
 impl VoteRestriction {
-    pub fn of(state: &LogState) -> Result<Self> {
+    pub fn from_log_state(state: &LogState) -> Result<Self> {
         Ok(Self(decoded(state.promised.as_ref())?))
     }
 
@@ -30,7 +30,7 @@ impl VoteRestriction {
     /// because this log may never have caught up.
     pub async fn on_leaving(store: &LogStore, group: GroupId) -> Result<Option<Bytes>> {
         let (state, last) = (store.state(group.0)?, end_of_log(store, group).await?);
-        let Self(before) = Self::of(&state)?;
+        let Self(before) = Self::from_log_state(&state)?;
         Ok(before.max(last).map(|log_id| LogIdRecord(log_id).to_bytes()))
     }
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use onggi_storage_engine::disk::{Pending, Turn, Work};
+use onggi_storage_engine::disk::{DiskThreadPermit, DiskWorkKind, IoGuard};
 use onggi_storage_engine::env::spawn;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
@@ -24,29 +24,29 @@ const ELECTIONS_LEFT_TO_OTHERS: u32 = 4;
 
 impl Group {
     /// Whether requests should go to other replicas, because the disk of this one is slow.
-    pub fn stands_aside(&self) -> bool {
-        self.has_slow_disk() && self.has_other_voters() && self.term_of_leadership().is_none()
+    pub fn should_be_avoided(&self) -> bool {
+        self.has_slow_disk() && self.has_other_voters() && self.leading_term().is_none()
     }
 
     /// Returns a guard that must be held while a read of the records waits for the disk, so that a hung disk is noticed
     /// even without writes.
-    pub fn reading(&self) -> Pending<'_> {
-        self.disk.poison().reading()
+    pub fn track_read(&self) -> IoGuard<'_> {
+        self.disk.poison().track_read()
     }
 
     /// Waits for a permit to run one more query on a blocking thread.
-    pub async fn query_turn(&self) -> Turn {
-        self.disk.poison().turn(Work::Query).await
+    pub async fn acquire_query_thread(&self) -> DiskThreadPermit {
+        self.disk.poison().acquire_thread(DiskWorkKind::Query).await
     }
 
-    pub(super) fn lets_others_stand(&self) -> bool {
-        self.stands_aside() && self.patience.since_heard() < self.options.election_max * ELECTIONS_LEFT_TO_OTHERS
+    pub(super) fn defers_election(&self) -> bool {
+        self.should_be_avoided() && self.patience.since_heard() < self.options.election_max * ELECTIONS_LEFT_TO_OTHERS
     }
 
     /// Transfers leadership to a faster voter, if the other voters are a majority. This needs no disk: even if the
     /// successor is never asked, the heartbeats stop, and the others hold an election.
-    pub(super) fn leave_to_faster_voters(self: Arc<Self>) {
-        let Some(term) = self.term_of_leadership() else { return };
+    pub(super) fn transfer_to_faster_voter(self: Arc<Self>) {
+        let Some(term) = self.leading_term() else { return };
         let peers = &self.network.peers;
         let is_able = |node: &NodeId| peers.is_up(*node) && !peers.is_slow(*node) && !self.network.is_full(*node);
         let others = self.voters().into_iter().filter(|node| *node != self.node).filter(is_able);
@@ -55,7 +55,7 @@ impl Group {
         let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
         let can_go_on = voters.have_majority(|node: NodeId| able.iter().any(|(_, other)| *other == node));
         let Some((_, successor)) = able.iter().copied().min().filter(|_| can_go_on) else { return };
-        self.handing_over.begins_in(term);
+        self.handing_over.begin_in_term(term);
         tracing::info!(group = self.id.0, to = successor.0, "handing over a group, because its disk is slow");
         spawn(async move {
             // Fails only when the group stops.
@@ -68,9 +68,9 @@ impl Group {
     }
 
     /// Returns the current term if this node leads and has not begun to transfer leadership.
-    fn term_of_leadership(&self) -> Option<u64> {
+    fn leading_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         let term = metrics.current_term;
-        (metrics.state == ServerState::Leader && !self.handing_over.is_in(term)).then_some(term)
+        (metrics.state == ServerState::Leader && !self.handing_over.is_active_in_term(term)).then_some(term)
     }
 }

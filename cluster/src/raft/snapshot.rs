@@ -58,7 +58,7 @@ impl Snapshots {
     }
 
     /// Returns a marker at the flushed position, or `None` if that has not moved.
-    pub async fn of_flushed_position(&mut self) -> Option<SnapshotBuilder> {
+    pub async fn builder_at_flushed_position(&mut self) -> Option<SnapshotBuilder> {
         let flushed = match read_flushed(&self.store, &self.keys).await {
             Ok(flushed) => flushed,
             Err(error) => {
@@ -74,7 +74,7 @@ impl Snapshots {
     }
 
     /// Returns a snapshot of the current state. Building it flushes the store first.
-    pub fn of_state(&mut self, applied: &AppliedRecord) -> SnapshotBuilder {
+    pub fn builder_for_current_state(&mut self, applied: &AppliedRecord) -> SnapshotBuilder {
         self.taken = applied.last_applied;
         SnapshotBuilder { store: self.store.clone(), source: Source::State(self.state(applied)) }
     }
@@ -122,7 +122,7 @@ impl Snapshots {
 
 /// Returns the applied position of the flushed state of a group.
 pub async fn read_flushed(store: &MetadataStore, keys: &GroupKeys) -> Result<AppliedRecord> {
-    let flushed = store.persisted(&keys.applied()).await?;
+    let flushed = store.get_persisted(&keys.applied()).await?;
     Ok(flushed.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default())
 }
 

@@ -67,7 +67,7 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotFiles {
-    pub fn of(engine: &StorageEngine) -> Self {
+    pub fn from_engine(engine: &StorageEngine) -> Self {
         Self {
             fs: engine.environment().fs.clone(),
             directory: engine.snapshots_directory().to_owned(),
@@ -239,7 +239,7 @@ impl SnapshotEncoder {
         let decisions = state.view.get(&GroupSpace(state.keys.group()).decisions())?;
         let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
         let of_records = if decisions.level >= Level(3) { BlockKind::ShortRecords } else { BlockKind::Records };
-        let keys = state.keys.of_state(&state.view)?;
+        let keys = state.keys.state_keys(&state.view)?;
         let records = keys.records.into_iter().map(|range| (of_records, range));
         let payloads = keys.payloads.into_iter().map(|range| (BlockKind::Payloads, range));
         let ranges = records.chain(payloads).map(|(kind, range)| (kind, KeyRange::new(range.from, range.to))).collect();

@@ -112,8 +112,8 @@ impl Install {
         // The old state may have a larger range than the new one, if the group was split in between. No other group on
         // this node uses that range (docs/internals/consensus.md).
         let mut batch = self.store.batch();
-        self.keys.of_state(&self.store.snapshot())?.delete(&mut batch);
-        self.keys.of_recorded(file.range()).delete(&mut batch);
+        self.keys.state_keys(&self.store.snapshot())?.delete(&mut batch);
+        self.keys.keys_for_recorded_range(file.range()).delete(&mut batch);
         // The range may come a block later than the applied position. A state without it counts as having the range that
         // the group was founded with, so a repeated install would delete the groups that were split off.
         if let Some(range) = file.range() {

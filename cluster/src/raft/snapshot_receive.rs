@@ -93,7 +93,7 @@ struct Opening {
 
 impl Opening {
     /// Begins to receive blocks, and returns the number of the transfer.
-    fn receives(mut self, receiving: impl FnOnce(u64) -> Receiving) -> u64 {
+    fn start_receiving(mut self, receiving: impl FnOnce(u64) -> Receiving) -> u64 {
         let mut slots = self.receiver.slots.lock();
         slots.last_transfer += 1;
         let transfer = slots.last_transfer;
@@ -130,15 +130,15 @@ impl SnapshotReceiver {
         // `opening` moves into the work, which keeps the group reserved until it is done, even if the caller goes away.
         let created = blocking::run("receive snapshot", move || {
             match files.fs.remove(&path) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(received(error)),
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(receive_error(error)),
                 _ => {}
             }
             // The state needs its size twice: as a file, and as records.
             files.disk.check_space(bytes.saturating_mul(2))?;
-            Ok((files.fs.open(&path, OpenMode::CreateNew).map_err(received)?, opening))
+            Ok((files.fs.open(&path, OpenMode::CreateNew).map_err(receive_error)?, opening))
         });
         let (file, opening) = created.await?;
-        Ok(opening.receives(|transfer| Receiving {
+        Ok(opening.start_receiving(|transfer| Receiving {
             transfer,
             from,
             vote,
@@ -170,13 +170,13 @@ impl SnapshotReceiver {
         let disk = self.files.disk.clone();
         let written = blocking::run("receive snapshot", move || {
             disk.check_space(block.len() as u64)?;
-            file.write_at(&[IoSlice::new(&block)], offset).map_err(received)
+            file.write_at(&[IoSlice::new(&block)], offset).map_err(receive_error)
         });
         if let Err(error) = written.await {
             self.abandon(from, group, transfer).await;
             return Err(error);
         }
-        self.rate.keep_pace_until(bytes, latest).await;
+        self.rate.throttle_until(bytes, latest).await;
         Ok(())
     }
 
@@ -192,7 +192,7 @@ impl SnapshotReceiver {
             file
         };
         // The caller reports the first error.
-        let _ = blocking::run("discard snapshot", move || file.truncate(0).map_err(received)).await;
+        let _ = blocking::run("discard snapshot", move || file.truncate(0).map_err(receive_error)).await;
     }
 
     /// Ends a transfer, and returns the verified file. Fails if blocks are missing.
@@ -325,7 +325,7 @@ impl Drop for Received {
     }
 }
 
-fn received(source: std::io::Error) -> Error {
+fn receive_error(source: std::io::Error) -> Error {
     Error::caused_by(ErrorKind::Internal, "receive snapshot", source)
 }
 
@@ -338,7 +338,7 @@ mod tests {
     const VOTE: Vote = Vote { leader_id: LeaderId { term: 1, node_id: 2 }, committed: true };
 
     async fn receiver(engine: &TestEngine, bytes_per_second: u64) -> Arc<SnapshotReceiver> {
-        let files = SnapshotFiles::of(&engine.open().await);
+        let files = SnapshotFiles::from_engine(&engine.open().await);
         Arc::new(SnapshotReceiver::new(files, Arc::new(RepairRate::fixed(bytes_per_second))))
     }
 

@@ -69,7 +69,7 @@ impl StateMachine {
     ) -> Result<Self> {
         let stored = store.get(&keys.applied()).await?;
         let applied = stored.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-        gate.decides_about(recorded_range(&store, &keys).await?);
+        gate.set_owners(recorded_range(&store, &keys).await?);
         Ok(Self { store, keys, applied, applier: None, gate, level, blob_changes, snapshots, _in_use: None })
     }
 
@@ -99,7 +99,7 @@ impl StateMachine {
         let decided = spawn_blocking(move || work.run(entries)).await.map_err(io::Error::other)?;
         let decided = decided.map_err(io::Error::other)?;
         self.applied = decided.applied;
-        self.gate.decides_about(decided.applier.range());
+        self.gate.set_owners(decided.applier.range());
         self.applier = Some(decided.applier);
         self.gate.applied(self.applied.last_applied.as_ref(), &self.applied.membership);
         self.blob_changes.freed(decided.blobs.freed);
@@ -145,16 +145,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         if !force {
-            return self.snapshots.of_flushed_position().await;
+            return self.snapshots.builder_at_flushed_position().await;
         }
         // At a start, openraft needs a snapshot that covers the purged entries. On a disk that cannot flush, the
         // flushed position serves as that snapshot.
-        let flushed = if self.store.is_degraded() { self.snapshots.of_flushed_position().await } else { None };
-        Some(flushed.unwrap_or_else(|| self.snapshots.of_state(&self.applied)))
+        let flushed = if self.store.is_degraded() { self.snapshots.builder_at_flushed_position().await } else { None };
+        Some(flushed.unwrap_or_else(|| self.snapshots.builder_for_current_state(&self.applied)))
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.snapshots.of_state(&self.applied)
+        self.snapshots.builder_for_current_state(&self.applied)
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
@@ -165,10 +165,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // Handle the error here, because openraft passes on only its text. The engine records errors of the database
         // and the log itself.
         self.applied = installed.inspect_err(|error| self.store.note_fatal(error)).map_err(io::Error::other)?;
-        self.gate.decides_about(recorded_range(&self.store, &self.keys).await.map_err(io::Error::other)?);
+        self.gate.set_owners(recorded_range(&self.store, &self.keys).await.map_err(io::Error::other)?);
         self.applier = None;
         self.gate.install_ended();
-        self.blob_changes.replaced(self.keys.group());
+        self.blob_changes.records_replaced(self.keys.group());
         Ok(())
     }
 
@@ -202,7 +202,7 @@ pub struct ApplyBatch {
     pub level: FormatLevel,
 }
 
-pub struct Decided {
+pub struct AppliedBatch {
     pub applier: Applier,
     pub applied: AppliedRecord,
     /// One for each entry; `None` for entries that are not commands.
@@ -219,16 +219,16 @@ pub struct ChangedBlobs {
 }
 
 impl ApplyBatch {
-    pub fn run(self, entries: Vec<Entry>) -> Result<Decided> {
+    pub fn run(self, entries: Vec<Entry>) -> Result<AppliedBatch> {
         let base = StoreView::new(self.store.snapshot());
         let applier = match self.applier {
             Some(applier) => applier,
-            None => open(&base, self.keys.group(), &self.level)?,
+            None => open_applier(&base, self.keys.group(), &self.level)?,
         };
         let mut overlay = Overlay::new(&base);
         let mut batch = self.store.batch();
         let outcomes = Vec::with_capacity(entries.len());
-        let mut decided = Decided { applier, applied: self.applied, outcomes, blobs: ChangedBlobs::default() };
+        let mut decided = AppliedBatch { applier, applied: self.applied, outcomes, blobs: ChangedBlobs::default() };
         let mut voters = voter_sets(decided.applied.membership.membership());
         for entry in entries {
             let log_id = entry.log_id;
@@ -247,11 +247,11 @@ impl ApplyBatch {
                 }
                 Payload::Normal(command) => {
                     let level = Command::level(&command.0)?;
-                    self.level.heard(level)?;
+                    self.level.observe(level)?;
                     let command = Command::decode(&command.0)?;
                     let applied = decided.applier.apply(&overlay, &voters, level, &command)?;
                     for write in applied.writes {
-                        take(write, &decided.applied, &mut overlay, &mut batch, &mut decided.blobs);
+                        apply_write(write, &decided.applied, &mut overlay, &mut batch, &mut decided.blobs);
                     }
                     Some(applied.outcome)
                 }
@@ -273,13 +273,13 @@ impl ApplyBatch {
 
 /// Opens the applier for a state. Checks its format level first, because a newer release may have written it, on this
 /// node or in a snapshot.
-fn open(state: &dyn MetadataView, group: GroupId, level: &FormatLevel) -> Result<Applier> {
+fn open_applier(state: &dyn MetadataView, group: GroupId, level: &FormatLevel) -> Result<Applier> {
     let decisions: Option<DecisionsRecord> = record(state, &GroupSpace(group).decisions())?;
-    level.heard(decisions.unwrap_or_default().level)?;
+    level.observe(decisions.unwrap_or_default().level)?;
     Applier::open(state, group)
 }
 
-fn take(
+fn apply_write(
     write: Write,
     applied: &AppliedRecord,
     overlay: &mut Overlay<'_>,
@@ -292,7 +292,7 @@ fn take(
         Write::PutInline { blob, payload } => batch.put_inline(blob, &payload),
         Write::DeleteInline { blob } => batch.delete_inline(blob),
         Write::ReferenceBlob { blob, bytes, chunk_bytes } => {
-            blobs.referenced.push(BlobLayout::of_body(blob, bytes, chunk_bytes))
+            blobs.referenced.push(BlobLayout::for_body(blob, bytes, chunk_bytes))
         }
         Write::FreeBlob { blob } => {
             batch.note_freed(blob);

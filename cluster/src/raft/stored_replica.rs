@@ -72,7 +72,7 @@ impl StoredReplica {
 
     /// Whether the log lacks entries that the replica may have confirmed before it lost its log.
     pub fn is_behind_promise(&self, engine: &StorageEngine) -> Result<bool> {
-        Ok(VoteRestriction::of(&engine.log_store().state(self.group.0)?)?.forbids(Some(&log_id(self.end))))
+        Ok(VoteRestriction::from_log_state(&engine.log_store().state(self.group.0)?)?.forbids(Some(&log_id(self.end))))
     }
 
     /// Returns the last entry that the replica knows to be committed.

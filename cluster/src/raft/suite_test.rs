@@ -53,7 +53,7 @@ impl StoreBuilder<TypeConfig, Log, StateMachine, Option<TestEngine>> for Stores 
         let (engine, storage) = self.open().await;
         let (gate, level) = (Arc::new(ReadGate::new(NodeId(0))), FormatLevel::default());
         let keys = Arc::new(GroupKeys::system());
-        let files = SnapshotFiles::of(&storage);
+        let files = SnapshotFiles::from_engine(&storage);
         let store = storage.metadata_store().clone();
         let blob_changes = BlobQueues::new(Arc::new(SystemClock), Duration::ZERO).changes();
         let snapshots = Snapshots::new(store.clone(), keys.clone(), files);

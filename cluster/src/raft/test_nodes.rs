@@ -113,7 +113,7 @@ impl Nodes {
             peers: self.network.peers(node),
             log_store: engine.log_store().clone(),
             metadata_store: engine.metadata_store().clone(),
-            snapshot_files: SnapshotFiles::of(&engine),
+            snapshot_files: SnapshotFiles::from_engine(&engine),
             blob_changes: BlobQueues::new(Arc::new(SystemClock), Duration::ZERO).changes(),
             disk: engine.disk().health().clone(),
             level: FormatLevel::default(),
@@ -206,7 +206,7 @@ impl Nodes {
 
 pub fn records(engine: &StorageEngine, keys: &GroupKeys) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let snapshot = engine.metadata_store().snapshot();
-    let keys = keys.of_state(&snapshot).expect("reads");
+    let keys = keys.state_keys(&snapshot).expect("reads");
     let view = StoreView::new(snapshot);
     let mut records = BTreeMap::new();
     for range in &keys.records {

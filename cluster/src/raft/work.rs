@@ -20,13 +20,13 @@ use crate::raft::group::Group;
 /// The operations of a group in the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("work")]
-pub struct Work {
+pub struct GroupOperations {
     pub operations: u64,
     /// Where to split the operations in half. `None` if all were for one owner, or there were none.
     pub middle: Option<Middle>,
 }
 
-impl Work {
+impl GroupOperations {
     /// Returns the number of operations in the smaller half.
     pub fn smaller_half(&self) -> u64 {
         self.middle.map_or(0, |middle| middle.smaller_half(self.operations))
@@ -66,7 +66,7 @@ impl WorkMeter {
     }
 
     /// Returns the work for the owners in `range`. Other owners have left the group.
-    pub fn lately(&self, range: Option<RangeRecord>, now: Instant) -> Work {
+    pub fn last_minute(&self, range: Option<RangeRecord>, now: Instant) -> GroupOperations {
         let (number, passed_ms) = self.minute(now);
         let mut shares = Vec::new();
         for (number, counted_ms) in [(number, MINUTE_MS), (number - 1, MINUTE_MS - passed_ms)] {
@@ -75,13 +75,13 @@ impl WorkMeter {
         shares.retain(|(owner, _)| range.is_none_or(|range| range.contains(*owner)));
         shares.sort_unstable();
         let all = shares.iter().map(|(_, share)| share).sum();
-        let mut halving = Halving::of(all);
+        let mut halving = SplitPointFinder::new(all);
         for of_owner in shares.chunk_by(|one, next| one.0 == next.0) {
-            halving.pass(of_owner[0].0, of_owner.iter().map(|(_, share)| share).sum());
+            halving.add_owner(of_owner[0].0, of_owner.iter().map(|(_, share)| share).sum());
         }
         let operations = |shares: u64| (shares + MINUTE_MS / 2) / MINUTE_MS;
         let middle = halving.middle().map(|middle| Middle { below: operations(middle.below), ..middle });
-        Work { operations: operations(all), middle }
+        GroupOperations { operations: operations(all), middle }
     }
 
     /// Returns the number of the minute, starting at 1, and how many milliseconds of it have passed.
@@ -132,8 +132,8 @@ impl Group {
     }
 
     /// Returns the operations of the last minute; `None` if another node leads, which has counted them.
-    pub fn work(&self) -> Option<Work> {
-        self.is_leader().then(|| self.work.lately(self.owners(), Instant::now()))
+    pub fn work(&self) -> Option<GroupOperations> {
+        self.is_leader().then(|| self.work.last_minute(self.owners(), Instant::now()))
     }
 }
 
@@ -155,10 +155,10 @@ impl Middle {
 }
 
 /// The smaller half of a split must have at least 1/N of the whole.
-pub const SMALLER_HALF_PART: u64 = 4;
+pub const SMALLER_HALF_DIVISOR: u64 = 4;
 
 /// Finds the best split point. It must get the owners in order.
-pub struct Halving {
+pub struct SplitPointFinder {
     all: u64,
     below: u64,
     last: Option<OwnerKey>,
@@ -166,12 +166,12 @@ pub struct Halving {
     best_between_users: Option<Middle>,
 }
 
-impl Halving {
-    pub fn of(all: u64) -> Self {
+impl SplitPointFinder {
+    pub fn new(all: u64) -> Self {
         Self { all, below: 0, last: None, best: None, best_between_users: None }
     }
 
-    pub fn pass(&mut self, owner: OwnerKey, amount: u64) {
+    pub fn add_owner(&mut self, owner: OwnerKey, amount: u64) {
         let (all, here) = (self.all, Middle { boundary: owner, below: self.below });
         // Neither half may be empty.
         let is_better = |best: Option<Middle>| here.smaller_half(all) > best.map_or(0, |best| best.smaller_half(all));
@@ -189,7 +189,7 @@ impl Halving {
     /// no point between two users is good enough, because the user's quota is then no longer exact.
     pub fn middle(self) -> Option<Middle> {
         let best = self.best?;
-        let enough = best.smaller_half(self.all).min(self.all.div_ceil(SMALLER_HALF_PART));
+        let enough = best.smaller_half(self.all).min(self.all.div_ceil(SMALLER_HALF_DIVISOR));
         let Some(between) = self.best_between_users.filter(|between| between.smaller_half(self.all) >= enough) else {
             return Some(best);
         };
@@ -206,7 +206,7 @@ mod tests {
 
     use crate::id::{BucketId, OwnerKey, UserId};
     use crate::metadata::membership::RangeRecord;
-    use crate::raft::work::{Halving, Middle, Work, WorkMeter};
+    use crate::raft::work::{GroupOperations, Middle, SplitPointFinder, WorkMeter};
 
     struct WorkScript {
         begun: Instant,
@@ -234,13 +234,13 @@ mod tests {
             }
         }
 
-        fn lately(&self, seconds: u64) -> Work {
-            self.meter.lately(None, self.at(seconds))
+        fn lately(&self, seconds: u64) -> GroupOperations {
+            self.meter.last_minute(None, self.at(seconds))
         }
     }
 
-    fn work(operations: u64, boundary: u64, below: u64) -> Work {
-        Work { operations, middle: Some(Middle { boundary: OwnerKey(boundary), below }) }
+    fn work(operations: u64, boundary: u64, below: u64) -> GroupOperations {
+        GroupOperations { operations, middle: Some(Middle { boundary: OwnerKey(boundary), below }) }
     }
 
     #[test]
@@ -249,8 +249,8 @@ mod tests {
             (&[5, 5][..], work(10, 1, 5)),
             (&[1, 1, 1, 9], work(12, 3, 3)),
             (&[9, 0, 1, 1], work(11, 2, 9)),
-            (&[0, 7], Work { operations: 7, middle: None }),
-            (&[], Work::default()),
+            (&[0, 7], GroupOperations { operations: 7, middle: None }),
+            (&[], GroupOperations::default()),
         ] {
             let scene = WorkScript::new();
             scene.add(0, operations);
@@ -280,9 +280,9 @@ mod tests {
         // The key of user 1 is below that of user 2.
         let key = |user: u64, bucket: u64| UserId(user).key_of(BucketId::spread(bucket));
         let middle = |of_first: u64| {
-            let mut halving = Halving::of(of_first + 120);
-            halving.pass(key(1, 1), of_first);
-            (1..=12).for_each(|bucket| halving.pass(key(2, bucket), 10));
+            let mut halving = SplitPointFinder::new(of_first + 120);
+            halving.add_owner(key(1, 1), of_first);
+            (1..=12).for_each(|bucket| halving.add_owner(key(2, bucket), 10));
             halving.middle().map(|middle| (middle.boundary, middle.below))
         };
         assert_eq!(middle(0), Some((key(2, 7), 60)));
@@ -299,7 +299,7 @@ mod tests {
         scene.add(90, &[0, 300]);
         assert_eq!(scene.lately(90), work(600, 1, 300), "half of the minute before, all of this one");
         scene.add(130, &[0, 0, 7]);
-        assert_eq!(scene.lately(180), Work { operations: 7, middle: None });
+        assert_eq!(scene.lately(180), GroupOperations { operations: 7, middle: None });
     }
 
     #[test]
@@ -307,7 +307,7 @@ mod tests {
         let scene = WorkScript::new();
         scene.add(0, &[100, 20, 30, 50]);
         let range = RangeRecord { first: OwnerKey(1), last: OwnerKey(3) };
-        assert_eq!(scene.meter.lately(Some(range), scene.at(0)), work(100, 3, 50));
+        assert_eq!(scene.meter.last_minute(Some(range), scene.at(0)), work(100, 3, 50));
         assert_eq!(scene.lately(0).operations, 200);
     }
 }

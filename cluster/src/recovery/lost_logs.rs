@@ -25,7 +25,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(20);
 
 /// Why a database cannot be replaced now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum ReplacementBlocker {
     #[error("no other node answers")]
     Alone,
     #[error("no other node that answers has a complete copy of group {}", .0.0)]
@@ -70,18 +70,18 @@ type Bounds = BTreeMap<GroupId, (u64, LogPosition)>;
 
 /// Returns the vote and the promised log position of each group, with which the new database of `node` starts. The
 /// result is valid only if `node` was stopped before the call, and never runs with the old database again.
-pub async fn lost_logs(peers: &Peers, node: NodeId, others: &[NodeId]) -> Result<Vec<LostLog>, Obstacle> {
-    let mut bounds = decide(node, &ask(peers, others).await)?;
+pub async fn lost_logs(peers: &Peers, node: NodeId, others: &[NodeId]) -> Result<Vec<LostLog>, ReplacementBlocker> {
+    let mut bounds = bounds_for_all_groups(node, &fetch_positions(peers, others).await)?;
     // Ask a second time, because an entry may have been replicated from a node that had not answered yet to a node that
     // had.
-    for (group, (term, end)) in decide(node, &ask(peers, others).await)? {
+    for (group, (term, end)) in bounds_for_all_groups(node, &fetch_positions(peers, others).await)? {
         let known = bounds.entry(group).or_insert((term, end));
         *known = (known.0.max(term), known.1.max(end));
     }
     Ok(bounds.into_iter().map(|(group, (term, end))| lost_log(group, node, term, end)).collect())
 }
 
-async fn ask(peers: &Peers, others: &[NodeId]) -> BTreeMap<NodeId, Positions> {
+async fn fetch_positions(peers: &Peers, others: &[NodeId]) -> BTreeMap<NodeId, Positions> {
     let calls =
         others.iter().map(|other| (*other, peers.call(*other, Method::REPLICA_POSITIONS, Vec::new(), CALL_LIMIT)));
     let answers =
@@ -89,37 +89,42 @@ async fn ask(peers: &Peers, others: &[NodeId]) -> BTreeMap<NodeId, Positions> {
     join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().collect()
 }
 
-fn decide(node: NodeId, answers: &BTreeMap<NodeId, Positions>) -> Result<Bounds, Obstacle> {
+fn bounds_for_all_groups(node: NodeId, answers: &BTreeMap<NodeId, Positions>) -> Result<Bounds, ReplacementBlocker> {
     let groups: BTreeSet<GroupId> = answers.values().flat_map(|answer| answer.groups.iter().copied()).collect();
     if groups.is_empty() {
-        return Err(Obstacle::Alone);
+        return Err(ReplacementBlocker::Alone);
     }
-    groups.into_iter().map(|group| Ok((group, bound(node, group, answers)?))).collect()
+    groups.into_iter().map(|group| Ok((group, bounds_for_group(node, group, answers)?))).collect()
 }
 
-fn bound(node: NodeId, group: GroupId, answers: &BTreeMap<NodeId, Positions>) -> Result<(u64, LogPosition), Obstacle> {
+fn bounds_for_group(
+    node: NodeId,
+    group: GroupId,
+    answers: &BTreeMap<NodeId, Positions>,
+) -> Result<(u64, LogPosition), ReplacementBlocker> {
     let mut replicas = BTreeMap::new();
     for (other, answer) in answers {
         replicas.extend(answer.replicas.iter().find(|replica| replica.group == group).map(|replica| (*other, replica)));
     }
-    let longest = replicas.values().max_by_key(|replica| replica.end()).ok_or(Obstacle::OnlyCopy(group))?;
+    let longest = replicas.values().max_by_key(|replica| replica.end()).ok_or(ReplacementBlocker::OnlyCopy(group))?;
     if longest.voters.is_empty() || longest.voters.iter().any(|set| set.iter().all(|voter| *voter == node)) {
-        return Err(Obstacle::OnlyCopy(group));
+        return Err(ReplacementBlocker::OnlyCopy(group));
     }
     let mut voters = longest.voters.iter().flatten().filter(|voter| **voter != node);
     if let Some(voter) = voters.clone().find(|voter| !replicas.contains_key(voter)) {
-        let obstacle = if answers.contains_key(voter) { Obstacle::Behind } else { Obstacle::Silent };
+        let obstacle =
+            if answers.contains_key(voter) { ReplacementBlocker::Behind } else { ReplacementBlocker::Silent };
         return Err(obstacle(*voter, group));
     }
     if voters.all(|voter| answers.get(voter).is_none_or(|answer| answer.is_damaged)) {
-        return Err(Obstacle::AllDamaged(group));
+        return Err(ReplacementBlocker::AllDamaged(group));
     }
     Ok((replicas.values().map(|replica| replica.term).fold(0, u64::max), longest.end()))
 }
 
 pub(crate) fn positions_handler(engine: Arc<StorageEngine>, placement: PlacementView) -> impl Handler {
     move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-        let (engine, known) = (engine.clone(), placement.now().known_groups().collect());
+        let (engine, known) = (engine.clone(), placement.current().known_groups().collect());
         Box::pin(async move { Ok(vec![positions(&engine, known).await?.to_bytes()]) })
     }
 }
@@ -147,7 +152,7 @@ mod tests {
     const GROUP: GroupId = GroupId(7);
 
     /// Node 1 asks. Each answer is a node, its sets of voters (none: it has no replica), its term and its last index.
-    fn check(answers: &[(u64, &[&[u64]], u64, u64)], damaged: &[u64]) -> Result<(u64, u64), Obstacle> {
+    fn check(answers: &[(u64, &[&[u64]], u64, u64)], damaged: &[u64]) -> Result<(u64, u64), ReplacementBlocker> {
         let answer = |(node, sets, term, end_index): &(u64, &[&[u64]], u64, u64)| {
             let voters = sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
             let replica =
@@ -155,7 +160,7 @@ mod tests {
             let replicas = if sets.is_empty() { vec![] } else { vec![replica] };
             (NodeId(*node), Positions { is_damaged: damaged.contains(node), groups: vec![GROUP], replicas })
         };
-        decide(NodeId(1), &answers.iter().map(answer).collect())
+        bounds_for_all_groups(NodeId(1), &answers.iter().map(answer).collect())
             .map(|bounds| (bounds[&GROUP].0, bounds[&GROUP].1.index))
     }
 
@@ -164,18 +169,25 @@ mod tests {
         let all: &[&[u64]] = &[&[1, 2, 3]];
         assert_eq!(check(&[(2, all, 4, 90), (3, all, 6, 80)], &[]), Ok((6, 90)));
         assert_eq!(check(&[(2, all, 4, 90), (3, all, 6, 80)], &[2]), Ok((6, 90)));
-        assert_eq!(check(&[(2, all, 4, 90)], &[]), Err(Obstacle::Silent(NodeId(3), GROUP)));
-        assert_eq!(check(&[(2, all, 4, 90), (3, &[], 0, 0)], &[]), Err(Obstacle::Behind(NodeId(3), GROUP)));
+        assert_eq!(check(&[(2, all, 4, 90)], &[]), Err(ReplacementBlocker::Silent(NodeId(3), GROUP)));
+        assert_eq!(check(&[(2, all, 4, 90), (3, &[], 0, 0)], &[]), Err(ReplacementBlocker::Behind(NodeId(3), GROUP)));
         let changing: &[&[u64]] = &[&[1, 2, 3], &[1, 2, 4]];
-        assert_eq!(check(&[(2, changing, 4, 91), (3, all, 4, 90)], &[]), Err(Obstacle::Silent(NodeId(4), GROUP)));
+        assert_eq!(
+            check(&[(2, changing, 4, 91), (3, all, 4, 90)], &[]),
+            Err(ReplacementBlocker::Silent(NodeId(4), GROUP))
+        );
     }
 
     #[test]
     fn the_last_good_copy_is_not_replaced() {
-        assert_eq!(check(&[], &[]), Err(Obstacle::Alone));
-        assert_eq!(check(&[(2, &[], 0, 0)], &[]), Err(Obstacle::OnlyCopy(GROUP)));
-        assert_eq!(check(&[(2, &[&[1]], 1, 9)], &[]), Err(Obstacle::OnlyCopy(GROUP)), "a learner may lack entries");
-        assert_eq!(check(&[(2, &[&[1, 2], &[1]], 1, 9)], &[]), Err(Obstacle::OnlyCopy(GROUP)));
-        assert_eq!(check(&[(2, &[&[1, 2]], 1, 9)], &[2]), Err(Obstacle::AllDamaged(GROUP)));
+        assert_eq!(check(&[], &[]), Err(ReplacementBlocker::Alone));
+        assert_eq!(check(&[(2, &[], 0, 0)], &[]), Err(ReplacementBlocker::OnlyCopy(GROUP)));
+        assert_eq!(
+            check(&[(2, &[&[1]], 1, 9)], &[]),
+            Err(ReplacementBlocker::OnlyCopy(GROUP)),
+            "a learner may lack entries"
+        );
+        assert_eq!(check(&[(2, &[&[1, 2], &[1]], 1, 9)], &[]), Err(ReplacementBlocker::OnlyCopy(GROUP)));
+        assert_eq!(check(&[(2, &[&[1, 2]], 1, 9)], &[2]), Err(ReplacementBlocker::AllDamaged(GROUP)));
     }
 }

@@ -56,7 +56,7 @@ pub enum PlanRefusal {
 }
 
 pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRefusal> {
-    let heard = check(reports, lost)?;
+    let heard = validate_reports(reports, lost)?;
     let placed = placed(reports);
     let groups: BTreeSet<u32> =
         reports.iter().flat_map(|report| &report.replicas).map(|replica| replica.group).collect();
@@ -71,7 +71,7 @@ pub fn plan(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<Plan, PlanRe
         let terms = of_group.clone().map(|(_, replica)| replica.term);
         let term = terms.max().unwrap_or(0) + 1;
         let best =
-            of_group.clone().filter(|(node, replica)| votes(*node, replica)).max_by_key(|(_, replica)| replica.end);
+            of_group.clone().filter(|(node, replica)| is_voter(*node, replica)).max_by_key(|(_, replica)| replica.end);
         let voters = match best {
             Some((_, replica)) => replica.voters.iter().flatten().copied().collect(),
             None => {
@@ -117,12 +117,12 @@ pub fn plan_without_loss(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result
 
 /// Finds the replicas that are voters according to their own log, but no longer according to the longest log of their
 /// group. Returns the last index of that longest log, by node and group.
-pub fn outdated(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u64>> {
+pub fn outdated_voters(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u64>> {
     let mut outdated: BTreeMap<u64, BTreeMap<u32, u64>> = BTreeMap::new();
     for report in reports {
-        for replica in report.replicas.iter().filter(|replica| votes(report.node, replica)) {
+        for replica in report.replicas.iter().filter(|replica| is_voter(report.node, replica)) {
             let longest = reports.iter().filter_map(|other| other.replica(replica.group)).max_by_key(|other| other.end);
-            if let Some(longest) = longest.filter(|longest| !votes(report.node, longest)) {
+            if let Some(longest) = longest.filter(|longest| !is_voter(report.node, longest)) {
                 outdated.entry(report.node).or_default().insert(replica.group, longest.end.index);
             }
         }
@@ -131,7 +131,7 @@ pub fn outdated(reports: &[DiskReport]) -> BTreeMap<u64, BTreeMap<u32, u64>> {
 }
 
 /// Checks that the reports are consistent with each other and with `lost`. Returns the nodes that have a report.
-fn check(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTreeSet<u64>, PlanRefusal> {
+fn validate_reports(reports: &[DiskReport], lost: &BTreeSet<u64>) -> Result<BTreeSet<u64>, PlanRefusal> {
     let first = reports.first().ok_or(PlanRefusal::NoReports)?;
     let mut heard = BTreeSet::new();
     for report in reports {
@@ -155,7 +155,7 @@ fn placed(reports: &[DiskReport]) -> BTreeMap<u32, BTreeSet<u64>> {
     placed.map(|group| (group.group, group.voters.clone())).collect()
 }
 
-fn votes(node: u64, replica: &ReplicaReport) -> bool {
+fn is_voter(node: u64, replica: &ReplicaReport) -> bool {
     replica.voters.iter().any(|voters| voters.contains(&node))
 }
 

@@ -51,7 +51,7 @@ impl DiskReport {
         let mut replicas = Vec::new();
         for group in groups {
             if let Some(replica) = StoredReplica::read(engine, GroupId(group)).await? {
-                replicas.push(ReplicaReport::of(&replica, replica.is_behind_promise(engine)?));
+                replicas.push(ReplicaReport::from_replica(&replica, replica.is_behind_promise(engine)?));
             }
         }
         let placed = placed.into_iter().map(|(group, voters)| PlacedGroup { group, voters }).collect();
@@ -64,7 +64,7 @@ impl DiskReport {
 }
 
 impl ReplicaReport {
-    fn of(replica: &StoredReplica, is_behind: bool) -> Self {
+    fn from_replica(replica: &StoredReplica, is_behind: bool) -> Self {
         let numbers = |voters: &BTreeSet<NodeId>| voters.iter().map(|node| node.0).collect();
         Self {
             group: replica.group.0,

@@ -112,7 +112,7 @@ impl Client {
     pub async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             tokio::time::sleep(Duration::from_millis(self.dice.random_range(20..400))).await;
-            let Some((node, up)) = self.sit_down() else { continue };
+            let Some((node, up)) = self.pick_node() else { continue };
             let owners = self.world.owners();
             let owner = owners[self.dice.random_range(0..owners.len())];
             let key = format!("{}", self.dice.random_range(0..KEYS));
@@ -137,7 +137,7 @@ impl Client {
     }
 
     /// Returns the node that the client uses, or another one if that is down or its time is over.
-    fn sit_down(&mut self) -> Option<(NodeId, Up)> {
+    fn pick_node(&mut self) -> Option<(NodeId, Up)> {
         let up = self.world.up();
         let (node, until) = self.contact;
         if let Some(contact) = up.iter().find(|(up, _)| *up == node && Instant::now() < until) {

@@ -26,10 +26,10 @@ pub async fn during(world: &World, trouble: impl Future<Output = ()>) {
     let replacements = async {
         let mut replaced = 0;
         for _ in 0..ATTEMPTS_MAX {
-            sleep(Duration::from_millis(world.roll(200..2000))).await;
+            sleep(Duration::from_millis(world.random_in(200..2000))).await;
             // Like a real process, the simulation stops a node only if the others can probably do without it.
             until(world, "all nodes are up", || world.up().len() == world.known().len()).await;
-            let node = NodeId(world.roll(1..world.known().len() as u64 + 1));
+            let node = NodeId(world.random_in(1..world.known().len() as u64 + 1));
             replaced += usize::from(replace(world, node).await);
             if replaced == REPLACEMENTS {
                 return;

@@ -26,7 +26,7 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, _flags: u32) -> is
         std::slice::from_raw_parts_mut(buffer, bytes)
     };
     for piece in buffer.chunks_mut(8) {
-        match simulation::roll() {
+        match simulation::next_random() {
             Some(number) => piece.copy_from_slice(&number.to_le_bytes()[..piece.len()]),
             None if real(piece) => {}
             None => return -1,

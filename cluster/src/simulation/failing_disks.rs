@@ -15,7 +15,7 @@ use crate::id::NodeId;
 use crate::metadata::membership::{NodeState, NodeUpdate};
 use crate::placement::Safety;
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(240);
 /// Bits are not flipped in an extent's header, because a disk with a damaged header is refused at startup.
 const EXTENT_HEADER_BYTES: usize = 4096;
@@ -34,19 +34,20 @@ pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Outp
     let deaths = async {
         let mut dead = vec![decay_and_die(world).await];
         if faults == DiskFaults::Two {
-            until(world, "a second disk may fail", || all_say(world, |safety| safety.disks_may_fail > 0)).await;
+            until(world, "a second disk may fail", || all_nodes_report(world, |safety| safety.disks_may_fail > 0))
+                .await;
             let moving = world.up().iter().map(|(_, up)| up.cluster.safety().volumes_moving).max().unwrap_or(0);
             world.note(|| format!("{moving} volumes are moving"));
             dead.push(any_up(world));
             world.kill_disk(dead[1]);
         }
-        sleep(Duration::from_millis(world.roll(0..2 * GONE_AFTER.as_millis() as u64))).await;
+        sleep(Duration::from_millis(world.random_in(0..2 * GONE_AFTER.as_millis() as u64))).await;
         dead
     };
     let (dead, ()) = futures::join!(deaths, trouble);
     world.start_members();
     for node in dead {
-        if world.roll(0..2) == 0 {
+        if world.random_in(0..2) == 0 {
             world.note(|| format!("the disk of node {} is back with its old contents", node.0));
             world.revive_disk(node);
             world.wait_until_up(node).await;
@@ -59,10 +60,10 @@ pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Outp
 /// Checks that the rebuild begins at once if the dead disk is marked failed, and otherwise only after `GONE_AFTER`.
 /// `scenario` must have one host with four disks.
 pub async fn check_begin_of_rebuild(scenario: Scenario, is_marked_failed: bool) {
-    let world = World::found(1, scenario).await;
+    let world = World::bootstrap(1, scenario).await;
     sleep(GONE_AFTER).await;
     until_any_may_fail(&world).await;
-    let (dead, died) = (NodeId(if is_marked_failed { 4 } else { 3 }), world.passed());
+    let (dead, died) = (NodeId(if is_marked_failed { 4 } else { 3 }), world.elapsed());
     let is_planned_with = || {
         let placement = world.up()[0].1.cluster.placement();
         placement.volumes.values().any(|volume| volume.target.contains(&dead))
@@ -70,7 +71,7 @@ pub async fn check_begin_of_rebuild(scenario: Scenario, is_marked_failed: bool) 
     assert!(is_planned_with());
     world.kill_disk(dead);
     until(&world, "the volumes have other targets", || !is_planned_with()).await;
-    let waited = world.passed() - died;
+    let waited = world.elapsed() - died;
     assert_eq!(waited < GONE_AFTER, is_marked_failed, "{waited:?}");
     for (_, up) in world.up() {
         up.cluster.stop().await;
@@ -79,20 +80,20 @@ pub async fn check_begin_of_rebuild(scenario: Scenario, is_marked_failed: bool) 
 
 pub async fn until_any_may_fail(world: &World) {
     let is_safe = |safety: Safety| safety.disks_may_fail > 0 && safety.volumes_moving == 0;
-    until(world, "every disk may fail", || all_say(world, is_safe)).await;
+    until(world, "every disk may fail", || all_nodes_report(world, is_safe)).await;
 }
 
 async fn decay_and_die(world: &World) -> NodeId {
     let bad = any_up(world);
     world.set_bad_disk(bad);
-    for _ in 0..world.roll(0..40) {
-        sleep(Duration::from_millis(world.roll(0..800))).await;
+    for _ in 0..world.random_in(0..40) {
+        sleep(Duration::from_millis(world.random_in(0..800))).await;
         flip_a_bit(world, bad);
     }
-    if world.roll(0..3) == 0 {
+    if world.random_in(0..3) == 0 {
         // The disk dies while volumes move to a new one.
         add_disk(world).await;
-        sleep(Duration::from_millis(world.roll(0..3000))).await;
+        sleep(Duration::from_millis(world.random_in(0..3000))).await;
     }
     world.kill_disk(bad);
     // After this time, writes that did not reach all holders have been completed, and the rebuild begins.
@@ -103,13 +104,13 @@ async fn decay_and_die(world: &World) -> NodeId {
 fn flip_a_bit(world: &World, node: NodeId) {
     let Some(fs) = world.nodes().get(&node).map(|node| node.fs.clone()) else { return };
     let extents = fs.list(Path::new("/drive/extents")).expect("lists");
-    let Some(extent) = extents.get(world.roll(0..extents.len().max(1) as u64) as usize) else { return };
+    let Some(extent) = extents.get(world.random_in(0..extents.len().max(1) as u64) as usize) else { return };
     // Zeros at the end are space for further chunks.
     let end = fs.content(extent).iter().rposition(|byte| *byte != 0).unwrap_or(0);
     if end > EXTENT_HEADER_BYTES {
-        let offset = world.roll(EXTENT_HEADER_BYTES as u64..end as u64);
+        let offset = world.random_in(EXTENT_HEADER_BYTES as u64..end as u64);
         world.note(|| format!("a bit flips on node {} at {offset} of {}", node.0, extent.display()));
-        fs.flip(extent, offset, 1 << world.roll(0..8));
+        fs.flip_bits(extent, offset, 1 << world.random_in(0..8));
     }
 }
 
@@ -126,7 +127,7 @@ pub async fn add_disk(world: &World) {
 pub async fn replace(world: &World, dead: NodeId) {
     world.note(|| format!("the disk of node {} is replaced", dead.0));
     add_disk(world).await;
-    let end = world.passed() + WAIT_MAX;
+    let end = world.elapsed() + WAIT_MAX;
     for state in [NodeState::Draining, NodeState::Removed] {
         loop {
             world.start_members();
@@ -137,16 +138,16 @@ pub async fn replace(world: &World, dead: NodeId) {
             {
                 break;
             }
-            assert!(world.passed() < end, "node {} does not become {state:?}: {:?}", dead.0, through.safety());
+            assert!(world.elapsed() < end, "node {} does not become {state:?}: {:?}", dead.0, through.safety());
             sleep(Duration::from_secs(1)).await;
         }
     }
-    world.bury(dead);
+    world.decommission(dead);
 }
 
 /// Reads everything on every disk, until the flipped bits are repaired or gone with their chunks.
 pub async fn check_nothing_is_damaged(world: &World) {
-    let end = world.passed() + WAIT_MAX;
+    let end = world.elapsed() + WAIT_MAX;
     for (id, up) in world.up() {
         let chunks = up.cluster.engine().chunk_store();
         for (blob, _) in chunks.blobs(None, usize::MAX).await.expect("looks") {
@@ -155,7 +156,7 @@ pub async fn check_nothing_is_damaged(world: &World) {
                     error.kind == onggi_storage_engine::error::ErrorKind::Corrupt
                 };
                 while chunks.read_from(blob.chunk(number), 0).await.is_err_and(is_damaged) {
-                    assert!(world.passed() < end, "chunk {number} of {blob:?} stays damaged on node {}", id.0);
+                    assert!(world.elapsed() < end, "chunk {number} of {blob:?} stays damaged on node {}", id.0);
                     sleep(Duration::from_secs(1)).await;
                 }
             }
@@ -165,18 +166,18 @@ pub async fn check_nothing_is_damaged(world: &World) {
 
 pub fn any_up(world: &World) -> NodeId {
     let up = world.up();
-    up[world.roll(0..up.len() as u64) as usize].0
+    up[world.random_in(0..up.len() as u64) as usize].0
 }
 
-pub fn all_say(world: &World, holds: impl Fn(Safety) -> bool) -> bool {
+pub fn all_nodes_report(world: &World, holds: impl Fn(Safety) -> bool) -> bool {
     world.up().iter().all(|(_, up)| holds(up.cluster.safety()))
 }
 
 pub async fn until(world: &World, what: &str, holds: impl Fn() -> bool) {
-    let end = world.passed() + WAIT_MAX;
+    let end = world.elapsed() + WAIT_MAX;
     let safety = || world.up().first().map(|(_, up)| up.cluster.safety());
     while !holds() {
-        assert!(world.passed() < end, "not within {WAIT_MAX:?}: {what}: {:?}", safety());
-        sleep(LOOK_EVERY).await;
+        assert!(world.elapsed() < end, "not within {WAIT_MAX:?}: {what}: {:?}", safety());
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::failing_disks::{any_up, until_any_may_fail};
 use super::node::{CHUNK_BYTES, RESERVE};
-use super::world::{World, of_root};
+use super::world::{World, root_change};
 use crate::cluster::Cluster;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BucketId, UserId};
@@ -50,17 +50,17 @@ pub async fn fill_and_delete(world: &World) {
     assert!(full > SPACE_BYTES / 2, "full after {full} bytes");
 
     let deleted = store.delete_a_third().await;
-    let end = world.passed() + RETURNS_WITHIN;
-    sleep(Duration::from_millis(world.roll(0..4000))).await;
+    let end = world.elapsed() + RETURNS_WITHIN;
+    sleep(Duration::from_millis(world.random_in(0..4000))).await;
     // A node that crashes must not forget what was deleted.
     let crashed = any_up(world);
-    world.end(crashed, Crash::ALL[world.roll(0..Crash::ALL.len() as u64) as usize]);
+    world.end(crashed, Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize]);
     world.start(crashed);
     world.wait_until_up(crashed).await;
     let mut again = 0;
     while 100 * again < RETURNED_PERCENT * deleted {
         assert!(
-            world.passed() < end,
+            world.elapsed() < end,
             "{deleted} of {full} bytes were deleted, and only {again} could be written again"
         );
         again += store.fill().await;
@@ -71,7 +71,7 @@ pub async fn fill_and_delete(world: &World) {
 
 fn any(world: &World) -> Cluster {
     let mut up = world.up();
-    up.swap_remove(world.roll(0..up.len() as u64) as usize).1.cluster
+    up.swap_remove(world.random_in(0..up.len() as u64) as usize).1.cluster
 }
 
 fn body(number: u64, bytes: u64) -> Bytes {
@@ -85,7 +85,7 @@ impl Store<'_> {
     async fn fill(&mut self) -> u64 {
         let (mut taken, mut refusals) = (0, 0);
         while refusals < REFUSALS {
-            let bytes = SIZES[self.world.roll(0..SIZES.len() as u64) as usize].into();
+            let bytes = SIZES[self.world.random_in(0..SIZES.len() as u64) as usize].into();
             match self.put(bytes).await {
                 Ok(()) => (taken, refusals) = (taken + bytes, 0),
                 Err(error) => {
@@ -105,7 +105,7 @@ impl Store<'_> {
         writer.push(body(number, bytes)).await?;
         let content = writer.finish().await?;
         let put = PutObject { content: content.clone(), ..put_object(self.bucket, &number.to_string()) };
-        let outcome = through.metadata().commit(of_root(OwnerChange::PutObject(put))).await?;
+        let outcome = through.metadata().commit(root_change(OwnerChange::PutObject(put))).await?;
         assert!(matches!(outcome, Outcome::ObjectWritten(_)), "{outcome:?}");
         self.objects.push(Stored { number, bytes, content: content.content });
         Ok(())
@@ -113,7 +113,7 @@ impl Store<'_> {
 
     /// Deletes about a third of the objects at random. Returns the number of bytes that were deleted.
     async fn delete_a_third(&mut self) -> u64 {
-        let third: Vec<Stored> = self.objects.extract_if(.., |_| self.world.roll(0..3) == 0).collect();
+        let third: Vec<Stored> = self.objects.extract_if(.., |_| self.world.random_in(0..3) == 0).collect();
         let delete = |stored: &Stored| DeleteObject {
             key: stored.number.to_string(),
             version: VersionSelector::Latest,
@@ -122,7 +122,7 @@ impl Store<'_> {
         };
         let deletes = third.iter().map(delete).collect();
         let change = OwnerChange::DeleteObjects { bucket: self.bucket, deletes, bypass_governance: false };
-        let outcome = any(self.world).metadata().commit(of_root(change)).await.expect("a full store takes deletes");
+        let outcome = any(self.world).metadata().commit(root_change(change)).await.expect("a full store takes deletes");
         assert!(matches!(&outcome, Outcome::ObjectsDeleted(all) if all.iter().all(|one| one.is_ok())), "{outcome:?}");
         third.iter().map(|stored| stored.bytes).sum()
     }

@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::client::Records;
-use super::trouble::Allowed;
+use super::trouble::AllowedFaults;
 use super::world::World;
-use super::{Scenario, live};
+use super::{Scenario, run_scenario};
 use crate::id::NodeId;
 use crate::testing;
 
@@ -35,12 +35,12 @@ fn idle_hard_disks_are_left_alone_until_a_stop_saves_the_time() {
             nodes: 3,
             groups: 2,
             is_one_host: true,
-            allowed: Allowed::NOTHING,
+            allowed: AllowedFaults::NOTHING,
             trouble: Duration::from_secs(3),
-            ..Scenario::of_seed(SEED)
+            ..Scenario::from_seed(SEED)
         };
-        let world = World::found(SEED, scenario).await;
-        live(SEED, scenario, &world, &Records::new()).await;
+        let world = World::bootstrap(SEED, scenario).await;
+        run_scenario(SEED, scenario, &world, &Records::new()).await;
         wait_until_quiet(&world).await;
 
         let checkpoint = || world.nodes()[&HARD_DISKS[0]].fs.content(Path::new("/drive/clock"));
@@ -58,7 +58,7 @@ async fn wait_until_quiet(world: &World) {
         let nodes = world.nodes();
         for witness in [&nodes[&id].fs.witness, &nodes[&id].database.witness] {
             let steps = steps.clone();
-            witness.call(move |step| {
+            witness.set_callback(move |step| {
                 steps.lock().insert((id, step));
             });
         }

@@ -16,7 +16,7 @@ use self::replicas::Replicas;
 use super::world::World;
 
 /// Interval for checking the nodes while there are faults.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Every `WALK_EVERY` checks, all references to blobs are read, and every `COMPARE_EVERY` checks, the states of all
 /// replicas are compared. Both read all records.
 const WALK_EVERY: u32 = 5;
@@ -29,7 +29,7 @@ const CONVERGED_WITHIN: Duration = Duration::from_secs(240);
 pub async fn watch(world: World) {
     let (mut replicas, mut promotions) = (Replicas::default(), Promotions::default());
     for look in 0_u32.. {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let groups = world.groups();
         failures::check(&groups);
         replicas.check(&groups);
@@ -44,15 +44,15 @@ pub async fn watch(world: World) {
 
 /// Waits until every group is on its target nodes, its replicas agree and have all bytes, and nothing else is stored.
 pub async fn converge(world: &World) {
-    let end = world.passed() + CONVERGED_WITHIN;
+    let end = world.elapsed() + CONVERGED_WITHIN;
     loop {
-        world.bury_removed();
+        world.decommission_removed();
         let missing = match replicas::unsettled(world).or_else(|| states::unequal(world)) {
             Some(missing) => Some(missing),
             None => referenced_bytes::unsettled(world).await,
         };
         let Some(missing) = missing else { break };
-        assert!(world.passed() < end, "not within {CONVERGED_WITHIN:?}: {missing}");
+        assert!(world.elapsed() < end, "not within {CONVERGED_WITHIN:?}: {missing}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let volumes = world.up().first().map_or(0, |(_, up)| up.cluster.placement().volumes.len());

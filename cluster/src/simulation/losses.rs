@@ -8,7 +8,7 @@ use onggi_storage_engine::env::simulated_disk::Crash;
 use tokio::time::sleep;
 
 use super::client::Client;
-use super::failing_disks::{add_disk, all_say, any_up, replace, until};
+use super::failing_disks::{add_disk, all_nodes_report, any_up, replace, until};
 use super::world::World;
 use super::{LOSS_NOTICED_WITHIN, Scenario};
 use crate::placement::Safety;
@@ -23,12 +23,12 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
     let may_fail = |safety: Safety| if scenario.is_one_host { safety.disks_may_fail } else { safety.hosts_may_fail };
     for round in 0..ROUNDS {
         // The first loss may come while old data is still being converted to the higher redundancy.
-        let wanted = if round == 0 { world.roll(1..3) } else { 2 };
-        if round > 0 && world.roll(0..2) == 0 {
+        let wanted = if round == 0 { world.random_in(1..3) } else { 2 };
+        if round > 0 && world.random_in(0..2) == 0 {
             miss_writes(world).await;
         }
         let is_allowed =
-            || world.up().len() == world.known().len() && all_say(world, |safety| may_fail(safety) >= wanted);
+            || world.up().len() == world.known().len() && all_nodes_report(world, |safety| may_fail(safety) >= wanted);
         until(world, &format!("{wanted} may fail"), is_allowed).await;
         let mut dead = Vec::new();
         for _ in 0..wanted {
@@ -48,13 +48,13 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
     }
     // The admission of a replacement may have failed, and an operator would try again.
     grow(world).await;
-    until(world, "two may fail in the end", || all_say(world, |safety| may_fail(safety) == 2)).await;
+    until(world, "two may fail in the end", || all_nodes_report(world, |safety| may_fail(safety) == 2)).await;
 }
 
 async fn grow(world: &World) {
     while world.known().len() < MEMBERS {
         // Wait so that the cluster stores some data at each size, in the layout of that size.
-        sleep(Duration::from_millis(world.roll(2000..7000))).await;
+        sleep(Duration::from_millis(world.random_in(2000..7000))).await;
         add_disk(world).await;
         world.start_members();
     }
@@ -64,11 +64,11 @@ async fn grow(world: &World) {
 async fn miss_writes(world: &World) {
     let node = any_up(world);
     world.note(|| format!("node {} misses writes", node.0));
-    match world.roll(0..2) {
+    match world.random_in(0..2) {
         0 => world.end(node, Crash::Kill),
         _ => world.network().isolate(node, world.known().into_iter().filter(|other| *other != node)),
     }
-    sleep(Duration::from_millis(world.roll(500..4000))).await;
+    sleep(Duration::from_millis(world.random_in(500..4000))).await;
     world.network().heal_all();
     world.start(node);
 }

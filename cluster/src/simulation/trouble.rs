@@ -24,7 +24,7 @@ const SHRUNK_WITHIN: Duration = Duration::from_secs(400);
 
 /// The kinds of faults and changes that may occur in a simulation.
 #[derive(Clone, Copy, Debug)]
-pub struct Allowed {
+pub struct AllowedFaults {
     pub crashes: bool,
     pub network: bool,
     pub clocks: bool,
@@ -33,18 +33,18 @@ pub struct Allowed {
     pub disks: bool,
 }
 
-impl Allowed {
+impl AllowedFaults {
     pub const ALL: Self = Self { crashes: true, network: true, clocks: true, members: true, groups: true, disks: true };
     pub const NOTHING: Self =
         Self { crashes: false, network: false, clocks: false, members: false, groups: false, disks: false };
 }
 
 /// Causes faults for `time`.
-pub async fn make_trouble(world: World, allowed: Allowed, time: Duration) {
-    let end = world.passed() + time;
-    while world.passed() < end {
+pub async fn inject_faults(world: World, allowed: AllowedFaults, time: Duration) {
+    let end = world.elapsed() + time;
+    while world.elapsed() < end {
         pause(&world, 100..1500).await;
-        match world.roll(0..26) {
+        match world.random_in(0..26) {
             0..3 if allowed.crashes => crash(&world, &[any(&world)]),
             3 if allowed.crashes => {
                 let all = world.known();
@@ -55,10 +55,10 @@ pub async fn make_trouble(world: World, allowed: Allowed, time: Duration) {
             6 if allowed.crashes => flush(&world),
             7..9 if allowed.network => isolate(&world),
             9..11 if allowed.network => cut_one_way(&world),
-            11 if allowed.network => tear_apart(&world),
+            11 if allowed.network => partition_network(&world),
             12 if allowed.network => bad_network(&world),
             13 | 14 if allowed.clocks => {
-                let (node, wrong) = (any(&world), world.roll(0..2 * CLOCK_WRONG_MAX_MS as u64));
+                let (node, wrong) = (any(&world), world.random_in(0..2 * CLOCK_WRONG_MAX_MS as u64));
                 let wrong_by_ms = wrong as i64 - CLOCK_WRONG_MAX_MS;
                 world.note(|| format!("the clock of node {} is wrong by {wrong_by_ms} ms", node.0));
                 if let Some(node) = world.nodes().get(&node) {
@@ -67,12 +67,12 @@ pub async fn make_trouble(world: World, allowed: Allowed, time: Duration) {
             }
             15 if allowed.members => join(&world),
             16 if allowed.members => drain(&world),
-            17 if allowed.members => weigh(&world),
+            17 if allowed.members => change_weight(&world),
             18 | 25 if allowed.members => leave(&world),
             19 if allowed.members => move_to_zone(&world),
             20..22 if allowed.groups => split_group(&world),
             22 if allowed.disks => fill_disk(&world),
-            23 | 24 if allowed.network => depose(&world),
+            23 | 24 if allowed.network => isolate_leader(&world),
             _ => {}
         }
     }
@@ -80,11 +80,11 @@ pub async fn make_trouble(world: World, allowed: Allowed, time: Duration) {
 
 fn any(world: &World) -> NodeId {
     let nodes = world.known();
-    nodes[world.roll(0..nodes.len() as u64) as usize]
+    nodes[world.random_in(0..nodes.len() as u64) as usize]
 }
 
 fn pause(world: &World, ms: std::ops::Range<u64>) -> impl Future<Output = ()> + use<> {
-    tokio::time::sleep(Duration::from_millis(world.roll(ms)))
+    tokio::time::sleep(Duration::from_millis(world.random_in(ms)))
 }
 
 /// Calls `take_back` after a random time, to end a fault.
@@ -98,7 +98,7 @@ fn for_a_while(world: &World, ms: std::ops::Range<u64>, take_back: impl FnOnce(&
 
 fn crash(world: &World, nodes: &[NodeId]) {
     for node in nodes.iter().copied() {
-        let crash = Crash::ALL[world.roll(0..Crash::ALL.len() as u64) as usize];
+        let crash = Crash::ALL[world.random_in(0..Crash::ALL.len() as u64) as usize];
         world.note(|| format!("node {} crashes: {crash:?}", node.0));
         world.end(node, crash);
         for_a_while(world, 10..4000, move |world| world.start(node));
@@ -115,7 +115,7 @@ fn restart(world: &World) {
 }
 
 fn slow_disk(world: &World) {
-    let (node, time) = (any(world), Duration::from_millis(world.roll(20..800)));
+    let (node, time) = (any(world), Duration::from_millis(world.random_in(20..800)));
     let set = move |world: &World, time| {
         if let Some(node) = world.nodes().get(&node) {
             node.database.set_sync_time(time);
@@ -143,7 +143,7 @@ fn isolate(world: &World) {
 
 fn cut_one_way(world: &World) {
     let (node, others) = (any(world), world.known());
-    let hears = world.roll(0..2) == 0;
+    let hears = world.random_in(0..2) == 0;
     world.note(|| format!("node {} {}", node.0, if hears { "cannot send" } else { "cannot receive" }));
     for other in others.into_iter().filter(|other| *other != node) {
         let (from, to) = if hears { (node, other) } else { (other, node) };
@@ -152,8 +152,8 @@ fn cut_one_way(world: &World) {
     for_a_while(world, 200..5000, |world| world.network().heal_all());
 }
 
-fn tear_apart(world: &World) {
-    let sides = world.roll(0..u64::MAX);
+fn partition_network(world: &World) {
+    let sides = world.random_in(0..u64::MAX);
     let (one, other): (Vec<NodeId>, Vec<NodeId>) = world.known().into_iter().partition(|node| sides >> node.0 & 1 == 0);
     world.note(|| format!("{one:?} and {other:?} are separated"));
     one.iter().for_each(|node| world.network().isolate(*node, other.iter().copied()));
@@ -161,12 +161,12 @@ fn tear_apart(world: &World) {
 }
 
 /// Isolates a leader, so that another node is elected while the old leader still believes that it leads.
-fn depose(world: &World) {
+fn isolate_leader(world: &World) {
     let leaders: Vec<NodeId> = world.up().into_iter().filter(|(id, up)| leads(*id, up)).map(|(id, _)| id).collect();
     if leaders.is_empty() {
         return;
     }
-    let leader = leaders[world.roll(0..leaders.len() as u64) as usize];
+    let leader = leaders[world.random_in(0..leaders.len() as u64) as usize];
     world.note(|| format!("node {}, a leader, is cut off", leader.0));
     world.network().isolate(leader, world.known().into_iter().filter(|other| *other != leader));
     for_a_while(world, 2000..8000, |world| world.network().heal_all());
@@ -179,7 +179,7 @@ fn leads(id: NodeId, up: &Up) -> bool {
 fn fill_disk(world: &World) {
     let node = any(world);
     // Leave enough space for deletes, for votes only, or for nothing.
-    let free_bytes = [RESERVE.store_bytes, RESERVE.change_bytes, 0][world.roll(0..3) as usize].saturating_sub(1);
+    let free_bytes = [RESERVE.store_bytes, RESERVE.change_bytes, 0][world.random_in(0..3) as usize].saturating_sub(1);
     let leave_space = move |world: &World, free_bytes| {
         if let Some(node) = world.nodes().get(&node) {
             node.leave_space(free_bytes);
@@ -191,8 +191,8 @@ fn fill_disk(world: &World) {
 }
 
 fn bad_network(world: &World) {
-    let (lost, doubled) = (world.roll(0..300) as u32, world.roll(0..200) as u32);
-    let slowest = Duration::from_millis(world.roll(10..400));
+    let (lost, doubled) = (world.random_in(0..300) as u32, world.random_in(0..200) as u32);
+    let slowest = Duration::from_millis(world.random_in(10..400));
     world.note(|| format!("{lost} ‰ of messages are lost, {doubled} ‰ doubled, all late by up to {slowest:?}"));
     world.network().set_lost_per_mille(lost);
     world.network().set_doubled_per_mille(doubled);
@@ -215,7 +215,7 @@ fn through_any<F: Future<Output = ()> + Send + 'static>(
     if up.is_empty() {
         return;
     }
-    let (_, through) = up[world.roll(0..up.len() as u64) as usize].clone();
+    let (_, through) = up[world.random_in(0..up.len() as u64) as usize].clone();
     tokio::spawn(work(world.clone(), through.cluster));
 }
 
@@ -235,7 +235,7 @@ fn join(world: &World) {
 /// Sets a random node to draining or, in one of three cases, to active.
 fn drain(world: &World) {
     let node = any(world);
-    let state = if world.roll(0..3) == 0 { NodeState::Active } else { NodeState::Draining };
+    let state = if world.random_in(0..3) == 0 { NodeState::Active } else { NodeState::Draining };
     world.note(|| format!("node {} becomes {state:?}", node.0));
     through_any(world, move |world, through| async move {
         world.update(&through, node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await;
@@ -255,7 +255,7 @@ fn leave(world: &World) {
         for _ in 0..REMOVALS_MAX {
             let removed = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
             if world.update(&through, node, removed).await {
-                return world.bury(node);
+                return world.decommission(node);
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -266,13 +266,13 @@ fn leave(world: &World) {
 pub async fn shrink(world: World) {
     let mut was_refused = false;
     loop {
-        assert!(world.passed() < SHRUNK_WITHIN, "nodes that are drained do not become empty");
+        assert!(world.elapsed() < SHRUNK_WITHIN, "nodes that are drained do not become empty");
         pause(&world, 500..2000).await;
         let up = world.up();
         if up.is_empty() {
             continue;
         }
-        let (_, Up { cluster: through, .. }) = &up[world.roll(0..up.len() as u64) as usize];
+        let (_, Up { cluster: through, .. }) = &up[world.random_in(0..up.len() as u64) as usize];
         let placement = through.placement();
         let in_state = |state| placement.nodes.values().filter(move |record| record.state == state);
         let (draining, active) = (in_state(NodeState::Draining), in_state(NodeState::Active).collect::<Vec<_>>());
@@ -280,7 +280,7 @@ pub async fn shrink(world: World) {
         for node in draining.map(|record| record.node) {
             let removed = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
             match world.update(through, node, removed).await {
-                true => world.bury(node),
+                true => world.decommission(node),
                 false => is_left = true,
             }
         }
@@ -289,7 +289,7 @@ pub async fn shrink(world: World) {
             world.update(through, record.node, NodeUpdate { weight: Some(100), ..NodeUpdate::default() }).await;
             is_left = true;
         }
-        let Some(node) = active.get(world.roll(0..active.len().max(1) as u64) as usize).map(|record| record.node)
+        let Some(node) = active.get(world.random_in(0..active.len().max(1) as u64) as usize).map(|record| record.node)
         else {
             continue;
         };
@@ -307,7 +307,7 @@ pub async fn shrink(world: World) {
 }
 
 fn move_to_zone(world: &World) {
-    let (node, zone) = (any(world), ["", "east", "west", "north"][world.roll(0..4) as usize]);
+    let (node, zone) = (any(world), ["", "east", "west", "north"][world.random_in(0..4) as usize]);
     world.note(|| format!("node {} is in the zone {zone:?}", node.0));
     through_any(world, move |world, through| async move {
         world.update(&through, node, NodeUpdate { zone: Some(zone.to_owned()), ..NodeUpdate::default() }).await;
@@ -318,7 +318,7 @@ fn move_to_zone(world: &World) {
 /// is in progress.
 fn split_group(world: &World) {
     let owners = world.owners();
-    let boundary = owners[world.roll(0..owners.len() as u64) as usize].owner;
+    let boundary = owners[world.random_in(0..owners.len() as u64) as usize].owner;
     through_any(world, move |world, through| async move {
         let map = through.placement().map.clone();
         let begin = SystemChange::BeginSplit { parent: map.group_of(boundary), boundary, epoch: map.epoch() };
@@ -328,8 +328,8 @@ fn split_group(world: &World) {
     });
 }
 
-fn weigh(world: &World) {
-    let (node, weight) = (any(world), [0, 50, 100, 100, 300][world.roll(0..5) as usize]);
+fn change_weight(world: &World) {
+    let (node, weight) = (any(world), [0, 50, 100, 100, 300][world.random_in(0..5) as usize]);
     world.note(|| format!("node {} gets weight {weight}", node.0));
     through_any(world, move |world, through| async move {
         world.update(&through, node, NodeUpdate { weight: Some(weight), ..NodeUpdate::default() }).await;

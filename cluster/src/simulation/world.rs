@@ -70,7 +70,7 @@ pub struct Owner {
 impl World {
     /// Bootstraps a cluster with the system group and the groups of owners. Each group of owners gets some owners with
     /// a bucket. The nodes are either separate hosts or the disks of one host; in both cases they can fail one by one.
-    pub async fn found(seed: u64, scenario: Scenario) -> Self {
+    pub async fn bootstrap(seed: u64, scenario: Scenario) -> Self {
         let network = Network::new(NetworkOptions { seed, delay: QUICK, ..NetworkOptions::default() });
         if scenario.is_one_host {
             network.share_memory();
@@ -94,7 +94,7 @@ impl World {
         let authority =
             AuthorityRecord { certificate: Bytes::from_static(b"nobody"), sealed_key: Bytes::from_static(b"looks") };
         let membership = first.membership().expect("is a member");
-        membership.found(new_node(NodeId::FOUNDER), &authority).await.expect("founds");
+        membership.bootstrap(new_node(NodeId::FOUNDER), &authority).await.expect("founds");
         world.make_owners(&first).await;
         for node in 2..=scenario.nodes {
             assert!(world.admit(&first, NodeId(node)).await);
@@ -110,7 +110,7 @@ impl World {
         let mut owners: Vec<Owner> = Vec::new();
         let mut of_group: BTreeMap<GroupId, usize> = BTreeMap::new();
         let (metadata, spreads) = (first.metadata(), self.inner.scenario.spreads);
-        assert!(!spreads || metadata.reaches(Level(3)).await, "the founder has not raised the level");
+        assert!(!spreads || metadata.has_reached_level(Level(3)).await, "the founder has not raised the level");
         for number in 0.. {
             if owners.len() == self.inner.scenario.groups as usize * OWNERS_OF_GROUP {
                 break;
@@ -168,21 +168,21 @@ impl World {
         self.up().into_iter().flat_map(of_node).collect()
     }
 
-    pub fn roll(&self, range: std::ops::Range<u64>) -> u64 {
+    pub fn random_in(&self, range: std::ops::Range<u64>) -> u64 {
         self.inner.dice.lock().random_range(range)
     }
 
-    pub fn passed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         self.inner.begun.elapsed()
     }
 
     /// Returns the time that a correct clock shows, in Unix milliseconds.
     pub fn true_ms(&self) -> u64 {
-        BEGIN_MS + self.passed().as_millis() as u64
+        BEGIN_MS + self.elapsed().as_millis() as u64
     }
 
     pub fn note(&self, event: impl FnOnce() -> String) {
-        let event = format!("{:>9.3} {}", self.passed().as_secs_f64(), event());
+        let event = format!("{:>9.3} {}", self.elapsed().as_secs_f64(), event());
         if self.inner.loud {
             println!("{event}");
         }
@@ -248,7 +248,7 @@ impl World {
 
     pub fn end(&self, id: NodeId, crash: Crash) {
         self.inner.network.stop(id);
-        let mut roll = || self.roll(0..u64::MAX);
+        let mut roll = || self.random_in(0..u64::MAX);
         if let Some(node) = self.nodes().get_mut(&id) {
             node.end(crash, &mut roll);
         }
@@ -275,7 +275,7 @@ impl World {
             if let Some(up) = self.nodes().get(&id).and_then(Node::up) {
                 return up.cluster.clone();
             }
-            assert!(self.passed() < Duration::from_secs(3600), "node {} does not come up", id.0);
+            assert!(self.elapsed() < Duration::from_secs(3600), "node {} does not come up", id.0);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -285,7 +285,7 @@ impl World {
         let is_removed = || self.inner.buried.lock().contains(&id);
         let is_up = || self.nodes().get(&id).is_some_and(|node| node.up().is_some() || node.health == DiskHealth::Dead);
         while !is_removed() && !is_up() {
-            assert!(self.passed() < Duration::from_secs(3600), "node {} does not come up", id.0);
+            assert!(self.elapsed() < Duration::from_secs(3600), "node {} does not come up", id.0);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -359,7 +359,7 @@ impl World {
     }
 
     /// Switches the machine of a removed node off for good.
-    pub fn bury(&self, id: NodeId) {
+    pub fn decommission(&self, id: NodeId) {
         self.note(|| format!("node {} is removed", id.0));
         self.inner.buried.lock().insert(id);
         self.end(id, Crash::Kill);
@@ -367,12 +367,12 @@ impl World {
     }
 
     /// Switches off the nodes that the cluster has removed, where the removal had an unknown outcome.
-    pub fn bury_removed(&self) {
+    pub fn decommission_removed(&self) {
         let is_removed = |id: &NodeId| {
             let record_of = |up: &Up| up.cluster.placement().nodes.get(id).map(|record| record.state);
             self.up().iter().any(|(_, up)| record_of(up) == Some(NodeState::Removed))
         };
-        self.known().into_iter().filter(is_removed).for_each(|id| self.bury(id));
+        self.known().into_iter().filter(is_removed).for_each(|id| self.decommission(id));
     }
 
     // ---- the end of all faults ----
@@ -427,6 +427,6 @@ async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, spreads: bo
     }
 }
 
-pub fn of_root(change: OwnerChange) -> Change {
+pub fn root_change(change: OwnerChange) -> Change {
     Change::Owner { owner: UserId::ROOT.owner_key(), change }
 }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::Scenario;
 use super::node::Up;
-use super::world::{World, of_root};
+use super::world::{World, root_change};
 use crate::client::Route;
 use crate::client::bucket_steps::NewBucket;
 use crate::clock::FAR_OFF_MS;
@@ -54,8 +54,8 @@ impl LockedVersions {
         };
         let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
         for change in [
-            of_root(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::ObjectLock(Some(default)) }),
-            of_root(OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })),
+            root_change(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::ObjectLock(Some(default)) }),
+            root_change(OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })),
             Change::System(SystemChange::MarkLifecycle { user: UserId::ROOT, bucket, has_changed: true }),
         ] {
             assert_eq!(client.commit(change).await.expect("commits"), Outcome::Done);
@@ -74,7 +74,7 @@ impl LockedVersions {
             sleep(Duration::from_millis(200)).await;
             let mut up = self.world.up();
             if !up.is_empty() {
-                let (_, up) = up.swap_remove(self.world.roll(0..up.len() as u64) as usize);
+                let (_, up) = up.swap_remove(self.world.random_in(0..up.len() as u64) as usize);
                 up.end.run_until_cancelled(self.write_and_delete(&up, number.to_string())).await;
             }
         }
@@ -82,7 +82,7 @@ impl LockedVersions {
 
     async fn write_and_delete(&mut self, up: &Up, key: String) {
         let (client, bucket, begun_ms) = (up.cluster.metadata(), self.bucket, self.world.true_ms());
-        let put = client.commit(of_root(OwnerChange::PutObject(put_object(bucket, &key)))).await;
+        let put = client.commit(root_change(OwnerChange::PutObject(put_object(bucket, &key)))).await;
         if let Ok(Outcome::ObjectWritten(written)) = put {
             assert!(written.modified_ms + FAR_OFF_MS >= begun_ms, "{key} is dated early: {written:?}");
             let id_ms = written.version.clock() >> 16;
@@ -93,7 +93,7 @@ impl LockedVersions {
         let delete =
             DeleteObject { key, version: VersionSelector::Id(version), condition: WriteCondition::None, random: 0 };
         let delete = OwnerChange::DeleteObjects { bucket, deletes: vec![delete], bypass_governance: false };
-        if let Ok(Outcome::ObjectsDeleted(deleted)) = client.commit(of_root(delete)).await {
+        if let Ok(Outcome::ObjectsDeleted(deleted)) = client.commit(root_change(delete)).await {
             assert!(deleted.iter().all(Result::is_err), "a locked version was deleted: {deleted:?}");
         }
     }
@@ -118,7 +118,7 @@ impl LockedVersions {
 async fn set_clocks(world: &World, scenario: Scenario) {
     loop {
         sleep(RIGHT_FOR).await;
-        let one = world.roll(1..scenario.nodes + 1);
+        let one = world.random_in(1..scenario.nodes + 1);
         let wrong = if scenario.is_one_host { 1..=scenario.nodes } else { one..=one };
         let set = |days: i64| {
             world.note(|| format!("the clocks of nodes {wrong:?} are wrong by {days} days"));
@@ -126,8 +126,8 @@ async fn set_clocks(world: &World, scenario: Scenario) {
             let nodes = nodes.iter().filter(|(id, _)| wrong.contains(&id.0));
             nodes.for_each(|(_, node)| node.clock.jump(days * DAY_MS as i64));
         };
-        set([60, -60, 300, -3_000][world.roll(0..4) as usize]);
-        sleep(Duration::from_millis(world.roll(1_000..6_000))).await;
+        set([60, -60, 300, -3_000][world.random_in(0..4) as usize]);
+        sleep(Duration::from_millis(world.random_in(1_000..6_000))).await;
         set(0);
     }
 }

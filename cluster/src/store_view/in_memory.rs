@@ -31,7 +31,7 @@ impl InMemoryView {
 
     /// Runs `query` and returns its result in `Ok`. If the view had to give up, returns `Err` with a view on which the
     /// caller repeats the query, on a thread that may block.
-    pub fn answer<T>(
+    pub fn try_query<T>(
         self,
         query: impl FnOnce(&dyn MetadataView) -> Result<T>,
     ) -> std::result::Result<Result<T>, StoreView> {
@@ -96,7 +96,7 @@ mod tests {
 
     fn count(view: &dyn MetadataView, owners: u64) -> Result<u64> {
         let mut visited = 0;
-        view.scan(OwnerSpace::of_range(OwnerKey(0), OwnerKey(owners - 1)).bounds(), &mut |_, _| {
+        view.scan(OwnerSpace::owners_between(OwnerKey(0), OwnerKey(owners - 1)).bounds(), &mut |_, _| {
             visited += 1;
             ControlFlow::Continue(())
         })?;
@@ -112,17 +112,17 @@ mod tests {
             (0..OWNERS).for_each(|owner| batch.put(&OwnerSpace(OwnerKey(owner)).owner(), b"x"));
             engine.metadata_store().apply(batch).unwrap();
             let view = || InMemoryView::new(StoreView::new(engine.metadata_store().snapshot()));
-            assert_eq!(view().answer(first).ok().unwrap().unwrap(), Some("x".into()));
+            assert_eq!(view().try_query(first).ok().unwrap().unwrap(), Some("x".into()));
             let short = u64::from(VISITS_MAX);
-            assert_eq!(view().answer(|view| count(view, short)).ok().unwrap().unwrap(), short);
+            assert_eq!(view().try_query(|view| count(view, short)).ok().unwrap().unwrap(), short);
             // Also if the query ignores the error.
-            let waiting = view().answer(|view| Ok(count(view, OWNERS).unwrap_or(0))).expect_err("gives up");
+            let waiting = view().try_query(|view| Ok(count(view, OWNERS).unwrap_or(0))).expect_err("gives up");
             assert_eq!(count(&waiting, OWNERS).unwrap(), OWNERS);
             engine.close().await.unwrap();
         }
         let engine = directory.open().await;
         let view = InMemoryView::new(StoreView::new(engine.metadata_store().snapshot()));
-        let waiting = view.answer(first).expect_err("no block is in memory yet");
+        let waiting = view.try_query(first).expect_err("no block is in memory yet");
         assert_eq!(first(&waiting).unwrap(), Some("x".into()));
     }
 }

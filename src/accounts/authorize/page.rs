@@ -15,7 +15,7 @@ use onggi_web::auth::AuthError;
 use onggi_web::headers::text;
 use onggi_web::html::{Page, escaped};
 
-use crate::authorize::Ask;
+use crate::authorize::AuthorizeRequest;
 use crate::login_flow::RETURN_PATH;
 
 const STYLE: &str = "\
@@ -41,7 +41,7 @@ pub fn language_of(headers: &HeaderMap) -> Language {
 
 /// Renders the sign-in form. `provider` is the name of the identity provider, and `error` is why the last attempt
 /// failed.
-pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> Response {
+pub fn sign_in(ask: &AuthorizeRequest, provider: Option<&str>, error: Option<&AuthError>) -> Response {
     let language = ask.language;
     let say = |english, korean| language.say(english, korean);
     let mut main = format!(
@@ -67,7 +67,7 @@ pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> 
     main.push_str("</p>");
     if let Some(error) = error {
         error.log();
-        main.push_str(&alert(language, error.answer().1, &error.message()));
+        main.push_str(&alert(language, error.status_and_code().1, &error.message()));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
     for (name, value) in ask.parameters() {
@@ -90,20 +90,20 @@ pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> 
         let _ = write!(main, "<button name=\"provider\" value=\"1\" formnovalidate>{text}</button>");
     }
     main.push_str("</form>");
-    if let Some(cancel) = ask.cancel() {
+    if let Some(cancel) = ask.cancel_url() {
         let _ = write!(main, "<p><a href=\"{}\">{}</a></p>", escaped(&cancel), say("Cancel", "취소"));
     }
     let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
-    let status = error.map_or(StatusCode::OK, |error| error.answer().0);
+    let status = error.map_or(StatusCode::OK, |error| error.status_and_code().0);
     let mut response = page(language, status, &format!("'self'{target}"), &main);
     if let Some(error) = error {
-        error.stamp(&mut response);
+        error.add_common_headers(&mut response);
     }
     response
 }
 
 /// Renders the page from which the user copies the code, for a client without a redirect URI.
-pub fn code(ask: &Ask, code: &Secret) -> Response {
+pub fn code(ask: &AuthorizeRequest, code: &Secret) -> Response {
     let text = ask.language.say(
         "<h1>Almost done</h1><p>Copy this code into <b>{client}</b>. It is valid once, for ten minutes.</p>",
         "<h1>거의 끝났습니다</h1><p>이 코드를 복사해서 <b>{client}</b>에 붙여 넣으세요. 10분 동안 한 번만 쓸 수 있습니다.</p>",
@@ -126,7 +126,7 @@ pub fn problem(language: Language, problem: &str) -> Response {
 
 pub fn failure(language: Language, error: &AuthError) -> Response {
     error.log();
-    let (status, code) = error.answer();
+    let (status, code) = error.status_and_code();
     cannot_sign_in(language, status, code, &error.message())
 }
 
@@ -141,7 +141,7 @@ pub fn cannot_sign_in(language: Language, status: StatusCode, code: &str, messag
 }
 
 /// Renders a link to the identity provider, for a browser that does not follow the automatic refresh.
-pub fn going_on(language: Language, url: &str) -> Response {
+pub fn continue_link(language: Language, url: &str) -> Response {
     let label = language.say("Continue to sign in", "로그인 계속하기");
     page(language, StatusCode::OK, "'none'", &format!("<p><a href=\"{}\">{label}</a></p>", escaped(url)))
 }

@@ -48,13 +48,13 @@ pub struct UpdateRegion {
     pub remove_limit: bool,
     /// The direction in which accounts are mirrored. Sending the current value again starts a full comparison.
     #[serde(default)]
-    pub accounts: Option<AccountsWay>,
+    pub accounts: Option<AccountsDirection>,
 }
 
 /// Direction in which users, their access keys and the settings of their buckets are mirrored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum AccountsWay {
+pub enum AccountsDirection {
     #[default]
     None,
     Send,
@@ -82,7 +82,7 @@ pub struct Region {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accounts {
-    pub way: AccountsWay,
+    pub way: AccountsDirection,
     /// Whether the region has received all changes to the users of this cluster.
     pub in_step: bool,
     /// Why the region refuses users.

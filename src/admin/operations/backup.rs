@@ -28,7 +28,7 @@ const BODY_BYTES_MAX: usize = 96 << 20;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Of {
+pub struct PackOwnerQuery {
     user: Option<u64>,
     /// Whether to leave out the accounts' records that only the backup's master key can decrypt.
     #[serde(default)]
@@ -44,14 +44,14 @@ pub struct Layout {
     piece: u64,
 }
 
-impl Of {
+impl PackOwnerQuery {
     fn user(&self) -> Result<UserId> {
         self.user.map(UserId).ok_or_else(|| AdminError::invalid("`user` is missing".into()))
     }
 }
 
 impl Layout {
-    fn of(&self, blob: &str) -> Result<ReferencedBlob> {
+    fn referenced_blob(&self, blob: &str) -> Result<ReferencedBlob> {
         Ok(ReferencedBlob { blob: blob_id(blob)?, bytes: self.bytes, chunk_bytes: self.chunk_bytes })
     }
 }
@@ -80,7 +80,7 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
 
 /// Streams the packs of a user or of the accounts. The request body lists the names of the packs that the caller
 /// already has.
-pub async fn packs(State(api): State<AdminApi>, Query(of): Query<Of>, body: Body) -> Result<Body> {
+pub async fn packs(State(api): State<AdminApi>, Query(of): Query<PackOwnerQuery>, body: Body) -> Result<Body> {
     let known: Arc<HashSet<PackName>> = Arc::new(read(body).await?.as_chunks().0.iter().copied().collect());
     let packs = api.services.backups.packs(of.user.map(UserId)).await?;
     let frames = stream::try_unfold(packs, move |mut packs| {
@@ -102,7 +102,7 @@ pub async fn read_blob(
     Path(blob): Path<String>,
     Query(layout): Query<Layout>,
 ) -> Result<Body> {
-    let (referenced, start) = (layout.of(&blob)?, layout.piece.saturating_mul(PIECE_BYTES));
+    let (referenced, start) = (layout.referenced_blob(&blob)?, layout.piece.saturating_mul(PIECE_BYTES));
     if start >= referenced.stored_bytes() {
         return Err(AdminError::invalid("the blob has no such piece".into()));
     }
@@ -121,10 +121,14 @@ pub async fn begin(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> R
     Ok(Json(RestoreBegun { has_accounts: api.services.backups.begin(backup_ms).await? }))
 }
 
-pub async fn missing(State(api): State<AdminApi>, Query(of): Query<Of>, body: Body) -> Result<Json<Vec<String>>> {
+pub async fn missing(
+    State(api): State<AdminApi>,
+    Query(of): Query<PackOwnerQuery>,
+    body: Body,
+) -> Result<Json<Vec<String>>> {
     let blobs: Vec<String> = wire::parse(&read(body).await?)?;
     let blobs = blobs.iter().map(|blob| blob_id(blob)).collect::<Result<_>>()?;
-    Ok(Json(api.services.backups.missing(of.user()?, blobs).await?.into_iter().map(blob_text).collect()))
+    Ok(Json(api.services.backups.missing_blobs(of.user()?, blobs).await?.into_iter().map(blob_text).collect()))
 }
 
 pub async fn put_blob(
@@ -134,7 +138,10 @@ pub async fn put_blob(
     body: Body,
 ) -> Result<StatusCode> {
     let broken = |error| ClusterError::caused_by(ErrorKind::Unavailable, "the body broke off", error);
-    api.services.backups.put_blob(backup_ms, layout.of(&blob)?, body.into_data_stream().map_err(broken)).await?;
+    api.services
+        .backups
+        .put_blob(backup_ms, layout.referenced_blob(&blob)?, body.into_data_stream().map_err(broken))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -142,7 +149,7 @@ pub async fn put_blob(
 pub async fn put_pack(
     State(api): State<AdminApi>,
     Path(backup_ms): Path<u64>,
-    Query(of): Query<Of>,
+    Query(of): Query<PackOwnerQuery>,
     body: Body,
 ) -> Result<StatusCode> {
     let body = read(body).await?;
@@ -162,9 +169,9 @@ pub async fn put_pack(
 pub async fn name_buckets(
     State(api): State<AdminApi>,
     Path(backup_ms): Path<u64>,
-    Query(of): Query<Of>,
+    Query(of): Query<PackOwnerQuery>,
 ) -> Result<Json<Vec<String>>> {
-    Ok(Json(api.services.backups.name_buckets(backup_ms, of.user()?).await?))
+    Ok(Json(api.services.backups.restore_bucket_names(backup_ms, of.user()?).await?))
 }
 
 pub async fn finish(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<StatusCode> {

@@ -38,7 +38,7 @@ pub async fn list_buckets(State(api): State<AdminApi>, Query(filter): Query<Filt
     };
     let mut buckets = Vec::new();
     for user in users {
-        buckets.extend(buckets_of(&api, user).await?);
+        buckets.extend(list_user_buckets(&api, user).await?);
     }
     Ok(Json(Buckets { buckets }))
 }
@@ -56,7 +56,7 @@ pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<J
     let new = NewBucket { location, object_lock, ..NewBucket::default() };
     api.services.buckets.create(&owner, &name, new).await?;
     let record = api.services.buckets.get(&owner, &name).await?;
-    Ok(Json(described(&api, &owner, record).await?))
+    Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
 
 /// Sets or removes the quota of a bucket.
@@ -64,14 +64,14 @@ pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>
     let UpdateBucket { quota_bytes } = wire::parse(&body)?;
     let (name, buckets) = (BucketName::parse(&name)?, &api.services.buckets);
     let owner = api.principal(buckets.owner(&name).await?).await?;
-    if name.is_of_drive() {
+    if name.is_drive() {
         return Err(AdminError::conflict(
             "the bucket is the drive of a user: set the quota of the user, or of the space",
         ));
     }
     buckets.set_quota(&name, quota_bytes).await?;
     let record = buckets.get(&owner, &name).await?;
-    Ok(Json(described(&api, &owner, record).await?))
+    Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
 
 #[derive(Deserialize)]
@@ -89,11 +89,11 @@ pub async fn delete_bucket(
 ) -> Result<StatusCode> {
     let (name, buckets) = (BucketName::parse(&name)?, &api.services.buckets);
     if with_objects {
-        buckets.drop(&name).await?;
+        buckets.force_delete(&name).await?;
         return Ok(StatusCode::NO_CONTENT);
     }
     let owner = buckets.owner(&name).await?;
-    if name.is_of_drive() {
+    if name.is_drive() {
         return Err(AdminError::conflict(
             "the bucket is the drive of a user: it can only be deleted with all files in it",
         ));
@@ -102,7 +102,7 @@ pub async fn delete_bucket(
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn buckets_of(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
+async fn list_user_buckets(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
     // The services only accept requests from owners, so an admin lists the buckets in the name of each user.
     let owner = Principal::new(user, String::new());
     let history = api.services.buckets.usage(&owner, GROWTH_DAYS + 1).await?.buckets.into_iter();
@@ -112,7 +112,7 @@ async fn buckets_of(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
         let after = buckets.last().map(|bucket| bucket.name.clone());
         let page = api.services.buckets.list(&owner, "", after, PAGE).await?;
         for record in page.buckets {
-            let bucket = described(api, &owner, record).await?;
+            let bucket = describe_bucket(api, &owner, record).await?;
             let before = before.get(&bucket.name).copied().unwrap_or(0);
             buckets.push(Bucket { growth_bytes: bucket.bytes as i64 - before as i64, ..bucket });
         }
@@ -122,7 +122,7 @@ async fn buckets_of(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
     }
 }
 
-async fn described(api: &AdminApi, owner: &Principal, record: BucketRecord) -> Result<Bucket> {
+async fn describe_bucket(api: &AdminApi, owner: &Principal, record: BucketRecord) -> Result<Bucket> {
     let counters = api.services.buckets.counters(owner, &BucketName::parse(&record.name)?).await?;
     Ok(Bucket {
         name: record.name,

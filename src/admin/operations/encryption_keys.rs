@@ -29,7 +29,7 @@ pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Enc
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<EncryptionKeys>> {
     let mut keys = Vec::new();
     for key in api.services.encryption.keys().await? {
-        keys.push(shown(&api, key).await?);
+        keys.push(to_message(&api, key).await?);
     }
     Ok(Json(EncryptionKeys { keys }))
 }
@@ -51,10 +51,10 @@ pub async fn delete(State(api): State<AdminApi>, Path(name): Path<String>) -> Re
 }
 
 async fn show(api: &AdminApi, name: &str) -> Result<Json<EncryptionKey>> {
-    Ok(Json(shown(api, api.services.encryption.key(name).await?).await?))
+    Ok(Json(to_message(api, api.services.encryption.key(name).await?).await?))
 }
 
-async fn shown(api: &AdminApi, key: NamedKeyRecord) -> Result<EncryptionKey> {
+async fn to_message(api: &AdminApi, key: NamedKeyRecord) -> Result<EncryptionKey> {
     let user = match key.user {
         None => None,
         Some(user) => Some(match api.services.identity.user(user).await {

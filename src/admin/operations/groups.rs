@@ -19,7 +19,7 @@ const BUCKETS_SHOWN_MAX: usize = 100;
 pub async fn list_groups(State(api): State<AdminApi>) -> Result<Json<OwnersGroups>> {
     let reports = load_reporter(&api)?.reports().await;
     // An error is ignored here, because operators need the list of groups most when something is wrong with this node.
-    let spread = api.services.buckets.spread().await.unwrap_or_default();
+    let spread = api.services.buckets.spread_buckets().await.unwrap_or_default();
     Ok(Json(OwnersGroups { groups: reports.into_iter().map(|report| group(report, &spread)).collect() }))
 }
 

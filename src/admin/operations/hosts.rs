@@ -22,7 +22,7 @@ pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Which {
+pub struct RequestsQuery {
     #[serde(default)]
     notable: bool,
     /// Where a live trace continues: `HOST.NUMBER` for each host, joined with `-`.
@@ -30,7 +30,7 @@ pub struct Which {
     after: String,
 }
 
-pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<Which>) -> Result<Json<Requests>> {
+pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<RequestsQuery>) -> Result<Json<Requests>> {
     let parse = |part: &str| part.split_once('.').and_then(|(host, at)| Some((host.parse().ok()?, at.parse().ok()?)));
     let after: Option<Vec<(u64, u64)>> = which.after.split('-').filter(|part| !part.is_empty()).map(parse).collect();
     let after = after.ok_or_else(|| AdminError::invalid("`after` must be the `next` of the last answer".into()))?;

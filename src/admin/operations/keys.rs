@@ -11,7 +11,7 @@ use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{CreateKey, CreatedKey, Key, Keys, UpdateKey};
 use crate::operations::wire;
-use onggi_services::access::key_limits::Reach;
+use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::accounts::identity::KeyTerms;
 use onggi_services::{KeyPair, Principal};
 
@@ -30,8 +30,8 @@ pub async fn create_key(
         return Err(AdminError::invalid(message));
     }
     let user = api.services.identity.user_by_name(&name).await?.id;
-    let reach = Reach::new(&buckets, prefix, read_only)?;
-    let has_limits = policy.is_some() || reach != Reach::default();
+    let reach = AccessKeyScope::new(&buckets, prefix, read_only)?;
+    let has_limits = policy.is_some() || reach != AccessKeyScope::default();
     let terms =
         KeyTerms::choose(&reach, policy, expires_ms).map_err(|problem| AdminError::invalid(problem.to_owned()))?;
     let rights = match (iam_user, terms.map(|terms| terms.policy)) {
@@ -39,7 +39,8 @@ pub async fn create_key(
         (Some(name), _) => Some(KeyRights::IamUser(name)),
         (None, policy) => policy.map(KeyRights::Policy),
     };
-    let pair = existing.map_or_else(|| Ok(KeyPair::generate()), |key| KeyPair::chosen(key.access_key, key.secret_key));
+    let pair =
+        existing.map_or_else(|| Ok(KeyPair::generate()), |key| KeyPair::validated(key.access_key, key.secret_key));
     let pair = pair.map_err(|part| AdminError::invalid(part.problem("the access key", "the secret key")))?;
     api.services.identity.add_key(user, &pair, &description, (rights, expires_ms), Some(&admin)).await?;
     Ok(Json(CreatedKey { user: name, access_key: pair.access_key, secret_key: pair.secret.expose().to_string() }))
@@ -55,7 +56,7 @@ pub async fn update_key(
     if !enabled && access_key == principal.access_key {
         return Err(AdminError::invalid("this key signs the request: use another admin's key to disable it".into()));
     }
-    api.services.identity.set_access_key_enabled(&access_key, enabled, principal.visitor()).await?;
+    api.services.identity.set_access_key_enabled(&access_key, enabled, principal.signed_in_user()).await?;
     Ok(Json(wire::key(api.services.identity.access_key(&access_key).await?)))
 }
 
@@ -67,7 +68,7 @@ pub async fn delete_key(
     if access_key == principal.access_key {
         return Err(AdminError::invalid("this key signs the request: use another admin's key to delete it".into()));
     }
-    api.services.identity.delete_access_key(&access_key, principal.visitor()).await?;
+    api.services.identity.delete_access_key(&access_key, principal.signed_in_user()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Query, State};
 use bytes::Bytes;
 use onggi_cluster::id::{NodeId, UserId};
-use onggi_cluster::losses::{Lost, LostKind};
+use onggi_cluster::losses::{LostContent, LostKind};
 use serde::Deserialize;
 
 use crate::AdminApi;
@@ -32,7 +32,7 @@ pub async fn list(State(api): State<AdminApi>, Query(page): Query<Page>) -> Resu
     let from = page.from.map(hex::decode).transpose().map_err(invalid)?;
     let user = api.services.identity.user(UserId(page.user)).await?;
     let (lost, next) = api.services.losses.page(user.id, from).await?;
-    let item = |Lost { bucket, name, kind, bytes }| {
+    let item = |LostContent { bucket, name, kind, bytes }| {
         let (kind, version) = match kind {
             LostKind::Object => ("object", None),
             LostKind::OlderVersion(id) => ("older version", Some(id)),

@@ -233,7 +233,7 @@ pub async fn cluster_status(State(api): State<AdminApi>) -> Result<Json<ClusterS
     let (layout, outdated) = match current {
         Some(Ok(layout)) => (layout, false),
         Some(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error.into()),
-        _ => (cluster.layout_as_known_here().await?, true),
+        _ => (cluster.layout_from_local_copy().await?, true),
     };
     let progress = if outdated { Progress::default() } else { api.progress().await? };
     let mut status = status(&layout, &progress, |node| api.system.is_up(node));

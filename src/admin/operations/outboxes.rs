@@ -75,7 +75,7 @@ fn policy_problem(problem: Option<&PolicyProblem>) -> String {
 
 /// Returns why a destination may lack versions although its outbox is empty. The result is empty if the destination is
 /// verified.
-fn doubt(verdict: Option<&Verdict>, policy: Option<&PolicyProblem>) -> String {
+fn unverified_reason(verdict: Option<&Verdict>, policy: Option<&PolicyProblem>) -> String {
     match verdict {
         Some(Verdict::Intact) => match policy {
             Some(PolicyProblem::Unknown(reason)) => format!("the policy cannot be checked: {reason}"),
@@ -97,8 +97,11 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProble
     let verdict = verdicts.get(&key);
     let policy = policies.get(&key);
     let is_waiting = status.counts.rows > 0 || status.resync.is_some();
-    let unverified =
-        if is_waiting || status.destination.region.is_empty() { String::new() } else { doubt(verdict, policy) };
+    let unverified = if is_waiting || status.destination.region.is_empty() {
+        String::new()
+    } else {
+        unverified_reason(verdict, policy)
+    };
     if !is_waiting && matches!(verdict, Some(Verdict::DestinationDeleted | Verdict::DestinationRolledBack)) {
         // Clients that do not know the field `unverified` must not consider the destination up to date either.
         status.counts.refusal.clone_from(&unverified);
@@ -127,11 +130,11 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProble
         policy_problem: policy_problem(policy),
         resync,
         dead_letters: status.counts.dead_letters,
-        letters: status.dead_letters.into_iter().map(letter).collect(),
+        letters: status.dead_letters.into_iter().map(dead_letter).collect(),
     }
 }
 
-fn letter((record, alias): (DeadLetterRecord, Option<VersionAlias>)) -> DeadLetter {
+fn dead_letter((record, alias): (DeadLetterRecord, Option<VersionAlias>)) -> DeadLetter {
     DeadLetter {
         key: record.row.key,
         version_id: id_text(record.row.version, false, alias),
@@ -148,9 +151,9 @@ pub async fn compare_outbox(
     body: Bytes,
 ) -> Result<Json<ComparedOutbox>> {
     let CompareOutbox { region, destination, after } = wire::parse(&body)?;
-    let after = after.map(place).transpose()?;
+    let after = after.map(parse_position).transpose()?;
     let destination = Destination { region, bucket: destination };
-    let compared = api.services.outboxes.compared(&BucketName::parse(&bucket)?, &destination).await?;
+    let compared = api.services.outboxes.comparison_target(&BucketName::parse(&bucket)?, &destination).await?;
     let page = api.comparison.page(&compared, after).await.map_err(Error::from)?;
     let aliases = page.aliases;
     let version = |named: NamedVersion| {
@@ -167,7 +170,7 @@ pub async fn compare_outbox(
     }))
 }
 
-fn place(after: ObjectVersion) -> Result<NamedVersion> {
+fn parse_position(after: ObjectVersion) -> Result<NamedVersion> {
     let version = VersionId::parse(&after.version_id);
     let version = version.ok_or_else(|| AdminError::invalid("a version ID must have 32 hex digits".into()))?;
     Ok((after.key, version))

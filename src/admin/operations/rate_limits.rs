@@ -16,7 +16,7 @@ const BYTES_PER_SECOND_MIN: u64 = 1000;
 
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<RateLimits>> {
     let limits = api.services.rate_limits.list().await?;
-    Ok(Json(RateLimits { limits: limits.into_iter().map(|(name, limit)| shown(name, &limit)).collect() }))
+    Ok(Json(RateLimits { limits: limits.into_iter().map(|(name, limit)| to_message(name, &limit)).collect() }))
 }
 
 pub async fn set(State(api): State<AdminApi>, body: Bytes) -> Result<Json<RateLimit>> {
@@ -32,7 +32,7 @@ pub async fn set(State(api): State<AdminApi>, body: Bytes) -> Result<Json<RateLi
         }
         RateLimitKind::Key => RateSubject::AccessKey(name.clone()),
         RateLimitKind::Bucket => {
-            if BucketName::parse(&name)?.is_of_drive() {
+            if BucketName::parse(&name)?.is_drive() {
                 return Err(AdminError::conflict(
                     "the bucket is the drive of a user: set the limit of the user, or of each member of the space",
                 ));
@@ -43,10 +43,10 @@ pub async fn set(State(api): State<AdminApi>, body: Bytes) -> Result<Json<RateLi
     let limit = RateLimitRecord { subject, requests_per_second, bytes_per_second };
     api.services.rate_limits.set(limit.clone()).await?;
     tracing::info!(target: "onggi::audit", ?kind, name, requests_per_second, bytes_per_second, "a rate limit was set");
-    Ok(Json(shown(name, &limit)))
+    Ok(Json(to_message(name, &limit)))
 }
 
-fn shown(name: String, limit: &RateLimitRecord) -> RateLimit {
+fn to_message(name: String, limit: &RateLimitRecord) -> RateLimit {
     let kind = match limit.subject {
         RateSubject::User(_) => RateLimitKind::User,
         RateSubject::AccessKey(_) => RateLimitKind::Key,

@@ -16,8 +16,8 @@ use onggi_services::replication::regions::RegionAccounts;
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{
-    AccountProblems, Accounts, AccountsWay, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
-    UpdateRegion,
+    AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,
+    Regions, UpdateRegion,
 };
 use crate::operations::wire;
 
@@ -78,10 +78,10 @@ fn accounts(standing: Option<RegionAccounts>) -> Accounts {
     let left_out = left_out.into_iter().map(|(user, reason)| LeftOut { user, reason });
     Accounts {
         way: match (record.sends, record.takes) {
-            (true, true) => AccountsWay::Both,
-            (true, false) => AccountsWay::Send,
-            (false, true) => AccountsWay::Take,
-            (false, false) => AccountsWay::None,
+            (true, true) => AccountsDirection::Both,
+            (true, false) => AccountsDirection::Send,
+            (false, true) => AccountsDirection::Take,
+            (false, false) => AccountsDirection::None,
         },
         in_step: is_in_step,
         problem: (!refusal.is_empty()).then_some(refusal),
@@ -92,7 +92,7 @@ fn accounts(standing: Option<RegionAccounts>) -> Accounts {
 
 pub async fn remove_region(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
     api.services.regions.remove(&name).await?;
-    api.regions.forget().await;
+    api.regions.invalidate_cache().await;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -112,11 +112,11 @@ pub async fn update_region(State(api): State<AdminApi>, Path(name): Path<String>
         api.services.regions.update(&name, update).await?;
     }
     if let Some(way) = accounts {
-        let sends = matches!(way, AccountsWay::Send | AccountsWay::Both);
-        let takes = matches!(way, AccountsWay::Take | AccountsWay::Both);
+        let sends = matches!(way, AccountsDirection::Send | AccountsDirection::Both);
+        let takes = matches!(way, AccountsDirection::Take | AccountsDirection::Both);
         api.services.regions.agree_accounts(&name, sends, takes).await?;
     }
-    api.regions.forget().await;
+    api.regions.invalidate_cache().await;
     let record = api.services.regions.region(&name).await?;
     Ok(Json(region(&api, record).await?))
 }

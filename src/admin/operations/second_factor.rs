@@ -13,7 +13,7 @@ use crate::operations::wire;
 
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<SecondFactors>> {
     let (required, users) = api.services.accounts.all_factors().await?;
-    let users = users.into_iter().map(|(user, record)| shown(user.name, &record)).collect();
+    let users = users.into_iter().map(|(user, record)| to_message(user.name, &record)).collect();
     Ok(Json(SecondFactors { required, users }))
 }
 
@@ -26,7 +26,7 @@ pub async fn require_of_all(State(api): State<AdminApi>, body: Bytes) -> Result<
 pub async fn show(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<UserFactors>> {
     let user = api.services.identity.user_by_name(&name).await?;
     let factors = api.services.accounts.factors(user.id).await?;
-    Ok(Json(shown(user.name, &factors.record)))
+    Ok(Json(to_message(user.name, &factors.record)))
 }
 
 pub async fn require(
@@ -46,7 +46,7 @@ pub async fn reset(State(api): State<AdminApi>, Path(name): Path<String>) -> Res
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn shown(name: String, record: &FactorsRecord) -> UserFactors {
+fn to_message(name: String, record: &FactorsRecord) -> UserFactors {
     UserFactors {
         name,
         required: record.is_required,

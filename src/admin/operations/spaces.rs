@@ -22,7 +22,7 @@ use crate::error::{AdminError, Result};
 use crate::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace};
 use crate::operations::wire;
 
-const WHOLE: At = At::Entry(EntryId::ROOT);
+const SPACE_ROOT: At = At::Entry(EntryId::ROOT);
 
 pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Space>> {
     let CreateSpace { name, quota_bytes } = wire::parse(&body)?;
@@ -31,15 +31,15 @@ pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Spa
         let rule = format!("the name of a space must have 1 to {USER_NAME_CHARACTERS} letters, digits or - _ . @ +");
         return Err(AdminError::invalid(rule));
     }
-    api.services.shares.create_space(name, quota_bytes).await.map_err(of_share)?;
+    api.services.shares.create_space(name, quota_bytes).await.map_err(share_error)?;
     tracing::info!(target: "onggi::audit", space = name, "a space was created");
-    Ok(Json(shown(&api, find(&api, name).await?).await?))
+    Ok(Json(to_message(&api, find(&api, name).await?).await?))
 }
 
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<Spaces>> {
     let mut spaces = Vec::new();
     for space in api.services.shares.spaces().await? {
-        spaces.push(shown(&api, space).await?);
+        spaces.push(to_message(&api, space).await?);
     }
     Ok(Json(Spaces { spaces }))
 }
@@ -49,7 +49,7 @@ pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body:
     let space = find(&api, &name).await?;
     api.services.identity.set_quota(space.id, quota_bytes).await?;
     tracing::info!(target: "onggi::audit", space = space.name, quota_bytes, "the quota of a space was set");
-    Ok(Json(shown(&api, UserRecord { quota_bytes, ..space }).await?))
+    Ok(Json(to_message(&api, UserRecord { quota_bytes, ..space }).await?))
 }
 
 #[derive(Deserialize)]
@@ -80,8 +80,8 @@ pub async fn members(
     Path(name): Path<String>,
 ) -> Result<Json<SpaceMembers>> {
     let owner = owner(&api, &admin, &name).await?;
-    let members = api.services.shares.members(&owner, WHOLE).await.map_err(of_share)?;
-    Ok(Json(SpaceMembers { members: members.into_iter().map(shown_member).collect() }))
+    let members = api.services.shares.members(&owner, SPACE_ROOT).await.map_err(share_error)?;
+    Ok(Json(SpaceMembers { members: members.into_iter().map(member_message).collect() }))
 }
 
 /// Adds a member, or changes a member's role.
@@ -99,10 +99,10 @@ pub async fn add(
         SpaceRole::Manager => MemberRole::Manager,
     };
     let added = match asked.team {
-        true => api.services.shares.set_team(&owner, WHOLE, &asked.name, role).await,
-        false => api.services.shares.set_member(&owner, WHOLE, &asked.name, role).await,
+        true => api.services.shares.set_team(&owner, SPACE_ROOT, &asked.name, role).await,
+        false => api.services.shares.set_member(&owner, SPACE_ROOT, &asked.name, role).await,
     };
-    let member = shown_member(added.map_err(of_share)?);
+    let member = member_message(added.map_err(share_error)?);
     let space = owner.principal.name;
     tracing::info!(target: "onggi::audit", user = admin.name, space, other = member.name, ?role, "an admin has set a member");
     Ok(Json(member))
@@ -114,7 +114,7 @@ pub async fn remove(
     Path((name, user)): Path<(String, String)>,
 ) -> Result<StatusCode> {
     let owner = owner(&api, &admin, &name).await?;
-    api.services.shares.remove_member(&owner, WHOLE, &user).await.map_err(of_share)?;
+    api.services.shares.remove_member(&owner, SPACE_ROOT, &user).await.map_err(share_error)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -124,7 +124,7 @@ pub async fn remove_team(
     Path((name, team)): Path<(String, String)>,
 ) -> Result<StatusCode> {
     let owner = owner(&api, &admin, &name).await?;
-    api.services.shares.remove_team(&owner, WHOLE, &team).await.map_err(of_share)?;
+    api.services.shares.remove_team(&owner, SPACE_ROOT, &team).await.map_err(share_error)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -139,7 +139,7 @@ async fn owner(api: &AdminApi, admin: &Principal, name: &str) -> Result<Actor> {
     Ok(Actor { admin: Some(admin.name.clone()), ..Actor::new(space, "admin".to_owned()) })
 }
 
-async fn shown(api: &AdminApi, space: UserRecord) -> Result<Space> {
+async fn to_message(api: &AdminApi, space: UserRecord) -> Result<Space> {
     let owner = Principal::new(space.clone(), String::new());
     let buckets = api.services.buckets.summaries(&owner).await?;
     let used_bytes: u64 = buckets.iter().map(|bucket| bucket.counters.bytes).sum();
@@ -147,7 +147,7 @@ async fn shown(api: &AdminApi, space: UserRecord) -> Result<Space> {
     Ok(Space { id: id.0, name, enabled, quota_bytes, used_bytes, created_ms })
 }
 
-fn shown_member(FolderMember { user, is_team, member, .. }: FolderMember) -> SpaceMember {
+fn member_message(FolderMember { user, is_team, member, .. }: FolderMember) -> SpaceMember {
     let role = match member.role {
         MemberRole::Viewer => SpaceRole::Viewer,
         MemberRole::Editor => SpaceRole::Editor,
@@ -156,7 +156,7 @@ fn shown_member(FolderMember { user, is_team, member, .. }: FolderMember) -> Spa
     SpaceMember { name: user, team: is_team, role }
 }
 
-fn of_share(error: ShareError) -> AdminError {
+fn share_error(error: ShareError) -> AdminError {
     match error {
         ShareError::Service(Error::Refused(Refusal::NotAMember)) => AdminError::not_found("such member of the space"),
         ShareError::Service(Error::Refused(Refusal::UserExists)) => {

@@ -20,11 +20,11 @@ pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Tea
     api.services.teams.create(name).await?;
     let team = api.services.teams.by_name(name).await?;
     tracing::info!(target: "onggi::audit", team = team.name.as_str(), "a team was created");
-    Ok(Json(shown(team)))
+    Ok(Json(to_message(team)))
 }
 
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<Teams>> {
-    Ok(Json(Teams { teams: api.services.teams.list().await?.into_iter().map(shown).collect() }))
+    Ok(Json(Teams { teams: api.services.teams.list().await?.into_iter().map(to_message).collect() }))
 }
 
 pub async fn delete(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
@@ -60,6 +60,6 @@ pub async fn remove(State(api): State<AdminApi>, Path((name, user)): Path<(Strin
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn shown(TeamRecord { id, name, created_ms, is_from_group, members, .. }: TeamRecord) -> Team {
+fn to_message(TeamRecord { id, name, created_ms, is_from_group, members, .. }: TeamRecord) -> Team {
     Team { id: id.0, name, from_group: is_from_group, member_count: members, created_ms }
 }

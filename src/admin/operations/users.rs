@@ -12,7 +12,7 @@ use crate::error::{AdminError, Result};
 use crate::message::{CreateUser, HandOver, Handover, UpdateUser, User, Users};
 use crate::operations::wire;
 use onggi_services::accounts::check_password;
-use onggi_services::accounts::handover::Ended;
+use onggi_services::accounts::handover::HandoverEnd;
 use onggi_services::accounts::identity::NewUser;
 use onggi_services::{Principal, Secret};
 
@@ -66,7 +66,7 @@ pub async fn delete_user(
 ) -> Result<StatusCode> {
     let user = api.services.identity.user_by_exact_name(&name).await?.id;
     if with_files {
-        check_other(&principal, &name)?;
+        check_not_self(&principal, &name)?;
     }
     api.services.identity.delete_user(user, with_files).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -80,19 +80,19 @@ pub async fn hand_over(
     body: Bytes,
 ) -> Result<Json<Handover>> {
     let HandOver { to } = wire::parse(&body)?;
-    check_other(&principal, &name)?;
+    check_not_self(&principal, &name)?;
     let now = api.services.handovers.hand_over(&name, &to).await?;
     let (done, problem) = match now.end {
         None => (false, None),
-        Some(Ended::Done) => (true, None),
-        Some(Ended::Failed { why }) => (false, Some(why)),
+        Some(HandoverEnd::Done) => (true, None),
+        Some(HandoverEnd::Failed { why }) => (false, Some(why)),
     };
     let (files, files_done, bytes, bytes_done) = (now.files, now.files_done, now.bytes, now.bytes_done);
     Ok(Json(Handover { folder: now.folder, files, files_done, bytes, bytes_done, done, problem }))
 }
 
 /// Prevents admins from deleting the account that they are signed in with.
-fn check_other(principal: &Principal, name: &str) -> Result<()> {
+fn check_not_self(principal: &Principal, name: &str) -> Result<()> {
     match principal.name == name {
         true => Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files")),
         false => Ok(()),

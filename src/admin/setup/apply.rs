@@ -19,7 +19,7 @@ use onggi_services::{Error, ErrorKind, Principal};
 
 use crate::AdminApi;
 use crate::setup::document::{Document, IamUser, Key, User, Webhook};
-use crate::setup::kind_of;
+use crate::setup::service_error_kind;
 
 /// The name of the inline policy that the document manages for an IAM user.
 const POLICY_NAME: &str = "setup";
@@ -49,15 +49,15 @@ impl Document {
     ) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let mut run = Run { api, document: self, admin, is_dry: true, changes: Vec::new() };
-            run.all().await?;
+            run.apply_all().await?;
             if is_dry || run.changes.is_empty() {
                 return Ok(run.changes);
             }
             run.is_dry = false;
             run.changes.clear();
             let mut repeats = 0;
-            while let Err(error) = run.all().await {
-                if kind_of(&error) != Some(ErrorKind::Conflict) || repeats == REPEATS_MAX {
+            while let Err(error) = run.apply_all().await {
+                if service_error_kind(&error) != Some(ErrorKind::Conflict) || repeats == REPEATS_MAX {
                     return Err(error);
                 }
                 repeats += 1;
@@ -77,7 +77,7 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 /// Treats "already exists" as success, because another node may have created the item first.
-pub fn created(outcome: Result<(), Error>) -> Result<(), Error> {
+pub fn ignore_already_exists(outcome: Result<(), Error>) -> Result<(), Error> {
     match outcome {
         Err(Error::Refused(
             Refusal::UserExists
@@ -92,7 +92,7 @@ pub fn created(outcome: Result<(), Error>) -> Result<(), Error> {
 
 impl Run<'_> {
     /// Applies all entries. Buckets come last, because their policies may name the other entries.
-    async fn all(&mut self) -> Result<()> {
+    async fn apply_all(&mut self) -> Result<()> {
         let document = self.document;
         for user in &document.users {
             Box::pin(self.user(user)).await.with_context(|| user.place.clone())?;
@@ -116,7 +116,7 @@ impl Run<'_> {
     }
 
     /// Records a change, and returns whether to make it, which is false in a dry run.
-    pub fn must(&mut self, change: String) -> bool {
+    pub fn record_change(&mut self, change: String) -> bool {
         if !self.is_dry {
             let user = self.admin.map_or("", |admin| admin.name.as_str());
             tracing::info!(target: "onggi::audit", user, action = change.as_str(), "applying the setup");
@@ -143,7 +143,7 @@ impl Run<'_> {
         let (api, name) = (self.api, &user.name);
         let (identity, accounts) = (&api.services.identity, &api.services.accounts);
         if existing(identity.user_by_name(name).await)?.is_none() {
-            if !self.must(format!("create user {name}")) {
+            if !self.record_change(format!("create user {name}")) {
                 return Ok(());
             }
             let new = NewUser {
@@ -151,20 +151,20 @@ impl Run<'_> {
                 admin: user.admin == Some(true),
                 quota_bytes: user.quota_bytes.flatten(),
             };
-            created(identity.create_user(new).await.map(drop))?;
+            ignore_already_exists(identity.create_user(new).await.map(drop))?;
         }
         let record = identity.user_by_name(name).await?;
         ensure!(user.admin.is_none_or(|admin| admin == record.admin), "`admin` cannot be changed once the user exists");
         if let Some(bytes) = user.quota_bytes
             && bytes != record.quota_bytes
-            && self.must(format!("set the quota of user {name}"))
+            && self.record_change(format!("set the quota of user {name}"))
         {
             identity.set_quota(record.id, bytes).await?;
         }
         if let Some(password) = &user.password
-            && !accounts.is_of_directory(record.id).await?
+            && !accounts.is_directory_user(record.id).await?
             && !accounts.is_password_of(record.id, password.clone()).await?
-            && self.must(format!("set the password of user {name}"))
+            && self.record_change(format!("set the password of user {name}"))
         {
             // If several nodes do this at once, only one of them sets the first password, so that no node ends a user's
             // session.
@@ -193,7 +193,7 @@ impl Run<'_> {
             links.push(link);
         }
         let is_new = !self.has_identity(account, name).await?;
-        if is_new && !self.must(format!("create IAM user {name}")) {
+        if is_new && !self.record_change(format!("create IAM user {name}")) {
             return Ok(());
         }
         let account = account.context("the owner does not exist")?;
@@ -206,18 +206,18 @@ impl Run<'_> {
                 kind: IamKind::User,
                 policies: Vec::new(),
             };
-            created(identity.create_iam_user(account, new).await.map(drop))?;
+            ignore_already_exists(identity.create_iam_user(account, new).await.map(drop))?;
         }
         let record = identity.iam_user(account, name).await?;
         if let Some(document) = &user.policy
             && record.policy(POLICY_NAME).is_none_or(|standing| standing.document != *document)
-            && self.must(format!("set the policy of IAM user {name}"))
+            && self.record_change(format!("set the policy of IAM user {name}"))
         {
             let policy = IamPolicy { name: POLICY_NAME.to_owned(), document: document.clone() };
             identity.change_iam_user(account, name, IamChange::PutPolicy(policy)).await?;
         }
         for to in links {
-            if !record.links.contains(&to) && self.must(format!("attach {to} to IAM user {name}")) {
+            if !record.links.contains(&to) && self.record_change(format!("attach {to} to IAM user {name}")) {
                 identity.change_iam_user(account, name, IamChange::Link { to }).await?;
             }
         }
@@ -237,12 +237,14 @@ impl Run<'_> {
             ensure!(exists, "the owner has no IAM user {user}: declare it in [iam_users.{user}]");
         }
         if existing(identity.access_key(name).await)?.is_none() {
-            if !self.must(format!("create access key {name}")) {
+            if !self.record_change(format!("create access key {name}")) {
                 return Ok(());
             }
             let account = account.context("the owner does not exist")?;
             let description = key.description.as_deref().unwrap_or("");
-            created(identity.add_key(account, &key.pair, description, key.terms(None), self.admin).await)?;
+            ignore_already_exists(
+                identity.add_key(account, &key.pair, description, key.terms(None), self.admin).await,
+            )?;
         }
         let standing = identity.access_key(name).await?;
         ensure!(Some(standing.key.user) == account, "the access key belongs to another user");
@@ -258,7 +260,7 @@ impl Run<'_> {
             record.user != UserId::ROOT || record.description != ROOT_KEY,
             "root's first key cannot be changed here"
         );
-        if self.must(format!("change access key {name}")) {
+        if self.record_change(format!("change access key {name}")) {
             identity.replace_key(AccessKeyRecord { description, ..record }, secret, terms).await?;
         }
         Ok(())
@@ -274,7 +276,7 @@ impl Run<'_> {
         let is_same = notifications.targets().await?.iter().any(|(target, _)| {
             target.name == *name && target.url == url && notifications.token(target).is_ok_and(|known| known == token)
         });
-        if !is_same && self.must(format!("set webhook {name}")) {
+        if !is_same && self.record_change(format!("set webhook {name}")) {
             notifications.set_target(name.clone(), url.to_owned(), webhook.token.as_ref()).await?;
         }
         Ok(())

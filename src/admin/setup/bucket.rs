@@ -20,7 +20,7 @@ use onggi_services::{BucketName, Principal};
 use onggi_storage_engine::format::Level;
 use serde_json::{Value as Json, json};
 
-use crate::setup::apply::{Run, created, existing};
+use crate::setup::apply::{Run, existing, ignore_already_exists};
 use crate::setup::document::{ROOT, quota};
 use crate::setup::fields::{Entry, Value};
 
@@ -60,8 +60,8 @@ impl Bucket {
              encryption tags notifications",
         )?;
         let bucket = Self {
-            place: entry.place(),
-            name: BucketName::parse(&entry.name).with_context(|| entry.place())?,
+            place: entry.location(),
+            name: BucketName::parse(&entry.name).with_context(|| entry.location())?,
             owner: entry.read("owner", Value::word)?,
             versioning: entry.read("versioning", Value::switch)?,
             lock: entry.read("object_lock", parse_lock)?,
@@ -74,12 +74,12 @@ impl Bucket {
             tags: entry.read("tags", parse_tags)?.unwrap_or_default(),
             notifications: entry.read("notifications", parse_notifications)?,
         };
-        bucket.check().map_err(|error| entry.fault(error))?;
+        bucket.check().map_err(|error| entry.locate_error(error))?;
         Ok(bucket)
     }
 
     fn check(&self) -> Result<()> {
-        ensure!(!self.name.is_of_drive(), "the name is reserved for a drive");
+        ensure!(!self.name.is_drive(), "the name is reserved for a drive");
         ensure!(!self.is_locked() || self.versioning != Some(false), "Object Lock needs versioning");
         if let Some(policy) = &self.policy {
             Policy::parse_stored(policy, &self.name, Level::NEWEST).context("`policy`")?;
@@ -132,15 +132,15 @@ impl Bucket {
         ensure!(is_owners, "the bucket belongs to another user");
         self.check_named(run, owner.as_ref()).await?;
         let Some(owner) = owner else {
-            run.must(format!("create bucket {name}"));
+            run.record_change(format!("create bucket {name}"));
             return Ok(());
         };
         if standing_owner.is_none() || existing(buckets.get(&owner, name).await)?.is_none() {
-            if !run.must(format!("create bucket {name}")) {
+            if !run.record_change(format!("create bucket {name}")) {
                 return Ok(());
             }
             let new = NewBucket { object_lock: self.is_locked(), ownership: api.ownership, ..NewBucket::default() };
-            created(buckets.create(&owner, name, new).await)?;
+            ignore_already_exists(buckets.create(&owner, name, new).await)?;
         }
         let record = buckets.get(&owner, name).await?;
         let mut settings = self.changed_settings(&record)?;
@@ -150,7 +150,7 @@ impl Bucket {
             settings.push(("policy", BucketSetting::Policy(policy)));
         }
         for (what, setting) in settings {
-            if run.must(format!("set the {what} of bucket {name}")) {
+            if run.record_change(format!("set the {what} of bucket {name}")) {
                 buckets.set_bucket_setting(&owner, name, setting).await.context(what)?;
             }
         }
@@ -207,7 +207,7 @@ impl Bucket {
             let mut tags = record.tags.clone();
             tags.retain(|(name, _)| self.tags.iter().all(|(declared, _)| declared != name));
             tags.extend(self.tags.clone());
-            check_bucket_tags(&tags).map_err(refused)?;
+            check_bucket_tags(&tags).map_err(from_s3_error)?;
             settings.push(("tags", BucketSetting::Tags(tags)));
         }
         Ok(settings)
@@ -218,13 +218,13 @@ impl Bucket {
         let services = &api.services;
         if let Some(rules) = &self.lifecycle
             && services.lifecycle.rules(owner, name).await?.is_none_or(|standing| standing.rules != *rules)
-            && run.must(format!("set the lifecycle rules of bucket {name}"))
+            && run.record_change(format!("set the lifecycle rules of bucket {name}"))
         {
             services.lifecycle.set_rules(owner, name, rules.clone(), SmallObjects::default()).await?;
         }
         if let Some(rules) = &self.notifications
             && services.notifications.rules(owner, name).await? != *rules
-            && run.must(format!("set the notifications of bucket {name}"))
+            && run.record_change(format!("set the notifications of bucket {name}"))
         {
             services.notifications.set_rules(owner, name, rules.clone()).await?;
         }
@@ -232,7 +232,7 @@ impl Bucket {
     }
 }
 
-fn refused(error: S3Error) -> anyhow::Error {
+fn from_s3_error(error: S3Error) -> anyhow::Error {
     anyhow!("{}", error.message)
 }
 
@@ -255,7 +255,7 @@ fn parse_lock(value: &Value) -> Result<Lock> {
              <Mode>{mode}</Mode><{unit}>{count}</{unit}></DefaultRetention></Rule></ObjectLockConfiguration>"
         );
     }
-    object_lock::parse_configuration(text.as_bytes()).map(Lock::With).map_err(refused)
+    object_lock::parse_configuration(text.as_bytes()).map(Lock::With).map_err(from_s3_error)
 }
 
 /// Parses a list of origins that may send any request, or XML.
@@ -271,7 +271,7 @@ fn parse_cors(value: &Value) -> Result<String> {
             ..CorsRule::default()
         }]),
     };
-    Ok(cors::to_xml(&cors::parse_request(text.as_bytes()).map_err(refused)?))
+    Ok(cors::to_xml(&cors::parse_request(text.as_bytes()).map_err(from_s3_error)?))
 }
 
 fn parse_lifecycle(entry: &Entry) -> Result<Option<Vec<LifecycleRule>>> {
@@ -291,10 +291,10 @@ fn parse_lifecycle(entry: &Entry) -> Result<Option<Vec<LifecycleRule>>> {
             "<LifecycleConfiguration><Rule><ID>setup</ID><Status>Enabled</Status><Filter/>{actions}</Rule>\
              </LifecycleConfiguration>"
         ),
-        (Some(_), false) => bail!("{}: choose either `lifecycle` or days", entry.place()),
+        (Some(_), false) => bail!("{}: choose either `lifecycle` or days", entry.location()),
     };
     let at = entry.get("lifecycle").unwrap_or(entry);
-    lifecycle::parse_configuration(text.as_bytes()).map(Some).map_err(|error| at.fault(refused(error)))
+    lifecycle::parse_configuration(text.as_bytes()).map(Some).map_err(|error| at.locate_error(from_s3_error(error)))
 }
 
 fn parse_days(value: &Value) -> Result<u32> {
@@ -319,7 +319,7 @@ fn parse_encryption(value: &Value) -> Result<BucketEncryption> {
             });
         }),
     };
-    encryption::parse_configuration(text.as_bytes()).map_err(refused)
+    encryption::parse_configuration(text.as_bytes()).map_err(from_s3_error)
 }
 
 fn parse_tags(value: &Value) -> Result<Pairs> {
@@ -328,7 +328,7 @@ fn parse_tags(value: &Value) -> Result<Pairs> {
         let Value::Text(text) = &tag.value else { bail!("the value of each tag must be a text in quotes") };
         tags.push((tag.name.clone(), text.clone()));
     }
-    check_bucket_tags(&tags).map_err(refused)?;
+    check_bucket_tags(&tags).map_err(from_s3_error)?;
     Ok(tags)
 }
 
@@ -344,5 +344,5 @@ fn parse_notifications(value: &Value) -> Result<Vec<NotificationRule>> {
             suffix: None,
         }]);
     }
-    notification::parse_configuration(text.as_bytes()).map_err(refused)
+    notification::parse_configuration(text.as_bytes()).map_err(from_s3_error)
 }

@@ -10,7 +10,7 @@ use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits::DESCRIPTION_BYTES;
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::notification::is_target_name;
-use onggi_services::access::key_limits::Reach;
+use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::access::policy::Policy;
 use onggi_services::accounts::identity::KeyTerms;
 use onggi_services::accounts::{check_password, user_name};
@@ -80,7 +80,7 @@ impl Document {
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
-            ensure!(!is_repeated, "{}: the user is declared twice", entry.place());
+            ensure!(!is_repeated, "{}: the user is declared twice", entry.location());
             document.users.push(user(entry)?);
         }
         for entry in named(&root, "teams")? {
@@ -104,12 +104,12 @@ impl Document {
 
 fn named<'a>(root: &'a Entry, kind: &str) -> Result<&'a [Entry]> {
     let Some(entry) = root.get(kind) else { return Ok(&[]) };
-    entry.value.table().with_context(|| entry.place())
+    entry.value.table().with_context(|| entry.location())
 }
 
 fn user(entry: &Entry) -> Result<User> {
     entry.allow("admin quota password")?;
-    let (place, name) = (entry.place(), entry.name.clone());
+    let (place, name) = (entry.location(), entry.name.clone());
     check_user_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
     let password = entry.read("password", Value::text)?.map(Secret::new);
     if let Some(password) = &password {
@@ -126,21 +126,21 @@ fn user(entry: &Entry) -> Result<User> {
 
 fn iam_user(entry: &Entry) -> Result<IamUser> {
     entry.allow("owner buckets prefix read_only policy attach")?;
-    let (place, name) = (entry.place(), entry.name.clone());
+    let (place, name) = (entry.location(), entry.name.clone());
     let owner = entry.read("owner", Value::word)?.unwrap_or_else(|| ROOT.to_owned());
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
     let is_name = (1..=64).contains(&name.len()) && name.bytes().all(is_allowed);
     ensure!(is_name, "{place}: the name must have 1 to 64 letters, digits and characters of +=,.@_-");
     ensure!(name != owner, "{place}: an IAM user cannot have the name of its owner");
-    let policy = limits(entry)?.map(|policy| policy.unwrap_or_else(|| Reach::default().to_policy()));
+    let policy = limits(entry)?.map(|policy| policy.unwrap_or_else(|| AccessKeyScope::default().to_policy()));
     Ok(IamUser { place, name, owner, policy, attach: entry.read("attach", Value::list)?.unwrap_or_default() })
 }
 
 fn key(entry: &Entry, iam_users: &[IamUser]) -> Result<Key> {
     entry.allow("secret owner iam_user description buckets prefix read_only policy expires")?;
-    let place = entry.place();
+    let place = entry.location();
     let secret = entry.read("secret", Value::text)?.with_context(|| format!("{place}: `secret` is missing"))?;
-    let pair = KeyPair::chosen(entry.name.clone(), secret)
+    let pair = KeyPair::validated(entry.name.clone(), secret)
         .map_err(|part| anyhow!("{place}: {}", part.problem("the access key", "`secret`")))?;
     let description = entry.read("description", Value::text)?;
     let is_plain = |text: &String| text.len() <= DESCRIPTION_BYTES && !text.chars().any(char::is_control);
@@ -157,12 +157,12 @@ fn key(entry: &Entry, iam_users: &[IamUser]) -> Result<Key> {
         (Some(name), _) => Some(Some(KeyRights::IamUser(name))),
         (None, limits) => limits.map(|policy| policy.map(KeyRights::Policy)),
     };
-    Ok(Key { place, pair, owner, description, rights, expires_ms: entry.read("expires", end)? })
+    Ok(Key { place, pair, owner, description, rights, expires_ms: entry.read("expires", parse_expiry)? })
 }
 
 fn webhook(entry: &Entry) -> Result<Webhook> {
     entry.allow("url token")?;
-    let (place, name) = (entry.place(), entry.name.clone());
+    let (place, name) = (entry.location(), entry.name.clone());
     ensure!(is_target_name(&name), "{place}: the name must be 1 to 64 letters, digits, `-` or `_`");
     let url = entry.read("url", Value::word)?.with_context(|| format!("{place}: `url` is missing"))?;
     let token = entry.read("token", Value::text)?;
@@ -175,19 +175,19 @@ fn webhook(entry: &Entry) -> Result<Webhook> {
 /// limits are declared but restrict nothing.
 fn limits(entry: &Entry) -> Result<Option<Option<String>>> {
     let (buckets, prefix) = (entry.read("buckets", Value::list)?, entry.read("prefix", Value::text)?);
-    let (read_only, policy) = (entry.read("read_only", Value::switch)?, entry.read("policy", policy_of_identity)?);
+    let (read_only, policy) = (entry.read("read_only", Value::switch)?, entry.read("policy", parse_identity_policy)?);
     if buckets.is_none() && prefix.is_none() && read_only.is_none() && policy.is_none() {
         return Ok(None);
     }
-    let reach = Reach::new(&buckets.unwrap_or_default(), prefix.unwrap_or_default(), read_only == Some(true))
-        .with_context(|| entry.place())?;
-    let terms = KeyTerms::choose(&reach, policy, None).map_err(|problem| anyhow!("{}: {problem}", entry.place()))?;
+    let reach = AccessKeyScope::new(&buckets.unwrap_or_default(), prefix.unwrap_or_default(), read_only == Some(true))
+        .with_context(|| entry.location())?;
+    let terms = KeyTerms::choose(&reach, policy, None).map_err(|problem| anyhow!("{}: {problem}", entry.location()))?;
     Ok(Some(terms.map(|terms| terms.policy)))
 }
 
-fn policy_of_identity(value: &Value) -> Result<String> {
+fn parse_identity_policy(value: &Value) -> Result<String> {
     let policy = straightened(&value.word()?);
-    Policy::parse_of_identity(&policy)?;
+    Policy::parse_identity_policy(&policy)?;
     Ok(policy)
 }
 
@@ -200,7 +200,7 @@ pub fn quota(value: &Value) -> Result<Option<u64>> {
 
 /// Parses the expiry of a key. A date means the end of that day in UTC. A past date is accepted, because otherwise no
 /// node would start after that day. A relative time is refused, because each start would extend it.
-fn end(value: &Value) -> Result<Option<u64>> {
+fn parse_expiry(value: &Value) -> Result<Option<u64>> {
     let text = value.word()?;
     if text == "never" {
         return Ok(None);

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 pub type Lookup<'a> = dyn FnMut(&str) -> Result<String> + 'a;
 
 /// The nesting depth of fields. From the outside in, a document has kinds, names, fields and tags.
-const DEPTH_OF_FIELDS: usize = 2;
+const FIELD_DEPTH: usize = 2;
 
 pub struct Entry {
     pub name: String,
@@ -56,16 +56,16 @@ fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut 
                 let texts = items.iter().map(|item| item.get_ref().as_str().map(str::to_owned));
                 texts.collect::<Option<Vec<String>>>().map_or(Value::Other, Value::List)
             }
-            DeValue::Table(inner) if depth <= DEPTH_OF_FIELDS => {
+            DeValue::Table(inner) if depth <= FIELD_DEPTH => {
                 Value::Table(entries(inner, depth + 1, line_ends, lookup)?)
             }
             DeValue::Table(_) | DeValue::Float(_) => Value::Other,
         };
         let mut entry = Entry { name, line, value };
-        if let Some(source) = entry.source().filter(|_| depth == DEPTH_OF_FIELDS) {
-            let text = lookup(&source).with_context(|| entry.place())?;
+        if let Some(source) = entry.source().filter(|_| depth == FIELD_DEPTH) {
+            let text = lookup(&source).with_context(|| entry.location())?;
             // Docker Compose passes an unset variable as an empty one, and an empty `prefix` would restrict nothing.
-            ensure!(!text.trim().is_empty(), "{}: the file or variable is empty", entry.place());
+            ensure!(!text.trim().is_empty(), "{}: the file or variable is empty", entry.location());
             entry.value = Value::Text(text.trim_end_matches('\n').to_owned());
         }
         all.push(entry);
@@ -75,7 +75,7 @@ fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut 
 }
 
 impl Entry {
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         format!("line {}, `{}`", self.line, self.name.escape_debug())
     }
 
@@ -95,12 +95,12 @@ impl Entry {
 
     /// Fails unless this entry is a table whose keys are all in `known`, a list separated by spaces.
     pub fn allow(&self, known: &str) -> Result<()> {
-        self.value.table().with_context(|| self.place())?;
+        self.value.table().with_context(|| self.location())?;
         let is_unknown = |entry: &&Entry| !known.split(' ').any(|name| name == entry.name);
         let Some(unknown) = self.children().iter().find(is_unknown) else { return Ok(()) };
         let may_be_dotted = !self.name.is_empty() && matches!(unknown.value, Value::Table(_));
         let hint = if may_be_dotted { "; a name with dots needs quotes" } else { "" };
-        bail!("{}: unknown key, expected one of: {}{hint}", unknown.place(), known.replace(' ', ", "))
+        bail!("{}: unknown key, expected one of: {}{hint}", unknown.location(), known.replace(' ', ", "))
     }
 
     pub fn get(&self, name: &str) -> Option<&Entry> {
@@ -109,12 +109,12 @@ impl Entry {
 
     pub fn read<T>(&self, name: &str, parse: fn(&Value) -> Result<T>) -> Result<Option<T>> {
         let Some(entry) = self.get(name) else { return Ok(None) };
-        parse(&entry.value).map(Some).map_err(|error| entry.fault(error))
+        parse(&entry.value).map(Some).map_err(|error| entry.locate_error(error))
     }
 
     /// Adds the entry's line and key to an error.
-    pub fn fault(&self, error: anyhow::Error) -> anyhow::Error {
-        error.context(self.place())
+    pub fn locate_error(&self, error: anyhow::Error) -> anyhow::Error {
+        error.context(self.location())
     }
 }
 

@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow, ensure};
 use onggi_cluster::metadata::names::check_team_name;
 
-use crate::setup::apply::{Run, created, existing};
+use crate::setup::apply::{Run, existing, ignore_already_exists};
 use crate::setup::fields::{Entry, Value};
 
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub struct Team {
 impl Team {
     pub fn parse(entry: &Entry) -> Result<Self> {
         entry.allow("members")?;
-        let (place, name) = (entry.place(), entry.name.clone());
+        let (place, name) = (entry.location(), entry.name.clone());
         check_team_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
         Ok(Self { place, name, members: entry.read("members", Value::list)?.unwrap_or_default() })
     }
@@ -32,10 +32,10 @@ impl Team {
             users.push((member, user.map(|user| user.id)));
         }
         if existing(teams.by_name(name).await)?.is_none() {
-            if !run.must(format!("create team {name}")) {
+            if !run.record_change(format!("create team {name}")) {
                 return Ok(());
             }
-            created(teams.create(name).await)?;
+            ignore_already_exists(teams.create(name).await)?;
         }
         let team = teams.by_name(name).await?.id;
         let standing = teams.members(team).await?;
@@ -43,7 +43,7 @@ impl Team {
             let is_in = standing.iter().any(|one| Some(one.user.id) == user && !one.is_from_group);
             // Only in a dry run can the user not exist yet.
             if !is_in
-                && run.must(format!("add user {member} to team {name}"))
+                && run.record_change(format!("add user {member} to team {name}"))
                 && let Some(user) = user
             {
                 teams.add(team, user).await?;

@@ -12,7 +12,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::rate_limit::{RateLimitRecord, RateSubject};
 use tokio::time::{Instant, advance};
 
-use crate::admission::ticket::{self, Sender, holding};
+use crate::admission::ticket::{self, Sender, with_ticket};
 use crate::admission::{
     Admission, Arrival, Connection, ConnectionShare, Overload, RequestSlot, Shares, WaitLimitExceeded,
 };
@@ -84,7 +84,7 @@ fn count(count: usize) -> NonZeroUsize {
 fn listener(gateway: &GatewayConfig) -> Arc<Admission> {
     let mut config = Config::default();
     config.node.memory_bytes = Some(ByteSize::mib(512));
-    Admission::new(gateway, gateway.connections_max, Shares::new(&MemoryPlan::of_process(&config)))
+    Admission::new(gateway, gateway.connections_max, Shares::new(&MemoryPlan::from_config(&config)))
 }
 
 fn admission(working: usize, waiting: usize, of_user: usize) -> Arc<Admission> {
@@ -102,7 +102,7 @@ async fn request(
     calls: impl Future<Output = Result<(), Overload>>,
 ) -> Result<RequestSlot, Overload> {
     let slot = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap();
-    holding(Some(slot.clone()), calls).await.map(|()| slot)
+    with_ticket(Some(slot.clone()), calls).await.map(|()| slot)
 }
 
 /// Sends requests until one is refused.
@@ -132,12 +132,12 @@ async fn stream(
     calls: impl Future<Output = Result<(), Overload>>,
 ) -> Result<RequestSlot, Overload> {
     let slot = admission.admit(line.clone(), Arrival { may_wait: false, ..ARRIVAL }).unwrap();
-    holding(Some(slot.clone()), calls).await.map(|()| slot)
+    with_ticket(Some(slot.clone()), calls).await.map(|()| slot)
 }
 
 /// Returns `false` if the request was ended.
 fn awaits_body(slot: &RequestSlot) -> bool {
-    slot.reads_on(Some(Waker::noop()))
+    slot.note_body_read_poll(Some(Waker::noop()))
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn what_goes_over_the_bound_is_refused_until_one_ends() {
     let _second = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap();
     assert!(admission.admit(Arc::<Line>::default(), ARRIVAL).is_none());
     let in_extensions = first.clone();
-    first.leave();
+    first.release_slot();
     assert!(admission.admit(Arc::<Line>::default(), ARRIVAL).is_some());
     drop(in_extensions);
 }
@@ -206,7 +206,7 @@ async fn stalled_uploads_hold_up_only_the_large_ones_of_their_user() {
     assert_eq!((of_ana.len(), refusal), (4, Overload::Memory));
     assert!(request(&admission, upload(ANA, 64 << 10)).await.is_ok());
     assert!(request(&admission, upload(BOB, 1 << 30)).await.is_ok());
-    let next_part = holding(Some(of_ana[0].clone()), ticket::buffer_upload(20 << 20));
+    let next_part = with_ticket(Some(of_ana[0].clone()), ticket::buffer_upload(20 << 20));
     assert_eq!(next_part.await, Ok(()), "who has begun can finish");
     assert_eq!(admission.shares.in_use().buffer_bytes, 80 << 20);
     drop(of_ana);
@@ -265,7 +265,7 @@ async fn the_longest_stall_of_the_heaviest_party_gives_way_and_progress_does_not
         assert!(awaits_body(slot));
         advance(Duration::from_millis(10)).await;
     }
-    assert!(of_ana[0].reads_on(None));
+    assert!(of_ana[0].note_body_read_poll(None));
     assert!(request(&admission, upload(EVE, 1 << 30)).await.is_ok());
     assert_eq!(of_ana.iter().chain(&of_bob).map(awaits_body).collect::<Vec<_>>(), [true, true, false, true, true]);
     assert!(of_ana[2].was_ended());
@@ -334,7 +334,7 @@ async fn a_body_that_blocks_its_connection_is_refused_at_once_only_for_the_heavy
         tokio::time::sleep(LONG).await;
         of_ana.truncate(3);
     };
-    assert_eq!(futures::join!(holding(Some(copy.clone()), upload(ANA, 1 << 30)), ends).0, Ok(()));
+    assert_eq!(futures::join!(with_ticket(Some(copy.clone()), upload(ANA, 1 << 30)), ends).0, Ok(()));
 
     let _of_bob = request(&admission, upload(BOB, 1 << 30)).await.unwrap();
     let _of_visitors = request(&admission, upload(Sender::VisitorOf(UserId(3)), 1 << 30)).await.unwrap();
@@ -349,7 +349,7 @@ async fn listings_and_reservations_draw_from_the_buffers() {
     let list = |mib: u64| async move {
         ticket::admit(ANA).await?;
         ticket::buffer_listing(24 << 20).await?;
-        ticket::listing_takes(mib << 20).await
+        ticket::resize_listing_buffer(mib << 20).await
     };
     let listings = [request(&admission, list(2)).await.unwrap(), request(&admission, list(60)).await.unwrap()];
     assert_eq!(request(&admission, list(60)).await.err(), Some(Overload::Memory));
@@ -374,13 +374,13 @@ async fn a_request_that_an_acl_may_deny_counts_only_once_it_is_allowed() {
     for _ in 0..3 {
         visits.push(request(&admission, ticket::enter_bucket_later("jars", Some(owner))).await.unwrap());
     }
-    assert_eq!(holding(visits.pop(), async { ticket::object_allows() }).await, Ok(()));
-    assert_eq!(holding(visits.pop(), async { ticket::object_allows() }).await, Err(Overload::Rate));
+    assert_eq!(with_ticket(visits.pop(), async { ticket::object_allows() }).await, Ok(()));
+    assert_eq!(with_ticket(visits.pop(), async { ticket::object_allows() }).await, Err(Overload::Rate));
 }
 
 #[test]
 fn requests_that_wait_leave_half_of_few_connections_to_others() {
-    let shares = Shares::new(&MemoryPlan::of_process(&Config::default()));
+    let shares = Shares::new(&MemoryPlan::from_config(&Config::default()));
     let admission = Admission::new(&GatewayConfig::default(), count(8), shares);
     let wait = |user| admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap().wait(UserId(user)).ok();
     assert_eq!((1..=8).filter_map(wait).collect::<Vec<_>>().len(), 4);
@@ -391,6 +391,6 @@ async fn a_long_copy_is_no_stall() {
     let line = Arc::<Line>::default();
     let slot = admission(1, 1, 1).admit(line.clone(), ARRIVAL);
     let copy = Box::pin(tokio::time::sleep(Duration::from_secs(600)));
-    holding(slot, ticket::keeping_connection(copy)).await;
+    with_ticket(slot, ticket::keeping_connection(copy)).await;
     assert!(line.last_work.lock().unwrap().elapsed() < Duration::from_secs(1));
 }

@@ -92,7 +92,7 @@ impl Ledger {
     /// Returns whether another party holds so much that it would have to yield to `party`.
     pub fn is_outweighed(&self, party: Party, amount: u64) -> bool {
         let state = self.state.lock();
-        state.held.keys().any(|holder| state.gives_way(*holder, party, amount))
+        state.held.keys().any(|holder| state.must_yield(*holder, party, amount))
     }
 
     /// Returns the heaviest of the holders that must yield to `party`. Among equal ones it returns the one with the
@@ -104,7 +104,7 @@ impl Ledger {
         amount: u64,
     ) -> Option<Party> {
         let state = self.state.lock();
-        let heavier = holders.filter(|(holder, _)| state.gives_way(*holder, party, amount));
+        let heavier = holders.filter(|(holder, _)| state.must_yield(*holder, party, amount));
         heavier.max_by_key(|(holder, since)| (state.held_by(*holder), Reverse(*since))).map(|(holder, _)| holder)
     }
 
@@ -188,7 +188,7 @@ impl State {
     /// it stays the lighter one, so that two parties do not take turns in ending each other's requests. An unknown
     /// sender may be the heaviest party, so nothing is taken for it from the only holder, or from a light one with less
     /// than the average.
-    fn gives_way(&self, holder: Party, party: Party, amount: u64) -> bool {
+    fn must_yield(&self, holder: Party, party: Party, amount: u64) -> bool {
         let (of_holder, parties) = (self.held_by(holder), self.held.len() as u64);
         match self.held_by(party) {
             _ if of_holder == 0 => false,

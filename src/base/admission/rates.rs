@@ -41,7 +41,7 @@ struct Meter {
 
 impl Meter {
     /// Returns the meter for a new rate. A meter whose rate changes starts anew, so that raising a limit helps at once.
-    fn after(before: Option<Self>, per_second: Option<u64>, now: Instant) -> Option<Self> {
+    fn with_rate(before: Option<Self>, per_second: Option<u64>, now: Instant) -> Option<Self> {
         let per_second = per_second?.max(1);
         Some(before.filter(|meter| meter.per_second == per_second).unwrap_or(Self { per_second, paid_at: now }))
     }
@@ -67,8 +67,8 @@ impl Rates {
         let before = std::mem::take(&mut *limits);
         for RateLimitRecord { subject, requests_per_second, bytes_per_second } in records {
             let known = before.get(&subject);
-            let requests = Meter::after(known.and_then(|limit| limit.requests), requests_per_second, now);
-            let bytes = Meter::after(known.and_then(|limit| limit.bytes), bytes_per_second, now);
+            let requests = Meter::with_rate(known.and_then(|limit| limit.requests), requests_per_second, now);
+            let bytes = Meter::with_rate(known.and_then(|limit| limit.bytes), bytes_per_second, now);
             limits.insert(subject, Limit { requests, bytes });
         }
         self.is_in_use.store(!limits.is_empty(), Ordering::Relaxed);

@@ -54,7 +54,7 @@ impl Stalls {
 
     /// Ends one stalled holder of the ledger, so that `party` may get `amount`. Returns `false` if no heavier party has
     /// any. The caller must hold no lock of a ticket or connection.
-    pub fn take_back(&self, ledger: &Arc<Ledger>, party: Party, amount: u64) -> bool {
+    pub fn reclaim(&self, ledger: &Arc<Ledger>, party: Party, amount: u64) -> bool {
         let (now, mut all) = (Instant::now(), self.found.lock());
         let found = all.entry(Arc::as_ptr(ledger).addr()).or_default();
         if found.at.is_none_or(|at| now.duration_since(at) >= SEARCH_INTERVAL) {

@@ -110,14 +110,14 @@ enum Content {
 }
 
 /// Runs the API's part of a request, with `slot` as the current ticket.
-pub fn holding<F: Future>(slot: Option<RequestSlot>, answering: F) -> impl Future<Output = F::Output> {
+pub fn with_ticket<F: Future>(slot: Option<RequestSlot>, answering: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(slot, answering)
 }
 
 /// Runs `part` with the current ticket. Use it for a part of the request that runs in a task of its own, or while the
 /// response is sent.
-pub fn still_holding<F: Future>(part: F) -> impl Future<Output = F::Output> {
-    holding(current(), part)
+pub fn with_current_ticket<F: Future>(part: F) -> impl Future<Output = F::Output> {
+    with_ticket(current(), part)
 }
 
 /// Runs work during which no bytes pass the connection, such as a copy. The connection does not count as stalled meanwhile.
@@ -228,7 +228,7 @@ pub async fn buffer_listing(bytes: u64) -> Result<(), Overload> {
 }
 
 /// Corrects the charge of `buffer_listing`. The listing is in memory already, so more is refused rather than waited for.
-pub async fn listing_takes(bytes: u64) -> Result<(), Overload> {
+pub async fn resize_listing_buffer(bytes: u64) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
     let (shares, mut buffers) = (&ticket.admission.shares, ticket.buffers.lock().await);
     let Some((_, mut charge)) = buffers.take() else { return Ok(()) };
@@ -261,7 +261,7 @@ impl Ticket {
                 Overload::Slots => slots,
                 Overload::Memory | Overload::Rate => &shares.open,
             };
-            if !shares.stalls.take_back(ledger, party, 1) {
+            if !shares.stalls.reclaim(ledger, party, 1) {
                 return Err(shares.refuse(short));
             }
         }
@@ -385,7 +385,7 @@ impl RequestSlot {
     /// Moves the request to those that wait for a change, so that another one can be processed.
     pub fn wait(&self, user: UserId) -> Result<WaitingSlot, WaitLimitExceeded> {
         let waiting = self.0.admission.waiting.enter(user, self.0.connection.clone())?;
-        self.leave();
+        self.release_slot();
         self.0.state.lock().open = None;
         if let Ok(mut buffers) = self.0.buffers.try_lock() {
             *buffers = None;
@@ -394,7 +394,7 @@ impl RequestSlot {
     }
 
     /// Frees the slot, although clones may remain in the extensions.
-    pub fn leave(&self) {
+    pub fn release_slot(&self) {
         self.0.state.lock().slot = None;
     }
 

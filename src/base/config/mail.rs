@@ -52,7 +52,7 @@ pub enum Security {
 
 impl Security {
     /// Returns what `Auto` means for this server.
-    pub fn towards(self, server: &HostPort) -> Self {
+    pub fn resolve_for(self, server: &HostPort) -> Self {
         let host = server.host().trim_matches(['[', ']']);
         let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
         match self {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn only_loopback_goes_without_tls_unasked() {
-        let of = |server: &str| Security::Auto.towards(&HostPort(server.to_owned()));
+        let of = |server: &str| Security::Auto.resolve_for(&HostPort(server.to_owned()));
         assert_eq!(["localhost:25", "127.0.0.1:587", "[::1]:25"].map(of), [Security::Plain; 3]);
         assert_eq!(["localhost.example:25", "192.0.2.1:587"].map(of), [Security::StartTls; 2]);
         assert_eq!(of("smtp.example:465"), Security::Tls);

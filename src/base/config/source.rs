@@ -57,10 +57,10 @@ pub struct Assignment {
     pub source: Source,
 }
 
-/// Like `of_file`, but takes the file's bytes, and tolerates the encodings and typographic characters with which
+/// Like `from_file_text`, but takes the file's bytes, and tolerates the encodings and typographic characters with which
 /// editors save it.
-pub fn of_saved_file(path: &Path, bytes: &[u8]) -> Result<Vec<Assignment>, String> {
-    let parse = |saved: &str| of_file(path, saved).or_else(|_| of_file(path, &text::straightened(saved)));
+pub fn from_file_bytes(path: &Path, bytes: &[u8]) -> Result<Vec<Assignment>, String> {
+    let parse = |saved: &str| from_file_text(path, saved).or_else(|_| from_file_text(path, &text::straightened(saved)));
     match text::read(bytes) {
         Ok(saved) => parse(&saved),
         Err(why) => {
@@ -74,7 +74,7 @@ pub fn of_saved_file(path: &Path, bytes: &[u8]) -> Result<Vec<Assignment>, Strin
 }
 
 /// Returns all values of a configuration file, or a message if the text is not valid TOML or a value has a wrong type.
-pub fn of_file(path: &Path, text: &str) -> Result<Vec<Assignment>, String> {
+pub fn from_file_text(path: &Path, text: &str) -> Result<Vec<Assignment>, String> {
     let table: toml::Table = toml::from_str(text).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut assignments = Vec::new();
     for (name, value) in table {
@@ -107,7 +107,7 @@ fn scalar(value: &toml::Value) -> Option<String> {
 }
 
 /// Returns the values of all `ONGGI_<SECTION>_<KEY>` variables, and a message for each unknown variable.
-pub fn of_environment(keys: &[Key], variables: &[(String, String)]) -> (Vec<Assignment>, Vec<String>) {
+pub fn from_variables(keys: &[Key], variables: &[(String, String)]) -> (Vec<Assignment>, Vec<String>) {
     let mut assignments = Vec::new();
     let mut problems = Vec::new();
     for (variable, text) in variables {
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_file_is_read_as_editors_save_it() {
-        let read = |bytes: &[u8]| of_saved_file(Path::new("onggi.toml"), bytes);
+        let read = |bytes: &[u8]| from_file_bytes(Path::new("onggi.toml"), bytes);
         let plain = read(b"[drive]\na = '7d'").unwrap();
         let utf16: Vec<u8> = "\u{feff}[Drive]\r\na\u{a0}= “7d”".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read(&utf16).unwrap(), plain);

@@ -60,14 +60,14 @@ pub fn step(name: &'static str) -> Step {
 }
 
 /// Like `step`, for the commit of a change. It also notes for the audit log that the request has proposed one.
-pub fn proposes() -> Step {
+pub fn commit_step() -> Step {
     if export::audit().is_some() {
         write(|note| note.has_proposed = true);
     }
     step("commit")
 }
 
-pub fn concerns(object: impl FnOnce() -> String) {
+pub fn note_object(object: impl FnOnce() -> String) {
     if export::audit().is_some() {
         let object = object();
         write(|note| {
@@ -102,7 +102,7 @@ pub fn set_operation(name: &'static str) {
     write(|note| note.operation = Some(name));
 }
 
-pub fn waits() {
+pub fn note_waiting() {
     write(|note| note.waits = true);
 }
 
@@ -111,26 +111,26 @@ pub fn request_id() -> Option<String> {
 }
 
 /// Runs `answering` and collects its notes in `note`.
-pub fn noting<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Output = F::Output> {
+pub fn with_note<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Output = F::Output> {
     NOTE.scope(note, answering)
 }
 
 /// Runs `part` with the current request's note. Use it for a part of the request that runs in a task of its own.
-pub fn still_noting<F: Future>(part: F) -> impl Future<Output = F::Output> {
-    noting(NOTE.try_with(Arc::clone).unwrap_or_default(), part)
+pub fn with_current_note<F: Future>(part: F) -> impl Future<Output = F::Output> {
+    with_note(NOTE.try_with(Arc::clone).unwrap_or_default(), part)
 }
 
-pub fn is_asked_by(user: &str) {
+pub fn note_user(user: &str) {
     write(|note| note.user = Some(user.to_owned()));
 }
 
-pub fn is_asked_with(access_key: &str) {
+pub fn note_access_key(access_key: &str) {
     let is_well_formed =
         access_key.len() <= ACCESS_KEY_BYTES_MAX && access_key.bytes().all(|byte| byte.is_ascii_graphic());
     write(|note| note.access_key = is_well_formed.then(|| access_key.to_owned()));
 }
 
-pub fn fails_with(code: impl Into<Cow<'static, str>>) {
+pub fn note_error_code(code: impl Into<Cow<'static, str>>) {
     write(|note| note.error_code = Some(code.into()));
 }
 
@@ -148,12 +148,12 @@ mod tests {
         let notes = [(); 2].map(|()| Arc::<Mutex<Note>>::default());
         let [first, second] = &notes;
         let ask = async |user: &str, access_key: &str| {
-            is_asked_with(access_key);
+            note_access_key(access_key);
             tokio::task::yield_now().await;
-            is_asked_by(user);
+            note_user(user);
         };
-        is_asked_by("nobody");
-        tokio::join!(noting(first.clone(), ask("ana", "OG1")), noting(second.clone(), ask("bob", "no\nkey")));
+        note_user("nobody");
+        tokio::join!(with_note(first.clone(), ask("ana", "OG1")), with_note(second.clone(), ask("bob", "no\nkey")));
         let note = |user: &str, access_key: Option<&str>| Note {
             user: Some(user.to_owned()),
             access_key: access_key.map(str::to_owned),

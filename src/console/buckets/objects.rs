@@ -24,7 +24,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_drive::entry_json::Done;
 use onggi_drive::error::DriveError;
 use onggi_drive::file_bytes::FileBytes;
-use onggi_drive::operations::download::{ASK_AGAIN, disposition, insert, restrict};
+use onggi_drive::operations::download::{CACHE_REVALIDATE, add_security_headers, disposition, insert};
 use onggi_drive::request::{Document, Origin};
 use onggi_drive::{file_metadata, text_form};
 use onggi_s3::api::note_object;
@@ -43,7 +43,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::buckets::BucketApi;
 use crate::buckets::error::{BucketError, Result};
-use crate::buckets::{PageUser, Sent};
+use crate::buckets::{PageUser, S3RequestParts};
 
 /// The most objects in a response or a request, as in S3.
 const OBJECTS_MAX: usize = 1000;
@@ -119,7 +119,7 @@ impl ObjectJson {
         let given = object.as_ref().and_then(|object| object.headers.content_type.as_deref());
         Self {
             media_type: file_metadata::media_type(given, &key).to_owned(),
-            headers: object.as_ref().map(headers_of).unwrap_or_default(),
+            headers: object.as_ref().map(header_list).unwrap_or_default(),
             key,
             version,
             latest,
@@ -142,7 +142,7 @@ impl ObjectJson {
     }
 
     /// Removes all details that S3's listings do not have, unless the user owns the bucket and may read them.
-    fn shown(mut self, admission: &Admission) -> Self {
+    fn redact_for(mut self, admission: &Admission) -> Self {
         let may_read = |restricted: &RestrictedCaller| {
             let Ok(key) = ObjectKey::parse(self.key.as_str()) else { return false };
             let tags = self.tags.iter().map(|tag| (tag.name.clone(), tag.value.clone())).collect();
@@ -156,7 +156,7 @@ impl ObjectJson {
             let may = |version, actions| {
                 authorize::may(
                     Some(restricted),
-                    &authorize::of_version(actions, &key, version).with_existing_tags(&tags),
+                    &authorize::version_access(actions, &key, version).with_existing_tags(&tags),
                 )
             };
             restricted.is_owner() && version.is_ok_and(|version| all.into_iter().all(|actions| may(version, actions)))
@@ -170,7 +170,7 @@ impl ObjectJson {
     }
 }
 
-fn headers_of(ObjectRecord { etag, headers, .. }: &ObjectRecord) -> Vec<TagJson> {
+fn header_list(ObjectRecord { etag, headers, .. }: &ObjectRecord) -> Vec<TagJson> {
     let stored = [
         (ETAG_NAME, &Some(etag::bare(etag))),
         ("Cache-Control", &headers.cache_control),
@@ -219,13 +219,13 @@ pub async fn list(
         let VersionPage { versions, common_prefixes, next } =
             listing.versions(&admission.principal, &bucket, list, after).await?;
         let latest = versions.into_iter().filter(|version| version.is_latest);
-        let objects = latest.map(|version| ObjectJson::from(version).shown(&admission)).collect();
+        let objects = latest.map(|version| ObjectJson::from(version).redact_for(&admission)).collect();
         return Ok(Json(Page { objects, folders: common_prefixes, next: next.map(|next| next.key) }));
     }
     let list = ListObjects { prefix, delimiter, after: after.map(After::Marker), limit };
     let ObjectPage { objects, common_prefixes, next } = listing.objects(&admission.principal, &bucket, list).await?;
     let objects =
-        objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true).shown(&admission)).collect();
+        objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true).redact_for(&admission)).collect();
     Ok(Json(Page { objects, folders: common_prefixes, next }))
 }
 
@@ -274,7 +274,7 @@ pub async fn versions(
     let has_more = next.is_some_and(|next| next.key == key);
     // The key itself sorts before all longer keys with this prefix.
     let versions = versions.into_iter().take_while(|version| version.key == key);
-    let versions = versions.map(|version| ObjectJson::from(version).shown(&admission)).collect();
+    let versions = versions.map(|version| ObjectJson::from(version).redact_for(&admission)).collect();
     Ok(Json(VersionsOfKey { versions, has_more }))
 }
 
@@ -303,7 +303,7 @@ pub async fn download(
 ) -> Result<Response> {
     let conditions = [RANGE, IF_RANGE, IF_NONE_MATCH, IF_MODIFIED_SINCE].into_iter();
     let conditions = conditions.filter_map(|name| Some((name.clone(), headers.get(&name)?.clone())));
-    let sent = Sent { headers: conditions.collect(), ..Sent::default() };
+    let sent = S3RequestParts { headers: conditions.collect(), ..S3RequestParts::default() };
     let version = version.map(|version| format!("?versionId={}", segment(&version))).unwrap_or_default();
     // The key is parsed first, because an empty key would turn this into a request for the bucket.
     let object = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key.as_str())? };
@@ -319,9 +319,9 @@ pub async fn download(
             response.headers_mut().insert(name, value.clone());
         }
     }
-    response.headers_mut().insert(CACHE_CONTROL, ASK_AGAIN);
+    response.headers_mut().insert(CACHE_CONTROL, CACHE_REVALIDATE);
     let name = key.rsplit('/').next().unwrap_or_default();
-    restrict(&mut response, name, head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()));
+    add_security_headers(&mut response, name, head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()));
     if inline.is_some() {
         insert(response.headers_mut(), CONTENT_DISPOSITION, disposition("inline", name));
     }
@@ -391,8 +391,13 @@ pub async fn delete(
         Ok(Deletion { key, version: object.selector()?, condition: WriteCondition::None })
     };
     let mut deletions: Vec<Result<Deletion>> = objects.iter().map(parse).collect();
-    authorize::permitted(api.services(), (&admission.principal, admission.restricted.as_ref()), &mut deletions, false)
-        .await;
+    authorize::authorize_deletions(
+        api.services(),
+        (&admission.principal, admission.restricted.as_ref()),
+        &mut deletions,
+        false,
+    )
+    .await;
     let valid = deletions.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
     let mut decided =
         api.services().objects.delete_many(&admission.principal, &bucket, valid, false).await?.into_iter();
@@ -435,13 +440,13 @@ pub async fn restore(
     let target = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key.as_str())? };
     user.require_own(&api, &target.bucket).await?;
     match &asked.version {
-        Some(version) => copy_over(&api, &user, target, version).await?,
-        None => remove_marks(&api, &user, target).await?,
+        Some(version) => restore_version(&api, &user, target, version).await?,
+        None => remove_delete_markers(&api, &user, target).await?,
     }
     Ok(Json(Done {}))
 }
 
-async fn copy_over(api: &BucketApi, user: &PageUser, object: ObjectTarget, version: &str) -> Result<()> {
+async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget, version: &str) -> Result<()> {
     let target = || Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
     let reading = user.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
     let Admission { principal, restricted, .. } = user.admit(api, Operation::CopyObject, target(), &[]).await?;
@@ -454,7 +459,7 @@ async fn copy_over(api: &BucketApi, user: &PageUser, object: ObjectTarget, versi
         if !tags.is_empty() {
             authorize::require(
                 actor.1,
-                &authorize::of_version(authorize::READ_TAGS, &object.key, version).with_existing_tags(tags),
+                &authorize::version_access(authorize::READ_TAGS, &object.key, version).with_existing_tags(tags),
             )?;
         }
         let redirect = source.object.headers.website_redirect_location.clone();
@@ -468,7 +473,7 @@ async fn copy_over(api: &BucketApi, user: &PageUser, object: ObjectTarget, versi
     Err(Error::Vanished.into())
 }
 
-async fn remove_marks(api: &BucketApi, user: &PageUser, object: ObjectTarget) -> Result<()> {
+async fn remove_delete_markers(api: &BucketApi, user: &PageUser, object: ObjectTarget) -> Result<()> {
     let ObjectTarget { bucket, key } = object;
     let target = Target::Bucket { bucket: bucket.clone() };
     let Admission { principal, restricted, .. } = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
@@ -487,7 +492,7 @@ async fn remove_marks(api: &BucketApi, user: &PageUser, object: ObjectTarget) ->
         Ok(Deletion { key: key.clone(), version, condition: WriteCondition::None })
     };
     let mut deletions: Vec<Result<Deletion>> = marks.iter().map(deletion).collect();
-    authorize::permitted(api.services(), (&principal, restricted.as_ref()), &mut deletions, false).await;
+    authorize::authorize_deletions(api.services(), (&principal, restricted.as_ref()), &mut deletions, false).await;
     let deletions = deletions.into_iter().collect::<Result<_>>()?;
     let results = api.services().objects.delete_many(&principal, &bucket, deletions, false).await?;
     for mark in &marks {

@@ -15,7 +15,7 @@ use crate::buckets::PageUser;
 use crate::buckets::error::Result;
 
 /// A placeholder for the name of any object in the folder.
-const SOME_NAME: &str = "a";
+const PLACEHOLDER_NAME: &str = "a";
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -55,7 +55,7 @@ pub async fn rights(
 ) -> Result<Json<Rights>> {
     let bucket = BucketName::parse(&name)?;
     let whole = || Target::Bucket { bucket: bucket.clone() };
-    let object = || Target::Object { bucket: bucket.clone(), key: format!("{folder}{SOME_NAME}") };
+    let object = || Target::Object { bucket: bucket.clone(), key: format!("{folder}{PLACEHOLDER_NAME}") };
     let listing = [("prefix", folder.as_str()), ("delimiter", "/")];
     let rights = Rights {
         list: user.may(&api, Operation::ListObjectsV2, whole(), &listing).await?,

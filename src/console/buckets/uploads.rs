@@ -118,23 +118,23 @@ pub async fn upload(
     let key = target.key.to_string();
     match upload_type.as_deref() {
         None | Some("media") => {
-            let headers = headers_of(request::content_type(&head.headers));
+            let headers = object_headers_for(request::content_type(&head.headers));
             let mut options = PutOptions { headers, condition, ..PutOptions::default() };
-            options.acl = NewObject::of_put(&options).admit(api.services(), actor, &target.bucket, &unsaid).await?;
-            let body = sent_body(&head.headers, body, request::content_length(&head.headers))?;
+            options.acl = NewObject::for_put(&options).admit(api.services(), actor, &target.bucket, &unsaid).await?;
+            let body = upload_body(&head.headers, body, request::content_length(&head.headers))?;
             api.services().objects.put(&principal, target, options, body).await?;
             Ok(Json(Uploaded { key }).into_response())
         }
         Some("resumable") => {
             let mut options = CreateOptions {
-                headers: headers_of(request::text(&head.headers, "x-upload-content-type")),
+                headers: object_headers_for(request::text(&head.headers, "x-upload-content-type")),
                 initiator: restricted
                     .as_ref()
                     .filter(|restricted| !restricted.is_owner())
                     .and_then(RestrictedCaller::user),
                 ..CreateOptions::default()
             };
-            options.acl = NewObject::of_upload(&options).admit(api.services(), actor, &target.bucket, &unsaid).await?;
+            options.acl = NewObject::for_upload(&options).admit(api.services(), actor, &target.bucket, &unsaid).await?;
             let location = begin(api.services(), &principal, (target, condition), options, &head).await?;
             Ok((StatusCode::OK, [(LOCATION, location)], Json(Uploaded { key })).into_response())
         }
@@ -149,11 +149,11 @@ fn s3_target(object: &ObjectTarget) -> Target {
     Target::Object { bucket: object.bucket.clone(), key: object.key.to_string() }
 }
 
-fn headers_of(media_type: Option<&str>) -> ObjectHeaders {
+fn object_headers_for(media_type: Option<&str>) -> ObjectHeaders {
     ObjectHeaders { content_type: media_type.map(str::to_owned), ..ObjectHeaders::default() }
 }
 
-fn sent_body(headers: &HeaderMap, body: axum::body::Body, bytes: Option<u64>) -> Result<Body> {
+fn upload_body(headers: &HeaderMap, body: axum::body::Body, bytes: Option<u64>) -> Result<Body> {
     let claims = BodyClaims { md5: content_md5(headers)?, checksum: checksum_claim(BodyChecksum::parse(headers)?) };
     Ok(Body { pieces: request::pieces(body).map(|piece| piece.map(BodyPiece::Data)).boxed(), bytes, claims })
 }
@@ -217,7 +217,7 @@ async fn begin(
     options: CreateOptions,
     head: &Parts,
 ) -> Result<String> {
-    let size = of_drive::announced(&head.headers)?.filter(|size| *size > 0).ok_or_else(|| {
+    let size = of_drive::announced_length(&head.headers)?.filter(|size| *size > 0).ok_or_else(|| {
         DriveError::invalid("a `resumable` upload must begin with the size of the object in X-Upload-Content-Length")
     })?;
     let ObjectTarget { bucket, key } = target.clone();
@@ -242,7 +242,7 @@ impl Session {
     }
 
     /// Returns the number of the part that a piece becomes.
-    fn part_of(&self, piece: &RangeInclusive<u64>) -> Option<u16> {
+    fn part_number(&self, piece: &RangeInclusive<u64>) -> Option<u16> {
         let (first, end) = (*piece.start(), piece.end() + 1);
         let number = u16::try_from(first.checked_div(self.piece)? + 1).ok()?;
         let is_piece = first.is_multiple_of(self.piece) && end == self.size.min(first.saturating_add(self.piece));
@@ -294,10 +294,10 @@ pub async fn resume(
         }
         Some(UploadRange::Query { .. }) => {}
         Some(UploadRange::Piece { first, last, .. }) => {
-            let number = session.part_of(&(first..=last)).ok_or_else(|| {
+            let number = session.part_number(&(first..=last)).ok_or_else(|| {
                 DriveError::invalid(format!("pieces have {} bytes each, but for the last one", session.piece))
             })?;
-            let body = sent_body(&head.headers, body, Some(last - first + 1))?;
+            let body = upload_body(&head.headers, body, Some(last - first + 1))?;
             api.services().multipart.put_part(&principal, &target, number, None, body).await?;
             if last + 1 < session.size {
                 return Ok(resume_upload::incomplete(last + 1));
@@ -309,7 +309,7 @@ pub async fn resume(
     if api.services().multipart.find(&principal, &target).await?.is_some() {
         logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&target.target), &said)).await?;
     }
-    authorize::decide_completion(api.services(), restricted.as_ref(), &session.condition())?;
+    authorize::authorize_completion(api.services(), restricted.as_ref(), &session.condition())?;
     finish(api.services(), &principal, &session, target).await
 }
 
@@ -379,9 +379,9 @@ mod tests {
     fn pieces_are_parts() {
         assert_eq!([1, 80_000 * MIB, 80_001 * MIB].map(piece_bytes), [8 * MIB, 8 * MIB, 9 * MIB]);
         let session = Session { key: String::new(), size: 25, piece: 10, new: false };
-        assert_eq!([0..=9, 10..=19, 20..=24].map(|piece| session.part_of(&piece)), [Some(1), Some(2), Some(3)]);
+        assert_eq!([0..=9, 10..=19, 20..=24].map(|piece| session.part_number(&piece)), [Some(1), Some(2), Some(3)]);
         for wrong in [0..=8, 1..=10, 20..=29, 10..=24, 30..=34] {
-            assert_eq!(session.part_of(&wrong), None, "{wrong:?}");
+            assert_eq!(session.part_number(&wrong), None, "{wrong:?}");
         }
     }
 }

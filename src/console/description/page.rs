@@ -25,14 +25,14 @@ pub fn body(document: &Value) -> String {
         .filter(|operation| !operation.said.is_null())
         .collect();
     let groups: Vec<(&Value, Vec<&Operation<'_>>)> = list(&document["tags"])
-        .map(|group| (group, operations.iter().filter(|operation| operation.is_of(text(&group["name"]))).collect()))
+        .map(|group| (group, operations.iter().filter(|operation| operation.has_tag(text(&group["name"]))).collect()))
         .collect();
     format!(
         "<a class=\"skip\" href=\"#content\">Skip to content</a>{}<main id=\"content\">{}{}{}{}</main>",
         contents(&groups),
         introduction(document),
         groups.iter().map(|(group, operations)| section(group, operations)).collect::<String>(),
-        proofs(&document["components"]["securitySchemes"]),
+        auth_schemes(&document["components"]["securitySchemes"]),
         schemas(&document["components"]["schemas"]),
     )
 }
@@ -63,12 +63,12 @@ fn introduction(document: &Value) -> String {
 
 fn section(group: &Value, operations: &[&Operation<'_>]) -> String {
     let name = escaped(text(&group["name"]));
-    let all: String = operations.iter().map(|operation| operation.shown()).collect();
+    let all: String = operations.iter().map(|operation| operation.render()).collect();
     format!("<section><h2 id=\"group-{name}\">{name}</h2>{}{all}</section>", prose(text(&group["description"])))
 }
 
 impl Operation<'_> {
-    fn is_of(&self, group: &str) -> bool {
+    fn has_tag(&self, group: &str) -> bool {
         list(&self.said["tags"]).any(|tag| text(tag) == group)
     }
 
@@ -80,7 +80,7 @@ impl Operation<'_> {
         code_spans(text(&self.said["summary"]))
     }
 
-    fn shown(&self) -> String {
+    fn render(&self) -> String {
         let mut out = format!(
             "<article aria-labelledby=\"{id}\"><h3 id=\"{id}\">{}</h3>\
              <p class=\"address\"><b>{}</b> <code>{}</code></p>{}",
@@ -91,14 +91,14 @@ impl Operation<'_> {
             id = self.id(),
         );
         if let Some(ways) = self.said.get("security") {
-            let _ = write!(out, "<p>Authentication: {}.</p>", ways_in(ways));
+            let _ = write!(out, "<p>Authentication: {}.</p>", auth_alternatives(ways));
         }
         out += &self.parameters();
         let body = &self.said["requestBody"]["content"];
         if !body.is_null() {
             let _ = write!(out, "<h4>Body</h4>{}", media(body));
         }
-        out + &self.answers() + "</article>"
+        out + &self.responses() + "</article>"
     }
 
     fn parameters(&self) -> String {
@@ -118,7 +118,7 @@ impl Operation<'_> {
         if rows.is_empty() { rows } else { format!("<h4>Parameters</h4><table>{rows}</table>") }
     }
 
-    fn answers(&self) -> String {
+    fn responses(&self) -> String {
         let mut rows = String::new();
         for (status, answer) in object(&self.said["responses"]) {
             let status = if status == "default" { "other" } else { status };
@@ -140,20 +140,20 @@ impl Operation<'_> {
 }
 
 /// Renders the alternative ways to authenticate, each of which needs one or more credentials.
-fn ways_in(ways: &Value) -> String {
+fn auth_alternatives(ways: &Value) -> String {
     let way = |way: &Value| {
-        let names: Vec<String> = object(way).map(|(name, _)| proof_link(name)).collect();
+        let names: Vec<String> = object(way).map(|(name, _)| auth_scheme_link(name)).collect();
         if names.is_empty() { "none".to_owned() } else { names.join(" with ") }
     };
     list(ways).map(way).collect::<Vec<_>>().join(", or ")
 }
 
-fn proof_link(name: &str) -> String {
+fn auth_scheme_link(name: &str) -> String {
     let name = escaped(name);
     format!("<a href=\"#proof-{name}\">{name}</a>")
 }
 
-fn proofs(schemes: &Value) -> String {
+fn auth_schemes(schemes: &Value) -> String {
     let mut rows = String::new();
     for (name, scheme) in object(schemes) {
         let name = escaped(name);
@@ -168,10 +168,10 @@ fn proofs(schemes: &Value) -> String {
     format!(
         "<section><h2 id=\"proofs\">Authentication</h2>\
          <p>Unless an operation says otherwise: {}, or {}, or {} with {}.</p><table>{rows}</table></section>",
-        proof_link("token"),
-        proof_link("app_password"),
-        proof_link("console"),
-        proof_link("csrf"),
+        auth_scheme_link("token"),
+        auth_scheme_link("app_password"),
+        auth_scheme_link("console"),
+        auth_scheme_link("csrf"),
     )
 }
 
@@ -233,7 +233,8 @@ pub fn kind(schema: &Value) -> String {
             return list(&schema[key]).map(kind).collect::<Vec<_>>().join(word);
         }
     }
-    let allowed: Vec<String> = list(&schema["enum"]).map(|value| format!("<code>{}</code>", shown(value))).collect();
+    let allowed: Vec<String> =
+        list(&schema["enum"]).map(|value| format!("<code>{}</code>", render_value(value))).collect();
     if !allowed.is_empty() {
         return allowed.join(", ");
     }
@@ -279,7 +280,8 @@ fn fields(schema: &Value) -> String {
     for (name, field) in object(&schema["properties"]) {
         let is_needed = list(&schema["required"]).any(|needed| text(needed) == name);
         let default = field.get("default").filter(|default| !default.is_null());
-        let default = default.map(|value| format!(" Default: <code>{}</code>.", shown(value))).unwrap_or_default();
+        let default =
+            default.map(|value| format!(" Default: <code>{}</code>.", render_value(value))).unwrap_or_default();
         let _ = write!(
             rows,
             "<tr><th scope=\"row\"><code>{}</code>{}</th><td>{}</td><td>{}{default}</td></tr>",
@@ -306,7 +308,7 @@ pub fn link(name: &str) -> String {
 }
 
 /// Renders a JSON value. Strings are shown without quotes.
-fn shown(value: &Value) -> String {
+fn render_value(value: &Value) -> String {
     escaped(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
@@ -345,7 +347,7 @@ mod tests {
             "responses": { "204": { "description": "Done." }, "default": { "$ref": "#/components/responses/Error" } },
         });
         let operation = Operation { method: "post", path: "/rename/{id}", said: &said };
-        let shown = operation.shown().replace("><", ">\n<");
+        let shown = operation.render().replace("><", ">\n<");
         expect![[r##"
             <article aria-labelledby="rename">
             <h3 id="rename">Rename, by <code>path</code>

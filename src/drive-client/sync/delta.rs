@@ -36,7 +36,7 @@ pub struct Chunk {
     pub bytes: u64,
 }
 
-pub fn cut(file: &mut File, hash: &str) -> Result<Chunks> {
+pub fn split_into_chunks(file: &mut File, hash: &str) -> Result<Chunks> {
     file.rewind()?;
     let (min, average, max) = CHUNK_BYTES;
     let cutter = StreamCDC::new(BufReader::new(file.by_ref()), min, average, max);

@@ -12,7 +12,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::scan::{identity, stamp};
 use super::tree::{Identity, Stamp, Synced, Tree, ancestors, name_of};
-use crate::attributes::{is_closed, make_private, set_executable, set_writable};
+use crate::attributes::{is_private_folder, make_private, set_executable, set_writable};
 
 /// Directory in the synced folder for the state database and unfinished transfers. It is not synced.
 pub const HIDDEN: &str = ".onggi-sync";
@@ -83,7 +83,7 @@ impl Disk {
 
     /// Returns the full path of an entry. All parents must be real folders, so that no symbolic link leads out of the
     /// synced folder.
-    fn at(&self, path: &str) -> Result<PathBuf> {
+    fn checked_path(&self, path: &str) -> Result<PathBuf> {
         for folder in ancestors(path) {
             let is_folder = self.dir.join(folder).symlink_metadata().is_ok_and(|found| found.is_dir());
             if !is_folder {
@@ -94,7 +94,7 @@ impl Disk {
     }
 
     pub fn open_file(&self, path: &str, seen: &Stamp) -> Result<File> {
-        let file = File::open(self.at(path)?).map_err(|_| Changed)?;
+        let file = File::open(self.checked_path(path)?).map_err(|_| Changed)?;
         if stamp(&file.metadata()?) != *seen {
             return Err(Changed.into());
         }
@@ -103,19 +103,20 @@ impl Disk {
 
     /// Returns whether a file is in a subfolder that only its owner may enter.
     pub fn is_in_private_folder(&self, path: &str) -> bool {
-        ancestors(path).any(|folder| self.dir.join(folder).metadata().is_ok_and(|found| is_closed(&found)))
+        ancestors(path).any(|folder| self.dir.join(folder).metadata().is_ok_and(|found| is_private_folder(&found)))
     }
 
     /// Sets or clears the write permission. A file that no longer exists or cannot be changed is left as it is.
     pub fn set_writable(&self, path: &str, is_writable: bool) {
-        let file = self.at(path).ok().filter(|file| file.symlink_metadata().is_ok_and(|found| found.is_file()));
+        let file =
+            self.checked_path(path).ok().filter(|file| file.symlink_metadata().is_ok_and(|found| found.is_file()));
         if let Some(opened) = file.and_then(|file| File::open(file).ok()) {
             set_writable(&opened, is_writable).ok();
         }
     }
 
     /// Changes the permissions of all synced files when the user's role has changed.
-    pub fn follow_role(&self, synced: &Tree<Synced>, is_read_only: bool) -> Result<()> {
+    pub fn apply_read_only(&self, synced: &Tree<Synced>, is_read_only: bool) -> Result<()> {
         let mark = self.hidden(READ_ONLY);
         if mark.exists() == is_read_only {
             return Ok(());
@@ -137,11 +138,11 @@ impl Disk {
         executable: Option<bool>,
         private: bool,
     ) -> Result<(Stamp, Option<Identity>)> {
-        let (target, opened) = (self.at(path)?, File::open(new)?);
+        let (target, opened) = (self.checked_path(path)?, File::open(new)?);
         let Some(old) = old else {
             set_executable(&opened, executable)?;
             rename(new, &target, RenameFlags::NOREPLACE)?;
-            return placed(&target.symlink_metadata()?);
+            return stamp_and_identity(&target.symlink_metadata()?);
         };
         let existing = target.symlink_metadata().map_err(|_| Changed)?;
         if stamp(&existing) != *old {
@@ -153,7 +154,7 @@ impl Disk {
         }
         set_executable(&opened, executable)?;
         self.exchange(new, &target, path, old)?;
-        placed(&target.symlink_metadata()?)
+        stamp_and_identity(&target.symlink_metadata()?)
     }
 
     /// Exchanges both files and removes the replaced one if it still has the stamp `old`. Otherwise it is kept as a
@@ -164,11 +165,11 @@ impl Disk {
         if replaced.is_file() && is_same_but_renamed(&replaced, old) {
             return Ok(std::fs::remove_file(new)?);
         }
-        self.keep_beside(new, path)
+        self.keep_as_conflicted_copy(new, path)
     }
 
     pub fn remove_file(&self, path: &str, seen: &Stamp) -> Result<()> {
-        let target = self.at(path)?;
+        let target = self.checked_path(path)?;
         let aside = self.hidden(&format!("{GONE}{}", seen.inode));
         rename(&target, &aside, RenameFlags::NOREPLACE)?;
         let removed = aside.symlink_metadata()?;
@@ -176,7 +177,7 @@ impl Disk {
             return Ok(std::fs::remove_file(&aside)?);
         }
         if rename(&aside, &target, RenameFlags::NOREPLACE).is_err() {
-            self.keep_beside(&aside, path)?;
+            self.keep_as_conflicted_copy(&aside, path)?;
         }
         Err(Changed.into())
     }
@@ -191,7 +192,7 @@ impl Disk {
                 let mut files = synced.values().filter_map(Synced::file);
                 match files.any(|(_, file)| is_same_but_renamed(&found, &file.stamp)) {
                     true => std::fs::remove_file(entry.path())?,
-                    false => self.keep_beside(&entry.path(), "recovered")?,
+                    false => self.keep_as_conflicted_copy(&entry.path(), "recovered")?,
                 }
             } else if [UP, DOWN].iter().any(|kind| name.starts_with(kind)) {
                 let age = found.modified()?.elapsed().unwrap_or_default();
@@ -205,14 +206,14 @@ impl Disk {
 
     /// Removes a folder if it is empty.
     pub fn remove_folder(&self, path: &str) -> Result<()> {
-        std::fs::remove_dir(self.at(path)?).map_err(|error| match error.kind() {
+        std::fs::remove_dir(self.checked_path(path)?).map_err(|error| match error.kind() {
             ErrorKind::DirectoryNotEmpty | ErrorKind::NotFound | ErrorKind::NotADirectory => Changed.into(),
             _ => error.into(),
         })
     }
 
     pub fn make_folder(&self, path: &str) -> Result<Option<Identity>> {
-        let target = self.at(path)?;
+        let target = self.checked_path(path)?;
         match std::fs::create_dir(&target) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
             _ => {}
@@ -224,21 +225,21 @@ impl Disk {
     /// Creates a folder that only its owner may enter. An existing folder is left as it is.
     pub fn make_private_folder(&self, path: &str) -> Result<Option<Identity>> {
         // An error is ignored here, because `make_folder` runs into it again and reports it.
-        DirBuilder::new().mode(0o700).create(self.at(path)?).ok();
+        DirBuilder::new().mode(0o700).create(self.checked_path(path)?).ok();
         self.make_folder(path)
     }
 
     pub fn relocate(&self, from: &str, to: &str) -> Result<()> {
-        rename(&self.at(from)?, &self.at(to)?, RenameFlags::NOREPLACE)
+        rename(&self.checked_path(from)?, &self.checked_path(to)?, RenameFlags::NOREPLACE)
     }
 
     /// Renames an entry to a conflicted copy in the same folder.
     pub fn set_aside(&self, path: &str) -> Result<()> {
-        self.keep_beside(&self.at(path)?, path)
+        self.keep_as_conflicted_copy(&self.checked_path(path)?, path)
     }
 
-    fn keep_beside(&self, what: &Path, path: &str) -> Result<()> {
-        let target = self.at(path)?;
+    fn keep_as_conflicted_copy(&self, what: &Path, path: &str) -> Result<()> {
+        let target = self.checked_path(path)?;
         let name = name_of(path);
         // Text after a dot that is longer than this is part of the name, not an extension.
         let dot = name.rfind('.').filter(|&dot| dot > 0 && name.len() - dot <= EXTENSION_BYTES_MAX);
@@ -281,7 +282,7 @@ fn is_same_but_renamed(found: &Metadata, seen: &Stamp) -> bool {
     Stamp { changed_ns: seen.changed_ns, private: seen.private, ..stamp(found) } == *seen
 }
 
-fn placed(found: &Metadata) -> Result<(Stamp, Option<Identity>)> {
+fn stamp_and_identity(found: &Metadata) -> Result<(Stamp, Option<Identity>)> {
     Ok((stamp(found), identity(found)))
 }
 

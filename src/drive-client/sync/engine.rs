@@ -22,7 +22,7 @@ use super::saving::Round;
 use super::scan::scan;
 use super::state::{Change, Pair, State, StateNotWritten};
 use super::tree::{LocalItem, Trees, below, is_below, parent_of};
-use crate::client::{DriveClient, is_passing};
+use crate::client::{DriveClient, is_retryable};
 use crate::session::FILES_MAX;
 use crate::sharing;
 use crate::sync::excluded::{Excluded, is_ignore_file};
@@ -135,8 +135,8 @@ impl Engine {
         let mut outcome = Outcome::default();
         let mut idle_rounds = 0;
         for _ in 0..ROUNDS_MAX {
-            let first = self.round(&mut outcome).await?;
-            let Round { operations, is_busy, .. } = first.confirmed(self.round(&mut outcome)).await?;
+            let first = self.plan_round(&mut outcome).await?;
+            let Round { operations, is_busy, .. } = first.confirmed(self.plan_round(&mut outcome)).await?;
             if operations.is_empty() {
                 outcome.is_settled = !is_busy;
                 return Ok(outcome);
@@ -152,8 +152,8 @@ impl Engine {
 
     /// Scans both sides and plans the operations that have not yet failed in this pass. An operation that a read-only
     /// share would refuse is recorded as a problem without sending a request.
-    async fn round(&mut self, outcome: &mut Outcome) -> Result<Round> {
-        let is_busy = self.look().await?;
+    async fn plan_round(&mut self, outcome: &mut Outcome) -> Result<Round> {
+        let is_busy = self.scan_both_sides().await?;
         let mut operations = plan(&self.trees);
         let brings_patterns = |operation: &Operation| {
             matches!(operation.action, Action::Download | Action::Resolve) && is_ignore_file(&operation.key)
@@ -176,13 +176,13 @@ impl Engine {
             }
         }
         operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
-        Ok(Round::of(&self.trees, operations, is_busy))
+        Ok(Round::new(&self.trees, operations, is_busy))
     }
 
     /// Updates the trees of both sides. Returns whether something changed during the scan.
-    async fn look(&mut self) -> Result<bool> {
+    async fn scan_both_sides(&mut self) -> Result<bool> {
         for _ in 0..LEVELS_MAX {
-            let is_busy = self.look_once().await?;
+            let is_busy = self.scan_once().await?;
             if self.trees.unread.is_empty() {
                 return Ok(is_busy);
             }
@@ -190,13 +190,13 @@ impl Engine {
         Ok(true)
     }
 
-    async fn look_once(&mut self) -> Result<bool> {
+    async fn scan_once(&mut self) -> Result<bool> {
         self.disk.check()?;
         self.remote.follow_ignore_files(std::mem::take(&mut self.trees.unread));
         self.remote.read_ignore_file(self.disk.dir()).await?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
-        self.disk.follow_role(&self.trees.synced, self.trees.is_read_only)?;
+        self.disk.apply_read_only(&self.trees.synced, self.trees.is_read_only)?;
         let (dir, root, mut trees) =
             (self.disk.dir().to_owned(), self.remote.path.clone(), std::mem::take(&mut self.trees));
         let excluded = self.remote.excluded().clone();
@@ -224,12 +224,12 @@ impl Engine {
                         }
                     }
                     Err(error) => {
-                        outcome.may_pass |= is_passing(error);
+                        outcome.may_pass |= is_retryable(error);
                         outcome.problems.insert(operation.key.clone(), format!("{error:#}"));
                     }
                 })
                 .await?;
-            self.remember(carried.changes);
+            self.apply_changes(carried.changes);
             self.discard_hashes(&carried.changed);
             if carried.unanswered > 0 {
                 // If the drive does not respond at all, this returns an error. Otherwise the remaining groups continue.
@@ -260,7 +260,7 @@ impl Engine {
         let (mut all, mut new) = (OperationResults::default(), Vec::new());
         let mut committed = Instant::now();
         while let Some((result, operation)) = carried.next().await {
-            all.unanswered = if result.as_ref().is_err_and(is_passing) { all.unanswered + 1 } else { 0 };
+            all.unanswered = if result.as_ref().is_err_and(is_retryable) { all.unanswered + 1 } else { 0 };
             match result {
                 Ok(changes) => {
                     new.extend(changes);
@@ -297,7 +297,7 @@ impl Engine {
         }
     }
 
-    fn remember(&mut self, changes: Vec<Change>) {
+    fn apply_changes(&mut self, changes: Vec<Change>) {
         for change in changes {
             match change {
                 Change::Put(key, synced) => {

@@ -99,7 +99,7 @@ impl Patterns {
 
     /// Parses an ignore file. A line that is not a valid pattern is matched literally, so that a mistake does not end a
     /// running sync.
-    fn of_lines(lines: &str) -> Result<Self, PatternError> {
+    fn from_lines(lines: &str) -> Result<Self, PatternError> {
         let mut patterns = Self::default();
         for line in text::plain(lines).lines().map(str::trim).filter(|line| !line.starts_with('#')) {
             // Quotes, brackets and trailing comments may be meant as syntax or literally, so both readings are added.
@@ -115,7 +115,7 @@ impl Patterns {
         Ok(patterns)
     }
 
-    fn has(&self, path: &str) -> bool {
+    fn matches(&self, path: &str) -> bool {
         if self.names.is_empty() && self.paths.is_empty() {
             return false;
         }
@@ -161,7 +161,7 @@ fn read_patterns(files: &[PathBuf]) -> Result<Option<Patterns>> {
             })?);
         }
     }
-    Ok((!texts.is_empty()).then(|| Patterns::of_lines(&texts.join("\n"))).transpose()?)
+    Ok((!texts.is_empty()).then(|| Patterns::from_lines(&texts.join("\n"))).transpose()?)
 }
 
 fn read_lines(file: &Path) -> Result<String> {
@@ -210,11 +210,11 @@ impl Excluded {
 
     /// Reads the ignore files of the synced folder and of the followed subfolders. Returns whether their patterns have
     /// changed. Fails if a file cannot be read, because it may exclude secrets, so nothing may be synced without it.
-    pub fn read_file(&mut self, dir: &Path) -> Result<bool> {
+    pub fn read_ignore_files(&mut self, dir: &Path) -> Result<bool> {
         let files = ignore_files(dir).with_context(|| format!("cannot read {}", dir.display()))?;
         let of_file = read_patterns(&files)?.unwrap_or_default();
         let mut nested = BTreeMap::new();
-        for (key, (folder, _)) in self.nested.iter().filter(|(_, (folder, _))| !self.has(folder)) {
+        for (key, (folder, _)) in self.nested.iter().filter(|(_, (folder, _))| !self.contains(folder)) {
             // The scan reports a folder that cannot be listed, and finds its ignore file again later.
             let files = ignore_files(&dir.join(folder)).unwrap_or_default();
             nested.extend(read_patterns(&files)?.map(|patterns| (key.clone(), (folder.clone(), patterns))));
@@ -224,7 +224,7 @@ impl Excluded {
         Ok(has_changed)
     }
 
-    /// From now on, `read_file` also reads the ignore files of this subfolder.
+    /// From now on, `read_ignore_files` also reads the ignore files of this subfolder.
     pub fn follow(&mut self, folder: String) {
         self.nested.insert(key(&folder), (folder, Patterns::default()));
     }
@@ -235,26 +235,26 @@ impl Excluded {
 
     /// Returns whether a path is that of another program's temporary file.
     pub fn is_temporary(&self, path: &str) -> bool {
-        self.temporary.has(path)
+        self.temporary.matches(path)
     }
 
     /// Returns whether a path, relative to the synced folder, is excluded itself or is in an excluded folder.
-    pub fn has(&self, path: &str) -> bool {
-        self.is_temporary(path) || self.has_by_choice(path)
+    pub fn contains(&self, path: &str) -> bool {
+        self.is_temporary(path) || self.is_excluded_by_user(path)
     }
 
     /// Like `has`, but does not count temporary files, which nobody misses if they are deleted with their folder.
-    pub fn has_by_choice(&self, path: &str) -> bool {
+    pub fn is_excluded_by_user(&self, path: &str) -> bool {
         let is_chosen = || {
             let path = key(path);
             self.only.iter().any(|only| path == *only || is_below(&path, only) || is_below(only, &path))
         };
         let is_named_in = |folder: &str| {
             let patterns = self.nested.get(&key(folder));
-            patterns.zip(path.get(folder.len() + 1..)).is_some_and(|((_, patterns), rest)| patterns.has(rest))
+            patterns.zip(path.get(folder.len() + 1..)).is_some_and(|((_, patterns), rest)| patterns.matches(rest))
         };
-        self.given.has(path)
-            || self.of_file.has(path)
+        self.given.matches(path)
+            || self.of_file.matches(path)
             || (!self.nested.is_empty() && ancestors(path).any(is_named_in))
             || !(self.only.is_empty() || is_chosen())
     }
@@ -283,15 +283,15 @@ mod tests {
             "Build/main.o",
             "a/b/cache/1",
         ] {
-            assert!(excluded.has(path), "{path}");
+            assert!(excluded.contains(path), "{path}");
         }
         for path in
             ["report.odt", "a/build", "a/cache", "a/b/c/cache", "part", "isometric", ".bashrc", "C#", "notes.swp"]
         {
-            assert!(!excluded.has(path), "{path}");
+            assert!(!excluded.contains(path), "{path}");
         }
-        assert!(!excluded.has("Vol. 2 ~Live~/01.flac"));
-        assert!(!Excluded::new(&[], true).unwrap().has(".DS_Store"));
+        assert!(!excluded.contains("Vol. 2 ~Live~/01.flac"));
+        assert!(!Excluded::new(&[], true).unwrap().contains(".DS_Store"));
         assert!(Excluded::new(&["[".to_owned()], true).is_err());
     }
 
@@ -302,11 +302,11 @@ mod tests {
         let utf16: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(dir.path().join(IGNORE_FILE), utf16).unwrap();
         let mut excluded = Excluded::default();
-        assert!(excluded.read_file(dir.path()).unwrap());
+        assert!(excluded.read_ignore_files(dir.path()).unwrap());
         let paths = ["secrets.env", "build/cache/x", "Résumé.txt", "My Files/a", "build/x"];
-        assert_eq!(paths.map(|path| excluded.has(path)), [true, true, true, true, false]);
+        assert_eq!(paths.map(|path| excluded.contains(path)), [true, true, true, true, false]);
         std::fs::write(dir.path().join(IGNORE_FILE), b"R\xe9sum\xe9*").unwrap();
-        let refused = format!("{:#}", excluded.read_file(dir.path()).unwrap_err());
+        let refused = format!("{:#}", excluded.read_ignore_files(dir.path()).unwrap_err());
         assert!(refused.contains("line 1 is not UTF-8"), "{refused}");
     }
 
@@ -317,19 +317,19 @@ mod tests {
         std::fs::write(dir.path().join(".onggiignore (conflicted copy one 2026-01-02)"), "keys # mine").unwrap();
         std::fs::write(dir.path().join(".onggiignore.old"), "other").unwrap();
         let mut excluded = Excluded::default();
-        excluded.read_file(dir.path()).unwrap();
+        excluded.read_ignore_files(dir.path()).unwrap();
         let paths = ["Tax [old]/a", "main.o", "b[1].txt", "keys", "other"];
-        assert_eq!(paths.map(|path| excluded.has(path)), [true, true, true, true, false]);
+        assert_eq!(paths.map(|path| excluded.contains(path)), [true, true, true, true, false]);
     }
 
     #[test]
     fn lines_of_the_file_and_chosen_folders() {
-        let of_file = Patterns::of_lines("# notes\r\n\ntarget/\n /top.txt\n[draft\n").unwrap();
+        let of_file = Patterns::from_lines("# notes\r\n\ntarget/\n /top.txt\n[draft\n").unwrap();
         let excluded = Excluded { of_file, ..Excluded::default() };
         let paths = ["a/target/x", "top.txt", "[draft", "a/top.txt", "# notes"];
-        assert_eq!(paths.map(|path| excluded.has(path)), [true, true, true, false, false]);
+        assert_eq!(paths.map(|path| excluded.contains(path)), [true, true, true, false, false]);
         let excluded = Excluded::default().only(&["/Photos/2026/".to_owned()]).unwrap();
         let paths = ["photos", "Photos/2026", "Photos/2026/a", "Photos/2025", "Photos/20260", "a.txt"];
-        assert_eq!(paths.map(|path| excluded.has(path)), [false, false, false, true, true, true]);
+        assert_eq!(paths.map(|path| excluded.contains(path)), [false, false, false, true, true, true]);
     }
 }

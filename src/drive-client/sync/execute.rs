@@ -25,8 +25,8 @@ use super::tree::{
     Local, LocalFile, LocalItem, Remote, RemoteFile, RemoteItem, Synced, Tree, Trees, below, key, name_of, parent_of,
 };
 use crate::attributes::{make_private, rfc3339, set_executable};
-use crate::client::{DriveClient, Entry, File, Refused, is_passing};
-use crate::download::{Wanted, fetch_part};
+use crate::client::{DriveClient, Entry, File, Refused, is_retryable};
+use crate::download::{DownloadTarget, fetch_part};
 use crate::entries;
 use crate::session::{Base, PIECE_BYTES, SessionKind, UploadSession};
 
@@ -49,10 +49,10 @@ impl OperationContext<'_> {
             Action::SetAside => self.set_aside(key),
             Action::Remember => {
                 let local = self.local(key)?;
-                self.protect(&local.path);
-                Ok(self.remember(key, local, self.remote(key)?))
+                self.apply_read_only(&local.path);
+                Ok(self.record_synced(key, local, self.remote(key)?))
             }
-            Action::Adjust => self.adjust(key),
+            Action::Adjust => self.adjust_attributes(key),
             Action::Forget | Action::RemoveLocal => self.remove_local(key),
             Action::MakeLocal => self.make_local(key),
             Action::MakeRemote => self.make_remote(key).await,
@@ -72,18 +72,18 @@ impl OperationContext<'_> {
         self.trees.remote.get(key).with_context(|| format!("{key} does not exist in the drive"))
     }
 
-    fn remember(&self, key: &str, local: &Local, remote: &Remote) -> Vec<Change> {
-        Synced::of(local, remote).map(|synced| Change::Put(key.to_owned(), Box::new(synced))).into_iter().collect()
+    fn record_synced(&self, key: &str, local: &Local, remote: &Remote) -> Vec<Change> {
+        Synced::new(local, remote).map(|synced| Change::Put(key.to_owned(), Box::new(synced))).into_iter().collect()
     }
 
     /// Makes a file read-only if the share is.
-    fn protect(&self, path: &str) {
+    fn apply_read_only(&self, path: &str) {
         if self.trees.is_read_only {
             self.disk.set_writable(path, false);
         }
     }
 
-    fn adjust(&self, key: &str) -> Result<Vec<Change>> {
+    fn adjust_attributes(&self, key: &str) -> Result<Vec<Change>> {
         let (local, remote) = (self.local(key)?, self.remote(key)?);
         let (here, there) = local.file().zip(remote.file()).context("only files can be adjusted")?;
         let opened = self.disk.open_file(&local.path, &here.stamp)?;
@@ -96,7 +96,7 @@ impl OperationContext<'_> {
         // again.
         let item =
             LocalItem::File(LocalFile { stamp: stamp(&opened.metadata()?), hash: here.hash.clone(), hashed_ns: 0 });
-        Ok(self.remember(key, &Local { item, ..local.clone() }, remote))
+        Ok(self.record_synced(key, &Local { item, ..local.clone() }, remote))
     }
 
     /// Returns the local path of an entry in the drive. Parent folders keep their local spelling.
@@ -115,7 +115,7 @@ impl OperationContext<'_> {
     async fn move_remote(&self, from: &str, to: &str) -> Result<Vec<Change>> {
         let argument = json!({ "from": self.remote(from)?.id, "to": self.remote.absolute(to) });
         let moved: Entry = self.client.call("/files/move", &argument).await?;
-        let path = self.remote.below(moved.path())?.unwrap_or_default();
+        let path = self.remote.relative_path(moved.path())?.unwrap_or_default();
         let here = self.trees.local.get(&key(to)).map_or(to, |local| &local.path);
         Ok(self.relocated(from, here, &path))
     }
@@ -133,12 +133,12 @@ impl OperationContext<'_> {
     }
 
     fn set_aside(&self, key: &str) -> Result<Vec<Change>> {
-        let forget = self.forget(key);
+        let forget = self.forget_synced(key);
         set_aside(self.disk, self.state, &self.local(key)?.path, &forget)?;
         Ok(forget)
     }
 
-    fn forget(&self, key: &str) -> Vec<Change> {
+    fn forget_synced(&self, key: &str) -> Vec<Change> {
         let gone = below(&self.trees.synced, key).map(|(key, _)| key.clone()).chain([key.to_owned()]);
         gone.map(Change::Remove).collect()
     }
@@ -149,7 +149,7 @@ impl OperationContext<'_> {
             Some(Local { path, item: LocalItem::File(file), .. }) => self.disk.remove_file(path, &file.stamp)?,
             Some(folder) => self.disk.remove_folder(&folder.path)?,
         }
-        Ok(self.forget(key))
+        Ok(self.forget_synced(key))
     }
 
     fn make_local(&self, key: &str) -> Result<Vec<Change>> {
@@ -159,7 +159,7 @@ impl OperationContext<'_> {
         let files = || below(&self.trees.remote, key).filter_map(|(at, entry)| Some((at, entry.file()?)));
         let is_private = files().all(|(_, file)| file.private) && files().any(|(at, _)| parent_of(at) == Some(key));
         let identity = if is_private { self.disk.make_private_folder(&path)? } else { self.disk.make_folder(&path)? };
-        Ok(self.remember(key, &Local { path, identity, item: LocalItem::Folder }, remote))
+        Ok(self.record_synced(key, &Local { path, identity, item: LocalItem::Folder }, remote))
     }
 
     async fn make_remote(&self, key: &str) -> Result<Vec<Change>> {
@@ -167,8 +167,8 @@ impl OperationContext<'_> {
         let argument = json!({ "path": self.remote.absolute(&local.path) });
         let made: Entry = self.client.call("/files/create_folder", &argument).await?;
         let Entry::Folder(folder) = made else { bail!("the server's response is not a folder") };
-        let path = self.remote.below(&folder.path)?.unwrap_or_default();
-        Ok(self.remember(key, local, &Remote { path, id: folder.id, item: RemoteItem::Folder }))
+        let path = self.remote.relative_path(&folder.path)?.unwrap_or_default();
+        Ok(self.record_synced(key, local, &Remote { path, id: folder.id, item: RemoteItem::Folder }))
     }
 
     /// Downloads a file. `has_rival` means that the local file has changed since the last sync and must be kept.
@@ -185,7 +185,7 @@ impl OperationContext<'_> {
         match existing.map(|local| (local, local.file())) {
             Some((local, Some(here))) if here.hash == hash => {
                 std::fs::remove_file(&part)?;
-                return Ok(self.remember(key, local, &remote));
+                return Ok(self.record_synced(key, local, &remote));
             }
             Some(_) if has_rival => changes = self.set_aside(key)?,
             Some((_, Some(here))) => old = Some(here.stamp),
@@ -193,11 +193,11 @@ impl OperationContext<'_> {
         }
         let path = existing.map_or_else(|| self.local_path(&remote), |local| local.path.clone());
         let hashed_ns = now_ns();
-        let chunks = self.chunks_of(part.clone(), file.bytes, &hash).await?;
+        let chunks = self.compute_chunks(part.clone(), file.bytes, &hash).await?;
         let (stamp, identity) = self.disk.place(&part, &path, old.as_ref(), file.executable, file.private)?;
-        self.protect(&path);
+        self.apply_read_only(&path);
         let item = LocalItem::File(LocalFile { stamp, hash, hashed_ns });
-        changes.extend(self.remember(key, &Local { path, identity, item }, &remote));
+        changes.extend(self.record_synced(key, &Local { path, identity, item }, &remote));
         changes.extend(chunks.map(|chunks| Change::PutChunks(key.to_owned(), chunks)));
         Ok(changes)
     }
@@ -205,7 +205,7 @@ impl OperationContext<'_> {
     /// Downloads a file to the hidden directory and sets its date. Returns its path and content hash.
     async fn fetch(&self, remote: &Remote, file: &RemoteFile) -> Result<(PathBuf, String)> {
         let part = self.disk.hidden(&format!("{DOWN}{}-{}", remote.id.trim_start_matches("id:"), file.rev));
-        let wanted = Wanted {
+        let wanted = DownloadTarget {
             id: remote.id.clone(),
             rev: file.rev.clone(),
             bytes: file.bytes,
@@ -219,12 +219,12 @@ impl OperationContext<'_> {
         Ok((part, hash))
     }
 
-    async fn chunks_of(&self, path: PathBuf, bytes: u64, hash: &str) -> Result<Option<Chunks>> {
+    async fn compute_chunks(&self, path: PathBuf, bytes: u64, hash: &str) -> Result<Option<Chunks>> {
         if bytes < delta::FILE_BYTES_MIN {
             return Ok(None);
         }
         let hash = hash.to_owned();
-        let cut = move || delta::cut(&mut std::fs::File::open(path)?, &hash);
+        let cut = move || delta::split_into_chunks(&mut std::fs::File::open(path)?, &hash);
         spawn_blocking(cut).await?.map(Some)
     }
 
@@ -239,7 +239,7 @@ impl OperationContext<'_> {
             self.state.commit(&[Change::Put(key.to_owned(), Box::new(synced))])?;
         }
         let opened = self.disk.open_file(&local.path, &file.stamp)?;
-        let chunks = self.chunks_of(self.disk.dir().join(&local.path), file.stamp.bytes, &file.hash).await?;
+        let chunks = self.compute_chunks(self.disk.dir().join(&local.path), file.stamp.bytes, &file.hash).await?;
         // A file system without permissions must not change the executable bit with each edit.
         let then = self.trees.synced.get(key).and_then(Synced::file).map(|(_, then)| then.stamp.executable);
         let there = self.trees.remote.get(key).and_then(Remote::file).and_then(|there| there.executable);
@@ -255,9 +255,9 @@ impl OperationContext<'_> {
             Some(chunks) => self.send_pieces(key, file, opened, chunks, over, &argument).await?,
             None => self.send_whole(file, opened, &argument).await?,
         };
-        let path = self.remote.below(&made.path)?.unwrap_or_default();
+        let path = self.remote.relative_path(&made.path)?.unwrap_or_default();
         let remote = Remote { path, id: made.id.clone(), item: RemoteItem::File(remote_file(&made)) };
-        let mut changes = self.remember(key, local, &remote);
+        let mut changes = self.record_synced(key, local, &remote);
         changes.extend(chunks.map(|chunks| Change::PutChunks(key.to_owned(), chunks)));
         Ok(changes)
     }
@@ -319,10 +319,10 @@ impl OperationContext<'_> {
         let sent = session.send(read, &runs, base.as_ref().map(|(base, _)| base), &mut |_| {}).await;
         match &sent {
             // The next pass continues the upload.
-            Err(error) if is_passing(error) => {}
+            Err(error) if is_retryable(error) => {}
             // The server would refuse the same upload again.
             Err(_) => {
-                session.give_up().await;
+                session.abort().await;
                 std::fs::remove_file(&memory).ok();
             }
             Ok(_) => drop(std::fs::remove_file(&memory)),
@@ -334,7 +334,7 @@ impl OperationContext<'_> {
         let remote = self.remote(key)?;
         let rev = match remote.file() {
             Some(file) => file.rev.clone(),
-            None => match self.etag_as_seen(key, remote).await? {
+            None => match self.etag_if_unchanged(key, remote).await? {
                 Some(etag) => etag,
                 // The folder then looks new in the drive. The next plan deletes only what was synced of its contents.
                 None => return Ok(vec![Change::Remove(key.to_owned())]),
@@ -342,30 +342,36 @@ impl OperationContext<'_> {
         };
         // If the deletion is interrupted and the local file reappears, it must not look as if the drive had deleted the
         // file.
-        let leaving =
-            self.trees.with_below(key).map(|(key, synced)| Change::Put(key.clone(), Box::new(synced.leaving())));
+        let leaving = self
+            .trees
+            .synced_subtree(key)
+            .map(|(key, synced)| Change::Put(key.clone(), Box::new(synced.pending_removal())));
         self.state.commit(&leaving.collect::<Vec<_>>())?;
         let argument = json!({ "id": remote.id, "rev": rev });
         let _: Value = self.client.call("/files/delete", &argument).await?;
-        Ok(self.forget(key))
+        Ok(self.forget_synced(key))
     }
 
     /// Returns the etag of a folder, or `Changed` if it contains anything that the plan did not know of. Returns
     /// `None` if it has entries that the user has excluded, which must stay.
-    async fn etag_as_seen(&self, key: &str, folder: &Remote) -> Result<Option<String>> {
+    async fn etag_if_unchanged(&self, key: &str, folder: &Remote) -> Result<Option<String>> {
         let about: Value = self.client.call("/files/metadata", &json!({ "id": folder.id })).await?;
         let etag = about["etag"].as_str().context("the server's response contains no etag")?.to_owned();
         // The folder is listed after its etag was read. If the etag is still valid when the folder is deleted,
         // nothing else is deleted with it.
         let mut listed = Tree::new();
-        for entry in entries::all(self.client, &folder.id, true).await? {
-            if self.remote.below(entry.path())?.is_some_and(|path| self.remote.excluded().has_by_choice(&path)) {
+        for entry in entries::list_all(self.client, &folder.id, true).await? {
+            if self
+                .remote
+                .relative_path(entry.path())?
+                .is_some_and(|path| self.remote.excluded().is_excluded_by_user(&path))
+            {
                 return Ok(None);
             }
-            self.remote.take(&mut listed, entry)?;
+            self.remote.apply_entry(&mut listed, entry)?;
         }
         let seen = below(&self.trees.remote, key).map(|(key, remote)| (key.clone(), remote.clone())).collect();
-        if is_as_seen(&listed, &seen) { Ok(Some(etag)) } else { Err(Changed.into()) }
+        if is_unchanged(&listed, &seen) { Ok(Some(etag)) } else { Err(Changed.into()) }
     }
 }
 
@@ -390,7 +396,7 @@ fn set_aside(disk: &Disk, state: &State, path: &str, forget: &[Change]) -> Resul
 }
 
 /// Returns whether all listed entries were known and are unchanged. Entries that were deleted meanwhile are ignored.
-fn is_as_seen(listed: &Tree<Remote>, seen: &Tree<Remote>) -> bool {
+fn is_unchanged(listed: &Tree<Remote>, seen: &Tree<Remote>) -> bool {
     listed.iter().all(|(key, now)| {
         let rev = |remote: &Remote| remote.file().map(|file| file.rev.clone());
         seen.get(key).is_some_and(|then| then.id == now.id && rev(then) == rev(now))

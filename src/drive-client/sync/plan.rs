@@ -115,7 +115,7 @@ fn undo_instead(trees: &Trees, key: &str, action: Action) -> Action {
         (Action::RemoveRemote, Some(_), _) => Action::SetAside,
         (Action::RemoveRemote, None, Some(remote)) if remote.is_folder() => Action::MakeLocal,
         (Action::RemoveRemote, None, _) => Action::Download,
-        (Action::Upload { .. }, Some(_), Some(_)) if is_changed_here(trees, key) => Action::Resolve,
+        (Action::Upload { .. }, Some(_), Some(_)) if is_changed_locally(trees, key) => Action::Resolve,
         (Action::Upload { .. }, Some(_), Some(_)) => Action::Adjust,
         _ => action,
     }
@@ -140,17 +140,17 @@ pub fn groups(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
 }
 
 /// Returns whether everything below a local folder is unchanged since the last sync and can be synced.
-fn is_untouched_here(trees: &Trees, folder: &str) -> bool {
-    let as_synced = |(key, _): (&String, _)| !is_changed_here(trees, key);
-    below(&trees.local, folder).all(as_synced) && !trees.has_strangers(folder)
+fn is_local_subtree_unchanged(trees: &Trees, folder: &str) -> bool {
+    let as_synced = |(key, _): (&String, _)| !is_changed_locally(trees, key);
+    below(&trees.local, folder).all(as_synced) && !trees.has_unsynced_entries(folder)
 }
 
 /// Returns whether nothing below a folder exists locally, and everything below it in the drive is unchanged since the
 /// last sync.
-fn is_gone_here(trees: &Trees, folder: &str) -> bool {
+fn is_subtree_deleted_locally(trees: &Trees, folder: &str) -> bool {
     below(&trees.local, folder).next().is_none()
-        && !trees.has_strangers(folder)
-        && below(&trees.remote, folder).all(|(key, _)| !is_changed_there(trees, key))
+        && !trees.has_unsynced_entries(folder)
+        && below(&trees.remote, folder).all(|(key, _)| !is_changed_remotely(trees, key))
 }
 
 // Decides the action for one entry that has not been moved.
@@ -163,18 +163,18 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
     let (Some(local), Some(remote)) = (local, remote) else {
         return match (local, remote) {
             (None, None) => synced.map(|_| Action::Forget),
-            (Some(local), None) => only_here(trees, key, local),
-            (None, Some(remote)) => only_there(trees, key, remote),
+            (Some(local), None) => decide_local_only(trees, key, local),
+            (None, Some(remote)) => decide_remote_only(trees, key, remote),
             (Some(_), Some(_)) => None,
         };
     };
-    let (here, there) = (is_changed_here(trees, key), is_changed_there(trees, key));
+    let (here, there) = (is_changed_locally(trees, key), is_changed_remotely(trees, key));
     if (!here && !there) || is_same(local, remote) {
-        if let Some(action) = synced.and_then(|synced| follow_attributes(local, remote, synced)) {
+        if let Some(action) = synced.and_then(|synced| decide_attributes(local, remote, synced)) {
             return Some(action);
         }
-        let now = Synced::of(local, remote)?;
-        return synced.is_none_or(|then| now.tells_more_than(then)).then_some(Action::Remember);
+        let now = Synced::new(local, remote)?;
+        return synced.is_none_or(|then| now.should_replace(then)).then_some(Action::Remember);
     }
     match (local.is_folder(), remote.is_folder()) {
         (false, false) => Some(match (here, there) {
@@ -186,10 +186,10 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
         // changed one.
         (false, true) if !here => Some(Action::RemoveLocal),
         (true, false) if !there => Some(Action::RemoveRemote),
-        (true, false) if is_untouched_here(trees, key) && synced.is_some_and(Synced::is_folder) => {
+        (true, false) if is_local_subtree_unchanged(trees, key) && synced.is_some_and(Synced::is_folder) => {
             Some(Action::RemoveLocal)
         }
-        (false, true) if !there && is_gone_here(trees, key) => Some(Action::RemoveRemote),
+        (false, true) if !there && is_subtree_deleted_locally(trees, key) => Some(Action::RemoveRemote),
         _ => Some(Action::SetAside),
     }
 }
@@ -197,7 +197,7 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
 /// Decides whether to sync the date and permissions of a file with equal contents on both sides. Only a change since
 /// the last sync is propagated, so that a file system that cannot store a date or the executable bit does not undo it
 /// for other devices.
-fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<Action> {
+fn decide_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<Action> {
     let (here, there, (rev, then)) = (&local.file()?.stamp, remote.file()?, synced.file()?);
     let date_ns = there.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
     let date_differs = date_ns.is_some_and(|date_ns| date_ns.abs_diff(here.modified_ns.into()) >= DATE_STEP_NS);
@@ -212,12 +212,13 @@ fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<
     is_sent.then(|| Action::Upload { over: Some(there.rev.clone()) })
 }
 
-fn only_here(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
-    let was_synced = !is_changed_here(trees, key);
+fn decide_local_only(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
+    let was_synced = !is_changed_locally(trees, key);
     // The ignore file of a deleted folder is kept, because without it the excluded entries that remain would be
     // uploaded.
-    let is_left =
-        |folder: &&str| is_ignore_file(key) && !trees.remote.contains_key(*folder) && trees.has_strangers(folder);
+    let is_left = |folder: &&str| {
+        is_ignore_file(key) && !trees.remote.contains_key(*folder) && trees.has_unsynced_entries(folder)
+    };
     let guarded = parent_of(key).filter(is_left);
     match &local.item {
         LocalItem::File(_) if was_synced => match guarded {
@@ -225,7 +226,7 @@ fn only_here(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
             Some(folder) => (!is_only_unsyncable(trees, folder)).then_some(Action::Upload { over: None }),
         },
         LocalItem::File(_) => Some(Action::Upload { over: None }),
-        LocalItem::Folder if was_synced && is_untouched_here(trees, key) => Some(Action::RemoveLocal),
+        LocalItem::Folder if was_synced && is_local_subtree_unchanged(trees, key) => Some(Action::RemoveLocal),
         // The folder is kept, because it contains entries that cannot be synced.
         LocalItem::Folder if was_synced && is_only_unsyncable(trees, key) => None,
         LocalItem::Folder => Some(Action::MakeRemote),
@@ -233,15 +234,15 @@ fn only_here(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
 }
 
 fn is_only_unsyncable(trees: &Trees, folder: &str) -> bool {
-    below(&trees.local, folder).all(|(key, _)| !is_changed_here(trees, key))
+    below(&trees.local, folder).all(|(key, _)| !is_changed_locally(trees, key))
 }
 
-fn only_there(trees: &Trees, key: &str, remote: &Remote) -> Option<Action> {
-    let was_synced = !is_changed_there(trees, key);
+fn decide_remote_only(trees: &Trees, key: &str, remote: &Remote) -> Option<Action> {
+    let was_synced = !is_changed_remotely(trees, key);
     match &remote.item {
         RemoteItem::File(_) if was_synced => Some(Action::RemoveRemote),
         RemoteItem::File(_) => Some(Action::Download),
-        RemoteItem::Folder if was_synced && is_gone_here(trees, key) => Some(Action::RemoveRemote),
+        RemoteItem::Folder if was_synced && is_subtree_deleted_locally(trees, key) => Some(Action::RemoveRemote),
         RemoteItem::Folder => Some(Action::MakeLocal),
     }
 }
@@ -255,7 +256,7 @@ fn is_same(local: &Local, remote: &Remote) -> bool {
 }
 
 /// Returns whether the local entry has changed since the last sync.
-pub(crate) fn is_changed_here(trees: &Trees, key: &str) -> bool {
+pub(crate) fn is_changed_locally(trees: &Trees, key: &str) -> bool {
     let synced = trees.synced.get(key).map(|synced| &synced.item);
     match (trees.local.get(key).map(|local| &local.item), synced) {
         (None, None) | (Some(LocalItem::Folder), Some(SyncedItem::Folder)) => false,
@@ -266,7 +267,7 @@ pub(crate) fn is_changed_here(trees: &Trees, key: &str) -> bool {
 
 /// Returns whether the entry in the drive has changed since the last sync. A new revision with the same contents is
 /// not a change.
-pub(crate) fn is_changed_there(trees: &Trees, key: &str) -> bool {
+pub(crate) fn is_changed_remotely(trees: &Trees, key: &str) -> bool {
     let synced = trees.synced.get(key).map(|synced| &synced.item);
     match (trees.remote.get(key).map(|remote| &remote.item), synced) {
         (None, None) | (Some(RemoteItem::Folder), Some(SyncedItem::Folder)) => false,

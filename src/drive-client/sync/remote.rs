@@ -11,7 +11,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::disk::HIDDEN;
-use super::saving::RETURN_TIME;
+use super::saving::RECHECK_DELAY;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
 use crate::client::{DriveClient, Entry, File, Folder, Page, Refused, is_refused};
 use crate::entries::PAGE_ENTRIES;
@@ -76,7 +76,7 @@ impl RemoteTree {
                 page => page?,
             };
             for entry in page.entries {
-                self.take(entries, entry)?;
+                self.apply_entry(entries, entry)?;
             }
             self.cursor = Some(page.cursor);
             if !page.has_more {
@@ -115,10 +115,10 @@ impl RemoteTree {
     }
 
     /// Applies an entry of a listing or of the feed to the tree.
-    pub fn take(&self, entries: &mut Tree<Remote>, entry: Entry) -> Result<()> {
-        let Some(path) = self.below(entry.path())? else { return Ok(()) };
+    pub fn apply_entry(&self, entries: &mut Tree<Remote>, entry: Entry) -> Result<()> {
+        let Some(path) = self.relative_path(entry.path())? else { return Ok(()) };
         let key = key(&path);
-        if key == HIDDEN || is_below(&key, HIDDEN) || self.excluded.has(&path) {
+        if key == HIDDEN || is_below(&key, HIDDEN) || self.excluded.contains(&path) {
             return Ok(());
         }
         let was_folder = entries.get(&key).is_some_and(Remote::is_folder);
@@ -140,10 +140,10 @@ impl RemoteTree {
 
     /// Reads the ignore files. If the patterns have changed, the next `refresh` lists everything again.
     pub async fn read_ignore_file(&mut self, dir: &Path) -> Result<()> {
-        if self.excluded.read_file(dir)? && self.cursor.take().is_some() {
+        if self.excluded.read_ignore_files(dir)? && self.cursor.take().is_some() {
             // While an editor saves the file, it is missing or empty for a moment.
-            tokio::time::sleep(RETURN_TIME).await;
-            self.excluded.read_file(dir)?;
+            tokio::time::sleep(RECHECK_DELAY).await;
+            self.excluded.read_ignore_files(dir)?;
         }
         Ok(())
     }
@@ -160,7 +160,7 @@ impl RemoteTree {
     }
 
     /// Converts a path to one relative to the synced folder. Returns `None` for the folder itself.
-    pub fn below(&self, path: &str) -> Result<Option<String>> {
+    pub fn relative_path(&self, path: &str) -> Result<Option<String>> {
         // The prefix is cut by length, because its case may differ from the path of the folder.
         let rest = path.get(self.path.len()..).context("the server returned a path outside of the synced folder")?;
         Ok(Some(rest.trim_start_matches('/').to_owned()).filter(|rest| !rest.is_empty()))
@@ -212,6 +212,6 @@ mod tests {
         save("");
         let (read, ()) = futures::join!(remote.read_ignore_file(dir.path()), async { save("secret") });
         read.unwrap();
-        assert!(remote.excluded().has("secret"));
+        assert!(remote.excluded().contains("secret"));
     }
 }

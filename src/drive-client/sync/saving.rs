@@ -13,7 +13,7 @@ use crate::sync::scan::{identity, stamp};
 use crate::sync::tree::{Identity, SECOND_NS, Trees, key};
 
 /// A file that has disappeared from its path is looked for again after this time.
-pub const RETURN_TIME: Duration = Duration::from_secs(1);
+pub const RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// A temporary file that has not changed for this long counts as abandoned.
 const TEMPORARY_LIFE_NS: i64 = 600 * SECOND_NS;
 
@@ -24,7 +24,7 @@ pub struct Temporary {
 }
 
 impl Temporary {
-    pub fn of(path: &str, metadata: &Metadata, now_ns: i64) -> Option<Self> {
+    pub fn if_in_use(path: &str, metadata: &Metadata, now_ns: i64) -> Option<Self> {
         let is_in_use = metadata.is_file() && now_ns.saturating_sub(stamp(metadata).changed_ns) < TEMPORARY_LIFE_NS;
         is_in_use.then(|| Self { path: path.to_owned(), identity: identity(metadata) })
     }
@@ -32,7 +32,7 @@ impl Temporary {
 
 /// Excludes a missing file from the sync while it has a temporary name, or while its new contents are being written to
 /// `NAME.tmp`.
-pub fn hold(trees: &mut Trees, temporary: &[Temporary]) {
+pub fn hold_files_being_saved(trees: &mut Trees, temporary: &[Temporary]) {
     let missing = trees.synced.iter().filter(|(at, synced)| !synced.is_folder() && !trees.local.contains_key(*at));
     for (at, synced) in missing {
         let is_of_it = |file: &&Temporary| {
@@ -61,8 +61,8 @@ pub struct Round {
 }
 
 impl Round {
-    pub fn of(trees: &Trees, operations: Vec<Operation>, is_busy: bool) -> Self {
-        let missing = operations.iter().filter(|operation| takes_name(trees, operation));
+    pub fn new(trees: &Trees, operations: Vec<Operation>, is_busy: bool) -> Self {
+        let missing = operations.iter().filter(|operation| vacates_remote_path(trees, operation));
         let missing = missing.map(|operation| operation.key.clone()).collect();
         Self { operations, is_busy, missing }
     }
@@ -73,7 +73,7 @@ impl Round {
         if self.missing.is_empty() {
             return Ok(self);
         }
-        tokio::time::sleep(RETURN_TIME).await;
+        tokio::time::sleep(RECHECK_DELAY).await;
         let Self { mut operations, is_busy, missing } = again.await?;
         operations.retain(|operation| !missing.contains(&operation.key) || self.missing.contains(&operation.key));
         Ok(Self { operations, is_busy: is_busy || !missing.is_subset(&self.missing), missing })
@@ -81,7 +81,7 @@ impl Round {
 }
 
 /// Returns whether the operation deletes or moves a file in the drive because it is missing locally.
-fn takes_name(trees: &Trees, operation: &Operation) -> bool {
+fn vacates_remote_path(trees: &Trees, operation: &Operation) -> bool {
     matches!(operation.action, Action::RemoveRemote | Action::MoveRemote { .. })
         && !trees.local.contains_key(&operation.key)
         && trees.remote.get(&operation.key).is_some_and(|remote| !remote.is_folder())

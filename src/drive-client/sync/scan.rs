@@ -24,7 +24,7 @@ use crate::sync::tree::{Identity, Local, LocalFile, LocalItem, SECOND_NS, Stamp,
 /// A file is read only after it has been unchanged for as long as reading takes, estimated at this rate.
 const READ_NS_PER_BYTE: u64 = 5;
 
-const REST_NS_MAX: i64 = 60 * SECOND_NS;
+const QUIET_NS_MAX: i64 = 60 * SECOND_NS;
 
 /// Updates all trees except `remote` and `synced`. `root` is the path of the folder in the drive, which counts
 /// towards the maximum length of paths.
@@ -43,19 +43,19 @@ pub fn scan(dir: &Path, root: &str, excluded: &Excluded, trees: &mut Trees) -> R
     while let Some(folder) = folders.pop() {
         let listed = std::fs::read_dir(dir.join(&folder)).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
         match listed {
-            Ok(entries) => folders.extend(scan.folder(&folder, entries)),
+            Ok(entries) => folders.extend(scan.scan_folder(&folder, entries)),
             Err(error) if folder.is_empty() => {
                 return Err(error).with_context(|| say!("cannot read {}", "{} 폴더를 읽을 수 없습니다", dir.display()));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => scan.is_busy = true,
-            Err(error) => scan.refuse(&folder, say!("cannot be read: {error}", "읽을 수 없습니다: {error}")),
+            Err(error) => scan.mark_unsyncable(&folder, say!("cannot be read: {error}", "읽을 수 없습니다: {error}")),
         }
     }
     let Scan { found, temporary, is_busy, .. } = scan;
     let Trees { local, unsyncable, twins, busy, unread, .. } = found;
     (trees.local, trees.unsyncable, trees.twins, trees.busy) = (local, unsyncable, twins, busy);
     trees.unread = unread;
-    saving::hold(trees, &temporary);
+    saving::hold_files_being_saved(trees, &temporary);
     Ok(is_busy)
 }
 
@@ -72,7 +72,7 @@ struct Scan<'a> {
 
 impl Scan<'_> {
     /// Scans the entries of a folder. Returns its subfolders.
-    fn folder(&mut self, folder: &str, entries: Vec<DirEntry>) -> Vec<String> {
+    fn scan_folder(&mut self, folder: &str, entries: Vec<DirEntry>) -> Vec<String> {
         let has_patterns = |entry: &DirEntry| entry.file_name().to_str().is_some_and(is_ignore_file);
         if !folder.is_empty() && entries.iter().any(has_patterns) && !self.excluded.follows(folder) {
             self.found.unsyncable.insert(key(folder), String::new());
@@ -87,19 +87,22 @@ impl Scan<'_> {
                 continue;
             }
             let path = join(folder, &name.to_string_lossy());
-            if self.excluded.has(&path) {
+            if self.excluded.contains(&path) {
                 if self.excluded.is_temporary(&path) {
                     self.temporary
-                        .extend(entry.metadata().ok().and_then(|found| Temporary::of(&path, &found, now_ns())));
+                        .extend(entry.metadata().ok().and_then(|found| Temporary::if_in_use(&path, &found, now_ns())));
                 }
                 self.found.unsyncable.insert(key(&path), String::new());
                 continue;
             }
             match name.to_str().map(|_| name::tree_path(&format!("{}/{path}", self.root))) {
-                None => {
-                    self.refuse(&path, pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다").to_owned())
+                None => self.mark_unsyncable(
+                    &path,
+                    pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다").to_owned(),
+                ),
+                Some(Err(rule)) => {
+                    self.mark_unsyncable(&path, language::current().refusal(rule.code(), &rule.to_string()))
                 }
-                Some(Err(rule)) => self.refuse(&path, language::current().refusal(rule.code(), &rule.to_string())),
                 Some(Ok(_)) => by_key.entry(key(&path)).or_default().push((path, entry)),
             }
         }
@@ -112,7 +115,7 @@ impl Scan<'_> {
                 self.found.twins.insert(key.clone());
             }
             let Some((path, entry)) = twins.into_iter().next() else { continue };
-            if self.entry(key, path.clone(), &entry) {
+            if self.scan_entry(key, path.clone(), &entry) {
                 folders.push(path);
             }
         }
@@ -120,7 +123,7 @@ impl Scan<'_> {
     }
 
     /// Scans one entry. Returns whether it is a folder.
-    fn entry(&mut self, key: String, path: String, entry: &DirEntry) -> bool {
+    fn scan_entry(&mut self, key: String, path: String, entry: &DirEntry) -> bool {
         let metadata = match entry.metadata() {
             Ok(metadata) => metadata,
             Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -128,14 +131,14 @@ impl Scan<'_> {
                 return false;
             }
             Err(error) => {
-                self.refuse(&path, say!("cannot be read: {error}", "읽을 수 없습니다: {error}"));
+                self.mark_unsyncable(&path, say!("cannot be read: {error}", "읽을 수 없습니다: {error}"));
                 return false;
             }
         };
         let item = if metadata.is_dir() {
             LocalItem::Folder
         } else if metadata.is_file() {
-            match self.file(&key, &entry.path(), &metadata) {
+            match self.scan_file(&key, &entry.path(), &metadata) {
                 Ok(Some(file)) => LocalItem::File(file),
                 Ok(None) => {
                     self.is_busy = true;
@@ -145,12 +148,12 @@ impl Scan<'_> {
                     return false;
                 }
                 Err(error) => {
-                    self.refuse(&path, say!("cannot be read: {error}", "읽을 수 없습니다: {error}"));
+                    self.mark_unsyncable(&path, say!("cannot be read: {error}", "읽을 수 없습니다: {error}"));
                     return false;
                 }
             }
         } else {
-            self.refuse(&path, kind(&metadata).to_owned());
+            self.mark_unsyncable(&path, kind(&metadata).to_owned());
             return false;
         };
         let is_folder = item == LocalItem::Folder;
@@ -159,25 +162,25 @@ impl Scan<'_> {
     }
 
     /// Returns the stamp and hash of a file, or `None` if it is being changed.
-    fn file(&self, key: &str, path: &Path, metadata: &Metadata) -> std::io::Result<Option<LocalFile>> {
+    fn scan_file(&self, key: &str, path: &Path, metadata: &Metadata) -> std::io::Result<Option<LocalFile>> {
         let stamp = stamp(metadata);
         let synced = self.synced.get(key).and_then(|synced| synced.file()).map(|(_, file)| file);
         let scanned = self.known.get(key).and_then(Local::file);
         let hashed_ns = now_ns();
-        if let Some(known) = synced.into_iter().chain(scanned).find(|file| file.is_known(&stamp, hashed_ns)) {
+        if let Some(known) = synced.into_iter().chain(scanned).find(|file| file.is_hash_valid(&stamp, hashed_ns)) {
             return Ok(Some(known.clone()));
         }
         // A recently changed file is not read yet. Otherwise a file that is written to continuously would be read again
         // in each scan.
         let reading_ns = i64::try_from(stamp.bytes.saturating_mul(READ_NS_PER_BYTE)).unwrap_or(i64::MAX);
-        if (0..reading_ns.min(REST_NS_MAX)).contains(&hashed_ns.saturating_sub(stamp.changed_ns)) {
+        if (0..reading_ns.min(QUIET_NS_MAX)).contains(&hashed_ns.saturating_sub(stamp.changed_ns)) {
             return Ok(None);
         }
-        let seen = HashedFile::of(path)?;
+        let seen = HashedFile::open(path)?;
         Ok((self::stamp(&seen.metadata) == stamp).then_some(LocalFile { stamp, hash: seen.hash, hashed_ns }))
     }
 
-    fn refuse(&mut self, path: &str, why: String) {
+    fn mark_unsyncable(&mut self, path: &str, why: String) {
         self.found.unsyncable.insert(key(path), format!("{path}: {why}"));
     }
 }

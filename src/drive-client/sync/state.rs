@@ -54,13 +54,13 @@ impl State {
             if new.exists() {
                 std::fs::remove_file(&new)?;
             }
-            drop(Self::open_or_make(&new, pair)?);
+            drop(Self::open_or_create(&new, pair)?);
             std::fs::rename(&new, file)?;
         }
-        Self::open_or_make(file, pair)
+        Self::open_or_create(file, pair)
     }
 
-    fn open_or_make(file: &Path, pair: &Pair) -> Result<Self> {
+    fn open_or_create(file: &Path, pair: &Pair) -> Result<Self> {
         let database = Database::create(file).map_err(|error| match error {
             redb::DatabaseError::DatabaseAlreadyOpen => {
                 anyhow::anyhow!(pick("this folder is already being synced", "이 폴더는 이미 동기화 중입니다"))
@@ -71,11 +71,11 @@ impl State {
             error => anyhow::anyhow!(error).context(format!("cannot open {}", file.display())),
         })?;
         let state = Self { database };
-        state.belong_to(pair)?;
+        state.bind_to(pair)?;
         Ok(state)
     }
 
-    fn belong_to(&self, pair: &Pair) -> Result<()> {
+    fn bind_to(&self, pair: &Pair) -> Result<()> {
         let write = self.database.begin_write()?;
         {
             let mut about = write.open_table(ABOUT)?;

@@ -48,12 +48,12 @@ pub fn remove_below<T>(tree: &mut Tree<T>, folder: &str) {
 
 impl Trees {
     /// Returns the synced state of an entry and of everything below it.
-    pub fn with_below(&self, key: &str) -> impl Iterator<Item = (&String, &Synced)> {
+    pub fn synced_subtree(&self, key: &str) -> impl Iterator<Item = (&String, &Synced)> {
         self.synced.get_key_value(key).into_iter().chain(below(&self.synced, key))
     }
 
     /// Returns whether a folder contains local entries that are not synced.
-    pub fn has_strangers(&self, folder: &str) -> bool {
+    pub fn has_unsynced_entries(&self, folder: &str) -> bool {
         below(&self.unsyncable, folder).next().is_some() || self.twins.iter().any(|twin| is_below(twin, folder))
     }
 }
@@ -119,7 +119,7 @@ impl LocalFile {
     }
 
     /// Returns whether the stored hash is still valid for a file with the current `stamp`.
-    pub fn is_known(&self, stamp: &Stamp, now_ns: i64) -> bool {
+    pub fn is_hash_valid(&self, stamp: &Stamp, now_ns: i64) -> bool {
         let could_prove_more = now_ns.saturating_sub(self.stamp.changed_ns) > MAPPED_NS;
         let wanted = if could_prove_more { Proof::All } else { Proof::ButForMaps };
         self.stamp == *stamp && self.proof() >= wanted
@@ -185,7 +185,7 @@ pub struct Synced {
 impl Synced {
     /// Returns the state to record while the entry is being deleted from the drive. With it, the entry counts as
     /// unchanged in the drive, and anything at its local path counts as new.
-    pub fn leaving(&self) -> Self {
+    pub fn pending_removal(&self) -> Self {
         let mut leaving = Self { identity: None, ..self.clone() };
         if let SyncedItem::File { local, .. } = &mut leaving.item {
             local.hash.clear();
@@ -248,7 +248,7 @@ impl Remote {
 impl Synced {
     /// Combines both sides. Returns `None` if one is a file and the other a folder. The caller must ensure that the
     /// contents are equal.
-    pub fn of(local: &Local, remote: &Remote) -> Option<Self> {
+    pub fn new(local: &Local, remote: &Remote) -> Option<Self> {
         let item = match (&local.item, &remote.item) {
             (LocalItem::Folder, RemoteItem::Folder) => SyncedItem::Folder,
             (LocalItem::File(local), RemoteItem::File(remote)) => {
@@ -267,7 +267,7 @@ impl Synced {
 
     /// Returns whether this state should replace `then` in the database. If only the time of the hash differs, the
     /// state is replaced only if that gives a stronger `Proof`.
-    pub fn tells_more_than(&self, then: &Self) -> bool {
+    pub fn should_replace(&self, then: &Self) -> bool {
         match (self.file(), then.file()) {
             (Some((_, local)), Some((rev, known))) if local.proof() <= known.proof() => {
                 let mut then = then.clone();

@@ -60,7 +60,7 @@ fn watch_limit() -> Option<String> {
 }
 
 impl Watch {
-    pub fn of(dir: PathBuf) -> Self {
+    pub fn new(dir: PathBuf) -> Self {
         Self { dir, events: None, changed: Arc::default(), watched: BTreeSet::new(), is_complete: true, shortage: None }
     }
 
@@ -78,7 +78,7 @@ impl Watch {
 
     /// Watches the synced folder and `folders`, which are relative to it. Returns whether some of them were not
     /// watched before, so that a scan must look for earlier changes.
-    pub fn cover<'a>(&mut self, folders: impl Iterator<Item = &'a str>) -> bool {
+    pub fn watch_folders<'a>(&mut self, folders: impl Iterator<Item = &'a str>) -> bool {
         let flags =
             WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MODIFY | WatchFlags::MOVE | WatchFlags::ATTRIB;
         self.events = self.events.take().or_else(|| self.listen());
@@ -137,7 +137,7 @@ impl Watch {
     /// Waits for the next change. `spent` is the duration of the last pass, which is also the minimum delay, so that
     /// constant changes use at most half of a core. `at_most` limits the wait if there is work left. Returns whether a
     /// local change ended the wait.
-    pub async fn next(
+    pub async fn wait_for_change(
         &self,
         client: &DriveClient,
         cursor: Option<&str>,
@@ -185,8 +185,8 @@ mod tests {
         let folders = || ["gone", "link", "a"].into_iter();
         fs::create_dir(dir.path().join("a")).unwrap();
         symlink(outside.path(), dir.path().join("link")).unwrap();
-        let mut watch = Watch::of(dir.path().to_owned());
-        assert!(watch.cover(folders()) && !watch.cover(folders()));
+        let mut watch = Watch::new(dir.path().to_owned());
+        assert!(watch.watch_folders(folders()) && !watch.watch_folders(folders()));
         assert_eq!((watch.watched.len(), watch.problem()), (2, None));
 
         fs::write(dir.path().join("a/b"), "1").unwrap();
@@ -195,7 +195,7 @@ mod tests {
         // Another folder under the same name.
         fs::remove_dir_all(dir.path().join("a")).unwrap();
         fs::create_dir(dir.path().join("a")).unwrap();
-        assert!(watch.cover(folders()));
+        assert!(watch.watch_folders(folders()));
         assert_eq!(watch.watched.len(), 2);
     }
 }

@@ -48,7 +48,7 @@ use onggi_web::auth::{self, AuthError, whole_seconds};
 use onggi_web::routes::{any, options};
 use percent_encoding::percent_decode_str;
 
-use crate::compat::webdav::mounts::{Home, Index, Mount, MountKind, Mounts, Spot};
+use crate::compat::webdav::mounts::{EntryHome, Mount, MountKind, Mounts, ResolvedPath, VirtualFolder};
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
@@ -61,8 +61,8 @@ const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-
 pub fn router() -> Router<DriveApi> {
     // Windows asks the root of the site first.
     Router::new()
-        .route("/", options(async || abilities()))
-        .route("/remote.php/{*rest}", any(answer))
+        .route("/", options(async || options_response()))
+        .route("/remote.php/{*rest}", any(handle))
         .merge(nextcloud::router())
 }
 
@@ -74,7 +74,7 @@ pub fn owns(path: &str) -> bool {
 
 /// The resource that a WebDAV address names.
 #[derive(Debug, PartialEq)]
-enum Place {
+enum DavResource {
     /// A file or folder. `base` is the address of the drive's root, without its last slash.
     Entry { base: String, path: TreePath },
     /// An upload in chunks, or one of its files.
@@ -89,7 +89,7 @@ enum Place {
 
 /// A request of an authenticated user, in their own drive or in one share. Paths are relative to that drive or share.
 #[derive(Clone)]
-struct Asked<'a> {
+struct DavRequest<'a> {
     drive: &'a DriveService,
     mounts: Mounts<'a>,
     head: &'a Parts,
@@ -97,23 +97,23 @@ struct Asked<'a> {
     mount: Option<Arc<Mount>>,
 }
 
-async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
+async fn handle(State(api): State<DriveApi>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     if head.method == Method::OPTIONS {
-        return abilities();
+        return options_response();
     }
     if head.method == Method::PUT && !head.headers.contains_key(AUTHORIZATION) {
-        upload::hear_out(&head.headers, body).await;
-        return failure(AuthError(AccountError::NoProof).into());
+        upload::drain_unauthenticated(&head.headers, body).await;
+        return error_response(AuthError(AccountError::NoProof).into());
     }
     let answered = async {
         let user = actor(&api, &head).await?;
-        Asked::new(&api, &head, &user).run(body).await
+        DavRequest::new(&api, &head, &user).run(body).await
     };
-    Box::pin(answered).await.unwrap_or_else(failure)
+    Box::pin(answered).await.unwrap_or_else(error_response)
 }
 
-fn abilities() -> Response {
+fn options_response() -> Response {
     ([("dav", "1, 2"), ("ms-author-via", "DAV"), ("dasl", "<DAV:basicsearch>"), ("allow", METHODS)]).into_response()
 }
 
@@ -128,8 +128,8 @@ async fn actor(api: &DriveApi, head: &Parts) -> Result<Actor> {
 }
 
 /// Returns the XML response for an error. Nextcloud's clients show its message to people.
-fn failure(error: DriveError) -> Response {
-    access::fails_with(error.code);
+fn error_response(error: DriveError) -> Response {
+    access::note_error_code(error.code);
     let is_unknown = error.status == StatusCode::UNAUTHORIZED;
     let mut xml = XmlWriter::document();
     xml.nest_with_attributes("d:error", r#" xmlns:d="DAV:" xmlns:s="http://sabredav.org/ns""#, |xml| {
@@ -176,7 +176,7 @@ fn precondition_failed(message: &str) -> DriveError {
     DriveError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", message)
 }
 
-impl Place {
+impl DavResource {
     /// Parses an address. `user` is the caller, whose name is in all their addresses.
     fn parse(address: &str, user: &str) -> Result<Self> {
         let decode = |part: &str| percent_decode_str(part).decode_utf8().map(String::from);
@@ -208,7 +208,7 @@ impl Place {
     }
 }
 
-impl<'a> Asked<'a> {
+impl<'a> DavRequest<'a> {
     fn new(api: &'a DriveApi, head: &'a Parts, user: &'a Actor) -> Self {
         Self { drive: api.drive(), mounts: Mounts { api, user }, head, actor: user.clone(), mount: None }
     }
@@ -216,35 +216,42 @@ impl<'a> Asked<'a> {
     async fn run(&self, body: Body) -> Result<Response> {
         let method = self.head.method.as_str();
         if ["SEARCH", "REPORT"].contains(&method) {
-            return search::answer(self, body).await;
+            return search::handle(self, body).await;
         }
         let is_of_one_name = |error: &DriveError| {
             let rule = error.fields.get("rule").and_then(|rule| rule.as_str());
             rule.is_some_and(|rule| ![NameRule::PathTooLong.code(), NameRule::TooDeep.code()].contains(&rule))
         };
-        let place = Place::parse(self.head.uri.path(), &self.actor.principal.name).map_err(|error| match method {
-            // No entry can have such a name, so it is not found. But an existing path can grow too long when its folder
-            // is moved.
-            "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_of_one_name(&error) => DriveError::not_found(error.message),
-            _ => error,
-        })?;
+        let place =
+            DavResource::parse(self.head.uri.path(), &self.actor.principal.name).map_err(|error| match method {
+                // No entry can have such a name, so it is not found. But an existing path can grow too long when its folder
+                // is moved.
+                "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_of_one_name(&error) => {
+                    DriveError::not_found(error.message)
+                }
+                _ => error,
+            })?;
         let (base, path) = match place {
-            Place::Entry { base, path } => (base, path),
-            Place::Transfer { transfer, file } => return chunks::answer(self, &transfer, file.as_deref(), body).await,
-            Place::Trash { names } => return trash::answer(self, &names, body).await,
-            Place::Versions { file, version } => return versions::answer(self, &file, version.as_deref(), body).await,
-            Place::Restore => return Err(not_allowed("this address is only the destination of a MOVE")),
+            DavResource::Entry { base, path } => (base, path),
+            DavResource::Transfer { transfer, file } => {
+                return chunks::handle(self, &transfer, file.as_deref(), body).await;
+            }
+            DavResource::Trash { names } => return trash::handle(self, &names, body).await,
+            DavResource::Versions { file, version } => {
+                return versions::handle(self, &file, version.as_deref(), body).await;
+            }
+            DavResource::Restore => return Err(not_allowed("this address is only the destination of a MOVE")),
         };
         match self.mounts.resolve(&path).await? {
-            Spot::Own => self.on_entry(&base, path, body).await,
-            Spot::Shared(mount, path) => self.within(Some(mount)).on_entry(&base, path, body).await,
-            Spot::Index(index) => self.on_index(&base, &index, body).await,
-            Spot::Nowhere if ["PUT", "MKCOL", "LOCK"].contains(&method) => Err(not_in_a_share()),
-            Spot::Nowhere => Err(DriveError::not_found("there is no such file or folder")),
+            ResolvedPath::Own => self.handle_entry(&base, path, body).await,
+            ResolvedPath::Shared(mount, path) => self.within(Some(mount)).handle_entry(&base, path, body).await,
+            ResolvedPath::Index(index) => self.handle_index(&base, &index, body).await,
+            ResolvedPath::Nowhere if ["PUT", "MKCOL", "LOCK"].contains(&method) => Err(not_in_a_share()),
+            ResolvedPath::Nowhere => Err(DriveError::not_found("there is no such file or folder")),
         }
     }
 
-    async fn on_index(&self, base: &str, index: &Index, body: Body) -> Result<Response> {
+    async fn handle_index(&self, base: &str, index: &VirtualFolder, body: Body) -> Result<Response> {
         match self.head.method.as_str() {
             "PROPFIND" => properties::find_in_index(self, base, index, body).await,
             "GET" | "HEAD" => Ok(StatusCode::OK.into_response()),
@@ -253,7 +260,7 @@ impl<'a> Asked<'a> {
         }
     }
 
-    async fn on_entry(&self, base: &str, path: TreePath, body: Body) -> Result<Response> {
+    async fn handle_entry(&self, base: &str, path: TreePath, body: Body) -> Result<Response> {
         match self.head.method.as_str() {
             "PROPFIND" => properties::find(self, base, path, body).await,
             "PROPPATCH" => properties::patch(self, base, path, body).await,
@@ -281,29 +288,29 @@ impl<'a> Asked<'a> {
 
     /// Resolves a WebDAV path to the drive or share that it is in, and the path there. Returns `None` if it leads
     /// neither into the user's own drive nor into a share.
-    async fn at(&self, path: TreePath) -> Result<Option<(Self, TreePath)>> {
+    async fn resolve(&self, path: TreePath) -> Result<Option<(Self, TreePath)>> {
         Ok(match self.mounts.resolve(&path).await? {
-            Spot::Own => Some((self.within(None), path)),
-            Spot::Shared(mount, path) => Some((self.within(Some(mount)), path)),
-            Spot::Index(_) | Spot::Nowhere => None,
+            ResolvedPath::Own => Some((self.within(None), path)),
+            ResolvedPath::Shared(mount, path) => Some((self.within(Some(mount)), path)),
+            ResolvedPath::Index(_) | ResolvedPath::Nowhere => None,
         })
     }
 
-    fn home(&self) -> Home {
-        self.mount.clone().map_or(Home::Own, Home::Shared)
+    fn home(&self) -> EntryHome {
+        self.mount.clone().map_or(EntryHome::Own, EntryHome::Shared)
     }
 
     /// Returns whether another actor is in the same drive, or the same share.
-    fn is_with(&self, other: &Actor) -> bool {
+    fn is_same_scope(&self, other: &Actor) -> bool {
         (self.actor.principal.user, &self.actor.member) == (other.principal.user, &other.member)
     }
 
-    fn is_in(&self, kind: MountKind) -> bool {
+    fn is_in_mount(&self, kind: MountKind) -> bool {
         self.mount.as_ref().is_some_and(|mount| mount.kind == kind)
     }
 
     async fn entry(&self, path: &TreePath) -> Result<Option<Entry>> {
-        if self.is_in(MountKind::Hidden) {
+        if self.is_in_mount(MountKind::Hidden) {
             return Ok(None);
         }
         match self.drive.entry(&self.actor, At::Path(path.clone())).await {
@@ -320,7 +327,7 @@ impl<'a> Asked<'a> {
     async fn check_parent(&self, path: &TreePath) -> Result<()> {
         let parent = path[..path.len().saturating_sub(1)].to_vec();
         // The folder for temporary files is created together with the first such file.
-        let is_top = parent.len() <= usize::from(self.is_in(MountKind::Drafts));
+        let is_top = parent.len() <= usize::from(self.is_in_mount(MountKind::Drafts));
         match is_top || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
             true => Ok(()),
             false => Err(DriveError::conflict("parent_gone", "the folder does not exist")),
@@ -328,13 +335,13 @@ impl<'a> Asked<'a> {
     }
 
     async fn destination(&self) -> Result<(Self, TreePath)> {
-        match self.destination_place()? {
-            Place::Entry { path, .. } => self.at(path).await?.ok_or_else(not_in_a_share),
+        match self.destination_resource()? {
+            DavResource::Entry { path, .. } => self.resolve(path).await?.ok_or_else(not_in_a_share),
             _ => Err(forbidden("the destination is not in the drive")),
         }
     }
 
-    fn destination_place(&self) -> Result<Place> {
+    fn destination_resource(&self) -> Result<DavResource> {
         let address =
             self.header("destination").ok_or_else(|| DriveError::invalid("the header Destination is missing"))?;
         let (host, headers) = (host_of(&self.head.uri, &self.head.headers), &self.head.headers);
@@ -343,14 +350,14 @@ impl<'a> Asked<'a> {
         let assumes_proxy =
             self.head.version == Version::HTTP_10 || self.head.uri.path().starts_with("/remote.php/dav/uploads/");
         let path = match address.parse::<Uri>() {
-            Ok(uri) if !destination::is_here(&uri, host, headers, assumes_proxy) => {
+            Ok(uri) if !destination::is_this_server(&uri, host, headers, assumes_proxy) => {
                 let message = "the destination is on another server, or a proxy does not pass on the header Host";
                 return Err(DriveError::new(StatusCode::BAD_GATEWAY, "other_server", message));
             }
             Ok(uri) if uri.query().is_none() && !address.contains('#') => uri.path().to_owned(),
             _ => return Err(DriveError::invalid("the header Destination is no percent-encoded address")),
         };
-        match Place::parse(&path, &self.mounts.user.principal.name) {
+        match DavResource::parse(&path, &self.mounts.user.principal.name) {
             Err(error) if error.status == StatusCode::NOT_FOUND => {
                 Err(forbidden("the destination is not in the drive"))
             }
@@ -373,9 +380,9 @@ impl<'a> Asked<'a> {
     }
 
     /// Checks If-Match, If-None-Match and If-Unmodified-Since against the existing entry, if any.
-    fn check_tags(&self, standing: Option<&Entry>) -> Result<()> {
+    fn check_preconditions(&self, standing: Option<&Entry>) -> Result<()> {
         standing.map_or(Ok(()), |entry| self.check_unmodified(properties::modified_ms(entry)))?;
-        let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::is_among(entry, tags));
+        let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::matches_etag(entry, tags));
         match self.header("if-match").is_none_or(names_it) && !self.header("if-none-match").is_some_and(names_it) {
             true => Ok(()),
             false => Err(precondition_failed("the file is not the one that the request expects")),
@@ -389,8 +396,8 @@ mod tests {
 
     #[test]
     fn an_address_reaches_only_the_callers_drive() {
-        let parsed = |address: &str| match Place::parse(address, "ann@kiln") {
-            Ok(Place::Entry { base, path }) => format!("{base} {}", name::path_text(&path)),
+        let parsed = |address: &str| match DavResource::parse(address, "ann@kiln") {
+            Ok(DavResource::Entry { base, path }) => format!("{base} {}", name::path_text(&path)),
             Ok(transfer) => format!("{transfer:?}"),
             Err(error) => error.status.as_u16().to_string(),
         };

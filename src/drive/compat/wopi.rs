@@ -56,7 +56,7 @@ pub fn router() -> Router<DriveApi> {
 }
 
 /// The current state of the file that a token is for.
-struct Opened {
+struct WopiFile {
     user: Principal,
     actor: Actor,
     file: StoredFile,
@@ -69,7 +69,7 @@ struct Proof {
     access_token: String,
 }
 
-impl FromRequestParts<DriveApi> for Opened {
+impl FromRequestParts<DriveApi> for WopiFile {
     type Rejection = DriveError;
 
     async fn from_request_parts(head: &mut Parts, api: &DriveApi) -> Result<Self> {
@@ -78,8 +78,8 @@ impl FromRequestParts<DriveApi> for Opened {
         let token = Token::open(api.office_tokens(), &access_token, api.accounts().latest_time());
         let token = token.filter(|token| api.editor().is_some() && token.file_id() == id);
         let token = token.ok_or(AuthError(AccountError::InvalidToken))?;
-        let user = api.accounts().principal_under(token.user, token.grant).await.map_err(AuthError)?;
-        access::is_asked_by(&user.name);
+        let user = api.accounts().principal_for_grant(token.user, token.grant).await.map_err(AuthError)?;
+        access::note_user(&user.name);
         ticket::admit(Sender::User(user.user)).await?;
         let actor = match token.shared {
             Some(folder) => api.shares().enter(&user, DEVICE, SharedRoot { owner: token.owner, folder }).await?,
@@ -100,7 +100,7 @@ fn timestamp(revision: &RevisionRecord) -> String {
     format!("{}{:03}Z", text_form::time(revision.modified_ms).trim_end_matches('Z'), revision.rev % 1000)
 }
 
-async fn check_file_info(Opened { user, actor, file, may_write }: Opened) -> Response {
+async fn check_file_info(WopiFile { user, actor, file, may_write }: WopiFile) -> Response {
     let info = json!({
         "BaseFileName": file.entry.path.rsplit('/').next(),
         "Size": file.revision.bytes,
@@ -119,14 +119,14 @@ async fn check_file_info(Opened { user, actor, file, may_write }: Opened) -> Res
     private(Json(info).into_response())
 }
 
-async fn get_file(State(api): State<DriveApi>, Opened { file, .. }: Opened) -> Result<Response> {
-    let mut response = download::answer(api.drive(), &file, &HeaderMap::new()).await?;
+async fn get_file(State(api): State<DriveApi>, WopiFile { file, .. }: WopiFile) -> Result<Response> {
+    let mut response = download::file_response(api.drive(), &file, &HeaderMap::new()).await?;
     insert(response.headers_mut(), ITEM_VERSION, text_form::revision(file.revision.rev));
     Ok(response)
 }
 
-async fn put_file(State(api): State<DriveApi>, opened: Opened, headers: HeaderMap, body: Body) -> Result<Response> {
-    let Opened { user, actor, file, may_write } = opened;
+async fn put_file(State(api): State<DriveApi>, opened: WopiFile, headers: HeaderMap, body: Body) -> Result<Response> {
+    let WopiFile { user, actor, file, may_write } = opened;
     if !may_write {
         return Err(Error::Refused(Refusal::RoleForbids).into());
     }
@@ -148,6 +148,6 @@ async fn put_file(State(api): State<DriveApi>, opened: Opened, headers: HeaderMa
     Ok(response)
 }
 
-async fn other_operation(_: Opened) -> DriveError {
+async fn other_operation(_: WopiFile) -> DriveError {
     DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", "editors cannot lock, rename or copy files here")
 }

@@ -59,7 +59,7 @@ impl Recorder {
         let recorder = Arc::new(Self { disk, database, records: Box::new(records), recorded });
         for witness in witnesses {
             let recorder = Arc::downgrade(&recorder);
-            witness.call(move |step| {
+            witness.set_callback(move |step| {
                 if let Some(recorder) = recorder.upgrade() {
                     recorder.take(step);
                 }
@@ -129,5 +129,5 @@ impl Recorded {
 }
 
 fn roll() -> u64 {
-    simulation::roll().unwrap()
+    simulation::next_random().unwrap()
 }

@@ -13,7 +13,7 @@ use crate::request::{self, Document, EntryReference, OwnDrive, OwnOrSharedDrive,
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::Error;
-use onggi_services::drive::activity::{ActivityPage, Happened};
+use onggi_services::drive::activity::{ActivityItem, ActivityPage};
 
 const PAGE_ENTRIES: usize = 100;
 const PAGE_ENTRIES_MAX: usize = 2000;
@@ -64,10 +64,11 @@ pub async fn activity(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<ListActivity>,
 ) -> Result<Json<ActivityJson>> {
-    let page = ActivityPage { before: number(asked.cursor)?, files_only: asked.files_only, limit: limit(asked.limit) };
+    let page =
+        ActivityPage { before: parse_cursor(asked.cursor)?, files_only: asked.files_only, limit: limit(asked.limit) };
     let (happened, next) = api.drive().activity(&actor, request::at(&asked.path)?, page).await?;
     let names = api.shares().names(happened.iter().filter_map(|one| Some(one.by.as_ref()?.user)).collect()).await?;
-    let event = |Happened { action, time_ms, by, item }| {
+    let event = |ActivityItem { action, time_ms, by, item }| {
         let (action, former_name) = match action {
             Action::Added => ("added", None),
             Action::Changed => ("changed", None),
@@ -78,7 +79,7 @@ pub async fn activity(
             Action::Deleted => ("deleted", None),
         };
         let author = by.as_ref().and_then(|by| names.get(&by.user).cloned());
-        let (time, entry) = (text_form::time(time_ms), EntryJson::of_item(&actor, &item));
+        let (time, entry) = (text_form::time(time_ms), EntryJson::from_item(&actor, &item));
         EventJson { action, time, entry, former_name, author, device: by.map(|by| by.device) }
     };
     Ok(Json(ActivityJson {
@@ -134,14 +135,14 @@ pub async fn list_starred(
     OwnDrive(actor): OwnDrive,
     Document(asked): Document<ListStarred>,
 ) -> Result<Json<StarredJson>> {
-    let from = number(asked.cursor)?.map_or(EntryId::ROOT, EntryId);
+    let from = parse_cursor(asked.cursor)?.map_or(EntryId::ROOT, EntryId);
     let (entries, next) = api.drive().starred(&actor, from, limit(asked.limit)).await?;
     let entries = entries.iter().map(|entry| EntryJson::new(&actor, entry)).collect();
     Ok(Json(StarredJson { entries, cursor: next.map(|entry| entry.0.to_string()) }))
 }
 
 /// Parses a cursor. These cursors need no seal, because any number leads only to what the caller may see.
-fn number(cursor: Option<String>) -> Result<Option<u64>> {
+fn parse_cursor(cursor: Option<String>) -> Result<Option<u64>> {
     Ok(cursor.map(|text| text.parse().map_err(|_| Error::CursorReset)).transpose()?)
 }
 

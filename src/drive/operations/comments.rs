@@ -5,7 +5,7 @@ use axum::extract::State;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
-use onggi_services::drive::comments::{Comment, Written};
+use onggi_services::drive::comments::{Comment, SavedComment};
 use onggi_services::drive::name;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -219,7 +219,7 @@ impl CommentJson {
 }
 
 impl WrittenComment {
-    fn new(actor: &Actor, Written { comment, not_notified }: Written) -> Self {
+    fn new(actor: &Actor, SavedComment { comment, not_notified }: SavedComment) -> Self {
         Self { comment: CommentJson::new(actor, comment), not_notified }
     }
 }

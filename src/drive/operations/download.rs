@@ -40,7 +40,7 @@ use crate::{file_metadata, zip_stream};
 
 pub const ENTRY: HeaderName = HeaderName::from_static("onggi-entry");
 /// The `Cache-Control` of downloads: only the browser may cache them, and it must revalidate them before each use.
-pub const ASK_AGAIN: HeaderValue = HeaderValue::from_static("private, no-cache");
+pub const CACHE_REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
 
 #[derive(Debug, Default, Deserialize, IntoParams, ToSchema)]
 #[into_params(parameter_in = Query)]
@@ -94,7 +94,7 @@ async fn send(api: &DriveApi, actor: &Actor, asked: &DownloadRequest, headers: &
     let at = asked.entry.at()?;
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let file = api.drive().file(actor, at.clone(), rev).await?;
-        match answer(api.drive(), &file, headers).await {
+        match file_response(api.drive(), &file, headers).await {
             Err(Error::Vanished) => {}
             answered => {
                 let mut response = answered?;
@@ -113,30 +113,30 @@ async fn send(api: &DriveApi, actor: &Actor, asked: &DownloadRequest, headers: &
 
 /// Returns the response for a download, with status, range and contents, and with headers for caches and browsers. All
 /// APIs use it.
-pub async fn answer(
+pub async fn file_response(
     drive: &DriveService,
     file: &StoredFile,
     headers: &HeaderMap,
 ) -> std::result::Result<Response, Error> {
-    answer_tagged(drive, file, headers, etag(file)).await
+    file_response_with_etag(drive, file, headers, etag(file)).await
 }
 
-/// Like `answer`, for a protocol with ETags of its own.
-pub async fn answer_tagged(
+/// Like `file_response`, for a protocol with ETags of its own.
+pub async fn file_response_with_etag(
     drive: &DriveService,
     file: &StoredFile,
     headers: &HeaderMap,
     ours: String,
 ) -> std::result::Result<Response, Error> {
-    let mut response = match is_known(file, headers, &ours) {
+    let mut response = match is_not_modified(file, headers, &ours) {
         true => StatusCode::NOT_MODIFIED.into_response(),
         false => send_range(drive, file, headers, &ours).await?,
     };
     let into = response.headers_mut();
     insert(into, ETAG, ours);
     insert(into, LAST_MODIFIED, http_date(file.revision.modified_ms));
-    into.insert(CACHE_CONTROL, ASK_AGAIN);
-    describe(&mut response, file);
+    into.insert(CACHE_CONTROL, CACHE_REVALIDATE);
+    add_file_headers(&mut response, file);
     Ok(response)
 }
 
@@ -185,12 +185,12 @@ fn not_satisfiable(bytes: u64) -> Response {
     response
 }
 
-fn describe(response: &mut Response, file: &StoredFile) {
-    restrict(response, name(file), file.revision.headers.content_type.as_deref());
+fn add_file_headers(response: &mut Response, file: &StoredFile) {
+    add_security_headers(response, name(file), file.revision.headers.content_type.as_deref());
 }
 
 /// Adds headers that reveal nothing private, and restrict what a browser may do with a stored file.
-pub fn restrict(response: &mut Response, name: &str, given_type: Option<&str>) {
+pub fn add_security_headers(response: &mut Response, name: &str, given_type: Option<&str>) {
     let headers = response.headers_mut();
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -232,13 +232,13 @@ pub fn insert(headers: &mut HeaderMap, name: HeaderName, value: String) {
 /// numbers its entries and revisions from the start, and the next user of a browser has another tree.
 fn etag(file: &StoredFile) -> String {
     let StoredFile { entry, revision, .. } = file;
-    format!("\"{}-{}\"", VersionId::of_revision(revision.rev, entry.record.id), bare(&revision.etag))
+    format!("\"{}-{}\"", VersionId::from_revision(revision.rev, entry.record.id), bare(&revision.etag))
 }
 
 /// Returns whether the client's cached copy is current. If there is a condition on the ETag, the date is ignored (RFC
 /// 9110 §13.2.2). The date must match exactly, because a file that was moved here may be older than the one that was
 /// here before.
-fn is_known(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
+fn is_not_modified(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
     if let Some(tags) = request::text(headers, IF_NONE_MATCH.as_str()) {
         return tags.split(',').any(|tag| {
             let tag = tag.trim();
@@ -278,7 +278,7 @@ pub struct Chosen {
 
 impl Chosen {
     /// Parses the query, in which the parameter `only` is repeated for each entry.
-    pub fn of_query(uri: &Uri) -> Result<Self> {
+    pub fn from_query(uri: &Uri) -> Result<Self> {
         let pairs: Vec<(String, String)> = request::query(uri)?;
         Ok(Self { only: pairs.into_iter().filter(|(name, _)| name == "only").map(|(_, path)| path).collect() })
     }
@@ -327,7 +327,7 @@ pub async fn download_zip_by_get(
     uri: Uri,
     _: Request,
 ) -> Result<Response> {
-    send_zip(&api, &actor, &ZipRequest { entry: request::query(&uri)?, chosen: Chosen::of_query(&uri)? }).await
+    send_zip(&api, &actor, &ZipRequest { entry: request::query(&uri)?, chosen: Chosen::from_query(&uri)? }).await
 }
 
 async fn send_zip(api: &DriveApi, actor: &Actor, asked: &ZipRequest) -> Result<Response> {
@@ -357,6 +357,6 @@ pub async fn zip_response(api: &DriveApi, actor: &Actor, folder: WholeFolder) ->
     insert(headers, CONTENT_DISPOSITION, disposition("attachment", &archive));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/zip"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
-    headers.insert(CACHE_CONTROL, ASK_AGAIN);
+    headers.insert(CACHE_CONTROL, CACHE_REVALIDATE);
     Ok(response)
 }

@@ -128,7 +128,7 @@ pub async fn list_copies(
 ) -> Result<Json<CopiesUnderWay>> {
     let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
     let mut copies = Vec::new();
-    for copy in api.drive().copies_under_way(&actor).await? {
+    for copy in api.drive().copies_in_progress(&actor).await? {
         let entries_done = copy.folder.folder().map_or(0, |folder| folder.totals.files + folder.totals.folders);
         // Before format level 3, the size of the original is not stored.
         let entries = entries_done.max(copy.original.files + copy.original.folders);

@@ -13,7 +13,7 @@ use crate::request::{Document, EntryReference, ManagedDrive, Origin, SpaceRoot};
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::Secret;
-use onggi_services::drive::shares::{LinkTerms, Shared};
+use onggi_services::drive::shares::{LinkTerms, OwnedLink};
 
 const PAGE_LINKS: usize = 1000;
 
@@ -30,13 +30,13 @@ pub enum Role {
 /// In an update, omitted fields stay unchanged, and `null` removes a restriction.
 #[derive(Deserialize, ToSchema)]
 struct Terms {
-    #[serde(default, deserialize_with = "said")]
+    #[serde(default, deserialize_with = "deserialize_nullable")]
     #[schema(value_type = Option<String>, format = DateTime)]
     expires: Option<Option<String>>,
-    #[serde(default, deserialize_with = "said")]
+    #[serde(default, deserialize_with = "deserialize_nullable")]
     #[schema(value_type = Option<String>)]
     password: Option<Option<String>>,
-    #[serde(default, deserialize_with = "said")]
+    #[serde(default, deserialize_with = "deserialize_nullable")]
     #[schema(value_type = Option<u64>)]
     max_downloads: Option<Option<u64>>,
 }
@@ -112,7 +112,8 @@ pub async fn create(
     Origin(origin): Origin,
     Document(asked): Document<Create>,
 ) -> Result<Json<LinkJson>> {
-    let made = api.shares().create(&actor, asked.entry.at()?, asked.role.into(), asked.terms.checked()?).await?;
+    let made =
+        api.shares().create(&actor, asked.entry.at()?, asked.role.into(), asked.terms.into_link_terms()?).await?;
     Ok(Json(LinkJson::new(&made, &origin)))
 }
 
@@ -146,7 +147,7 @@ pub async fn update(
     Origin(origin): Origin,
     Document(asked): Document<Update>,
 ) -> Result<Json<LinkJson>> {
-    let changed = api.shares().update(&actor, link_id(&asked.id)?, asked.terms.checked()?).await?;
+    let changed = api.shares().update(&actor, link_id(&asked.id)?, asked.terms.into_link_terms()?).await?;
     Ok(Json(LinkJson::new(&changed, &origin)))
 }
 
@@ -165,7 +166,7 @@ pub async fn revoke(
 }
 
 impl Terms {
-    fn checked(self) -> Result<LinkTerms> {
+    fn into_link_terms(self) -> Result<LinkTerms> {
         let no_time = || DriveError::invalid("`expires` must be a time like 2026-11-22T20:00:00Z");
         let expires_ms = match self.expires {
             Some(Some(text)) => Some(Some(text_form::parse_time(&text).ok_or_else(no_time)?)),
@@ -180,7 +181,7 @@ impl Terms {
 }
 
 impl LinkJson {
-    fn new(shared: &Shared, origin: &str) -> Self {
+    fn new(shared: &OwnedLink, origin: &str) -> Self {
         let link = &shared.link;
         Self {
             id: id_text(link.link),
@@ -217,7 +218,7 @@ impl From<LinkRole> for Role {
 }
 
 /// Returns a link's URL, or `None` if the master key under which the link was created is lost.
-pub fn url(shared: &Shared, origin: &str) -> Option<String> {
+pub fn url(shared: &OwnedLink, origin: &str) -> Option<String> {
     shared.token.as_ref().map(|token| format!("{origin}/s/{}", token.expose()))
 }
 
@@ -232,7 +233,7 @@ pub fn link_id(text: &str) -> Result<LinkId> {
 }
 
 /// Distinguishes `null` from a missing field.
-fn said<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+fn deserialize_nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> std::result::Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)

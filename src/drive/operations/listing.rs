@@ -96,8 +96,8 @@ pub async fn list_continue(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<Continue>,
 ) -> Result<Json<PageJson>> {
-    let position = open(&api, &actor, &asked.cursor)?;
-    let page = api.drive().go_on(&actor, position, entries_max(asked.limit)).await?;
+    let position = open_cursor(&api, &actor, &asked.cursor)?;
+    let page = api.drive().next_page(&actor, position, entries_max(asked.limit)).await?;
     Ok(Json(page_json(&api, &actor, &page)))
 }
 
@@ -116,7 +116,7 @@ pub async fn latest_cursor(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<List>,
 ) -> Result<Json<LatestCursor>> {
-    let position = api.drive().latest(&actor, request::at(&asked.path)?, asked.recursive).await?;
+    let position = api.drive().latest_position(&actor, request::at(&asked.path)?, asked.recursive).await?;
     Ok(Json(LatestCursor { cursor: api.cursors_of(&actor).seal(actor.principal.user, &position) }))
 }
 
@@ -141,27 +141,27 @@ pub async fn wait(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<Wait>,
 ) -> Result<Response> {
-    let position = open(&api, &actor, &asked.cursor)?;
+    let position = open_cursor(&api, &actor, &asked.cursor)?;
     let seconds = asked.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
     let (drive, slot) = (api.drive().clone(), slot.wait(actor.user())?);
     let waiting = async move {
         let _slot = slot;
         drive.wait_within(&actor, &position, Duration::from_secs(seconds)).await
     };
-    Ok(long_poll::answer(waiting).await?)
+    Ok(long_poll::respond(waiting).await?)
 }
 
 fn entries_max(limit: Option<usize>) -> usize {
     limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX)
 }
 
-pub fn open(api: &DriveApi, actor: &Actor, cursor: &str) -> Result<Position> {
+pub fn open_cursor(api: &DriveApi, actor: &Actor, cursor: &str) -> Result<Position> {
     api.cursors_of(actor).open_for(actor.principal.user, cursor).ok_or_else(|| Error::CursorReset.into())
 }
 
 fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> PageJson {
     PageJson {
-        entries: page.items.iter().map(|item| EntryJson::of_item(actor, item)).collect(),
+        entries: page.items.iter().map(|item| EntryJson::from_item(actor, item)).collect(),
         cursor: api.cursors_of(actor).seal(actor.principal.user, &page.next),
         has_more: page.has_more,
     }
@@ -174,7 +174,7 @@ fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> PageJson {
 const COMMENT_INTERVAL: Duration = Duration::from_secs(25);
 
 /// How often credentials are checked, so that events stop soon after they become invalid.
-const PROOF_INTERVAL: Duration = Duration::from_secs(1);
+const CREDENTIAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest duration of a stream. The client then reconnects, so that connections stay balanced over the nodes.
 const STREAM_TIME_MAX: Duration = Duration::from_secs(15 * 60);
@@ -201,16 +201,17 @@ pub async fn events(
 ) -> Result<Response> {
     let (head, _) = request.into_parts();
     let EventsQuery { cursor } = request::query(&head.uri)?;
-    let position = open(&api, &actor, &cursor)?;
+    let position = open_cursor(&api, &actor, &cursor)?;
     // A cursor that is not valid is answered with an error, not with a stream that ends.
-    api.drive().latest(&actor, At::Entry(position.folder), position.recursive).await?;
+    api.drive().latest_position(&actor, At::Entry(position.folder), position.recursive).await?;
     let (now, slot) = (Instant::now(), slot.wait(actor.user())?);
-    let watching = Watching { api, head, actor, position, spoke: now, end: now + STREAM_TIME_MAX, _slot: slot };
+    let watching =
+        ChangeEventStream { api, head, actor, position, spoke: now, end: now + STREAM_TIME_MAX, _slot: slot };
     let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
     Ok((headers, Body::from_stream(stream(watching))).into_response())
 }
 
-struct Watching {
+struct ChangeEventStream {
     api: DriveApi,
     /// The request's head, which has the caller's credentials.
     head: Parts,
@@ -221,7 +222,7 @@ struct Watching {
     _slot: WaitingSlot,
 }
 
-fn stream(watching: Watching) -> impl Stream<Item = std::result::Result<Bytes, Infallible>> {
+fn stream(watching: ChangeEventStream) -> impl Stream<Item = std::result::Result<Bytes, Infallible>> {
     futures::stream::unfold(watching, |mut watching| async move {
         let text = watching.next().await?;
         watching.spoke = Instant::now();
@@ -229,12 +230,13 @@ fn stream(watching: Watching) -> impl Stream<Item = std::result::Result<Bytes, I
     })
 }
 
-impl Watching {
+impl ChangeEventStream {
     /// Returns the next event or comment, or `None` after the time limit or an error. The client then connects again,
     /// and receives the error.
     async fn next(&mut self) -> Option<String> {
         while Instant::now() < self.end {
-            let has_changed = self.api.drive().wait_within(&self.actor, &self.position, PROOF_INTERVAL).await.ok()?;
+            let has_changed =
+                self.api.drive().wait_within(&self.actor, &self.position, CREDENTIAL_CHECK_INTERVAL).await.ok()?;
             OwnOrSharedDrive::from_request_parts(&mut self.head, &self.api).await.ok()?;
             if has_changed {
                 return self.change().await;
@@ -249,7 +251,7 @@ impl Watching {
     async fn change(&mut self) -> Option<String> {
         let cursor = self.api.cursors_of(&self.actor).seal(self.actor.principal.user, &self.position);
         let at = At::Entry(self.position.folder);
-        self.position = self.api.drive().latest(&self.actor, at, self.position.recursive).await.ok()?;
+        self.position = self.api.drive().latest_position(&self.actor, at, self.position.recursive).await.ok()?;
         Some(format!("event: change\ndata: {}\n\n", json!({ "cursor": cursor })))
     }
 }

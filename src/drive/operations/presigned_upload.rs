@@ -102,7 +102,7 @@ pub async fn begin(api: &DriveApi, actor: &Actor, head: &Parts, asked: Begin) ->
         part_size,
         metadata: asked.metadata,
     };
-    answer(api, actor, &api.s3_address(&request::origin(&head.uri, &head.headers)), &upload, &begun.bucket, &[], 0)
+    upload_json(api, actor, &api.s3_address(&request::origin(&head.uri, &head.headers)), &upload, &begun.bucket, &[], 0)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -129,7 +129,15 @@ pub async fn parts(
 ) -> Result<Json<UploadJson>> {
     let upload = open(&api, &actor, &sealed)?;
     let (bucket, stored) = api.drive().stored_parts(&actor, upload.key.clone(), upload.id()?).await?;
-    Ok(Json(answer(&api, &actor, &api.s3_address(&request::origin(&uri, &headers)), &upload, &bucket, &stored, after)?))
+    Ok(Json(upload_json(
+        &api,
+        &actor,
+        &api.s3_address(&request::origin(&uri, &headers)),
+        &upload,
+        &bucket,
+        &stored,
+        after,
+    )?))
 }
 
 /// Create the file from its parts
@@ -200,7 +208,7 @@ impl Upload {
     }
 }
 
-fn answer(
+fn upload_json(
     api: &DriveApi,
     actor: &Actor,
     base: &str,

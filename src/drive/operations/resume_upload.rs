@@ -68,7 +68,7 @@ pub async fn resume_upload(
     if let ModeOverride { mode: Some(mode) } = request::query(request.uri())? {
         session.details.mode = FileMetadata { mode: Some(mode), ..FileMetadata::default() }.mode()?;
     }
-    Ok(resume(&api, &actor, session, request).await?.answer(&actor))
+    Ok(resume(&api, &actor, session, request).await?.into_upload_response(&actor))
 }
 
 /// The progress of an upload after a request.
@@ -78,7 +78,7 @@ pub enum Progress {
 }
 
 impl Progress {
-    pub fn answer(self, actor: &Actor) -> Response {
+    pub fn into_upload_response(self, actor: &Actor) -> Response {
         match self {
             Self::Finished(entry) => Json(FileResource::new(actor, &entry)).into_response(),
             Self::Incomplete { received } => incomplete(received),
@@ -128,7 +128,7 @@ pub async fn append(
     pieces: Pieces,
 ) -> Result<(Session, u64)> {
     if session.record.kind == SessionKind::Concurrent {
-        check_cut(&session, &range)?;
+        check_alignment(&session, &range)?;
     }
     let after = range.end() + 1;
     // Without a Content-Length, the end of the range is unknown.
@@ -145,7 +145,7 @@ pub async fn append(
 }
 
 /// Checks that a parallel piece begins and ends at block boundaries of the content hash, or at the end of the file.
-fn check_cut(session: &Session, range: &RangeInclusive<u64>) -> Result<()> {
+fn check_alignment(session: &Session, range: &RangeInclusive<u64>) -> Result<()> {
     let is_cut = |at: u64| at.is_multiple_of(BLOCK_BYTES) || Some(at) == session.record.bytes;
     let is_within = session.record.bytes.is_some_and(|bytes| *range.end() < bytes);
     match is_cut(*range.start()) && is_within && is_cut(range.end() + 1) {
@@ -253,7 +253,7 @@ pub async fn copy_range(
 ) -> Result<Response> {
     let session = open(&api, &actor, &session).await?;
     if let Some(finished) = session.finished() {
-        return Ok(Progress::Finished(Box::new(Entry::from(finished))).answer(&actor));
+        return Ok(Progress::Finished(Box::new(Entry::from(finished))).into_upload_response(&actor));
     }
     if !(1..=RANGE_BYTES_MAX).contains(&asked.bytes) {
         return Err(DriveError::invalid(format!("`bytes` must be from 1 to {RANGE_BYTES_MAX}")));
@@ -267,7 +267,7 @@ pub async fn copy_range(
     let pieces = api.drive().read_file(&file, asked.first..end).await?.into_pieces();
     let range = asked.at..=asked.at.saturating_add(asked.bytes - 1);
     let (session, _) = append(&api, &actor, session, range, pieces).await?;
-    Ok(finish_if_whole(&api, &actor, session, None).await?.answer(&actor))
+    Ok(finish_if_whole(&api, &actor, session, None).await?.into_upload_response(&actor))
 }
 
 // `GET` and `DELETE /files/upload/{session}`: shows the progress of an upload, and cancels it.
@@ -333,10 +333,10 @@ pub async fn cancel_upload(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Path(session): Path<String>,
 ) -> Result<Response> {
-    give_up(&api, &actor, open(&api, &actor, &session).await?).await
+    cancel_session(&api, &actor, open(&api, &actor, &session).await?).await
 }
 
-pub async fn give_up(api: &DriveApi, actor: &Actor, session: Session) -> Result<Response> {
+pub async fn cancel_session(api: &DriveApi, actor: &Actor, session: Session) -> Result<Response> {
     api.drive().abort_session(actor, session.record.session).await?;
     let status = StatusCode::from_u16(CLIENT_CLOSED_REQUEST).unwrap_or(StatusCode::NO_CONTENT);
     Ok(status.into_response())

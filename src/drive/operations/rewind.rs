@@ -66,7 +66,9 @@ pub async fn rewind(
     let to_ms = text_form::parse_time(&asked.to)
         .ok_or_else(|| DriveError::invalid("`to` must be a time like 2026-11-22T20:00:00Z"))?;
     let from = match asked.cursor.as_deref() {
-        Some(cursor) => parse(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not valid for a rewind"))?,
+        Some(cursor) => {
+            parse_cursor(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not valid for a rewind"))?
+        }
         None => RewindPosition::default(),
     };
     let done = match asked.preview {
@@ -80,29 +82,31 @@ pub async fn rewind(
         removed: counts.removed,
         reset: counts.reset,
         lost: counts.lost,
-        cursor: done.next.map(text),
+        cursor: done.next.map(format_cursor),
     }))
 }
 
 /// Encodes a position as a cursor. It is not sealed, because it applies only to the caller's own tree, and any position
 /// leads to the same result.
-fn text(position: RewindPosition) -> String {
+fn format_cursor(position: RewindPosition) -> String {
     let (stage, at, until) = match position.cursor {
         None => (0, 0, 0),
-        Some(RewindCursor { stage, at, until }) => (number(stage), at, until),
+        Some(RewindCursor { stage, at, until }) => (stage_number(stage), at, until),
     };
     let RewindPosition { passes, has_changed, leaving, .. } = position;
     format!("{passes}-{}-{leaving}-{stage}-{at}-{until}", u8::from(has_changed))
 }
 
-fn parse(text: &str) -> Option<RewindPosition> {
+fn parse_cursor(text: &str) -> Option<RewindPosition> {
     let mut numbers = text.split('-').map(|part| part.parse::<u64>().ok());
     let mut next = || numbers.next().flatten();
     let (passes, has_changed, leaving) = (next()?, next()? > 0, next()?);
     let (stage, at, until) = (next()?, next()?, next()?);
     let cursor = match stage {
         0 => None,
-        stage => Some(RewindCursor { stage: STAGES.into_iter().find(|known| number(*known) == stage)?, at, until }),
+        stage => {
+            Some(RewindCursor { stage: STAGES.into_iter().find(|known| stage_number(*known) == stage)?, at, until })
+        }
     };
     Some(RewindPosition { passes: u32::try_from(passes).ok()?, has_changed, cursor, leaving })
 }
@@ -110,7 +114,7 @@ fn parse(text: &str) -> Option<RewindPosition> {
 const STAGES: [RewindStage; 4] =
     [RewindStage::Trash, RewindStage::Places, RewindStage::Arrivals, RewindStage::Contents];
 
-fn number(stage: RewindStage) -> u64 {
+fn stage_number(stage: RewindStage) -> u64 {
     match stage {
         RewindStage::Trash => 1,
         RewindStage::Places => 2,
@@ -197,7 +201,7 @@ pub async fn undo(
 mod tests {
     use onggi_cluster::metadata::tree::command::RewindCursor;
 
-    use crate::operations::rewind::{STAGES, parse, text};
+    use crate::operations::rewind::{STAGES, format_cursor, parse_cursor};
     use onggi_services::drive::rewind::RewindPosition;
 
     #[test]
@@ -205,10 +209,10 @@ mod tests {
         let cursor = STAGES.map(|stage| Some(RewindCursor { stage, at: 300, until: u64::MAX }));
         for cursor in cursor.into_iter().chain([None]) {
             let position = RewindPosition { passes: 2, has_changed: true, cursor, leaving: 7 };
-            assert_eq!(parse(&text(position)), Some(position));
+            assert_eq!(parse_cursor(&format_cursor(position)), Some(position));
         }
         for bad in ["", "x", "1-1-0-5-0-0", "1-1-0-1-0", "99999999999-1-0-1-0-0", "-1-1-0-1-0-0"] {
-            assert_eq!(parse(bad), None, "{bad}");
+            assert_eq!(parse_cursor(bad), None, "{bad}");
         }
     }
 }

@@ -52,12 +52,12 @@ impl FromRequestParts<DriveApi> for AuthorizedLink {
         let Ok(Path(Address { token })) = head.extract::<Path<Address>>().await else {
             return Err(DriveError::not_found("there is no such link"));
         };
-        visit(api, &token, &head.headers).await.map(Self)
+        authorize_visitor(api, &token, &head.headers).await.map(Self)
     }
 }
 
 /// Checks the link and its password, and charges the request to the visitors of the link's owner.
-pub async fn visit(api: &DriveApi, token: &str, headers: &HeaderMap) -> Result<LinkAccess> {
+pub async fn authorize_visitor(api: &DriveApi, token: &str, headers: &HeaderMap) -> Result<LinkAccess> {
     let unlocked = auth::cookie(headers, COOKIE_NAME)?;
     let access = api.shares().access(token, unlocked.as_deref()).await?;
     ticket::admit(Sender::VisitorOf(access.owner().principal.user)).await?;
@@ -132,7 +132,7 @@ pub async fn list(
 ) -> Result<Response> {
     let role = access.link.role;
     if role == LinkRole::Drop {
-        let entry = SharedEntryJson::closed(&access.top);
+        let entry = SharedEntryJson::without_contents(&access.top);
         let owner = Some(access.owner().principal.name.clone());
         let closed = ListJson { entry, role: role.into(), owner, entries: Vec::new(), cursor: None, has_more: false };
         return Ok(private(Json(closed).into_response()));
@@ -197,7 +197,7 @@ pub async fn send(
     let mut counts = method == Method::GET && begins_at_the_first_byte(&headers);
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let file = api.shares().file(&access, path.clone(), std::mem::take(&mut counts)).await?;
-        match download::answer(api.drive(), &file, &headers).await {
+        match download::file_response(api.drive(), &file, &headers).await {
             Err(Error::Vanished) => {}
             answered => {
                 let mut response = answered?;
@@ -237,7 +237,7 @@ pub async fn send_zip(
     uri: Uri,
 ) -> Result<Response> {
     let asked: DownloadZip = request::query(&uri)?;
-    let only = Chosen::of_query(&uri)?.paths()?;
+    let only = Chosen::from_query(&uri)?.paths()?;
     let folder = api.shares().whole_folder(&access, path(&asked.path)?, only, method == Method::GET).await?;
     download::zip_response(&api, access.owner(), folder).await
 }
@@ -328,7 +328,7 @@ impl SharedEntryJson {
     }
 
     /// Returns a folder without its contents. Changes inside it are not revealed either.
-    pub fn closed(entry: &Entry) -> Self {
+    pub fn without_contents(entry: &Entry) -> Self {
         Self::folder(entry, String::new(), None)
     }
 

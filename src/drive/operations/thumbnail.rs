@@ -9,15 +9,15 @@ use onggi_services::drive::actor::Actor;
 use onggi_services::drive::name;
 use onggi_services::drive::revisions::StoredFile;
 use onggi_services::drive::shares::ShareError;
-use onggi_services::drive::thumbnails::{EDITION, ThumbnailError, Wanted};
+use onggi_services::drive::thumbnails::{EDITION, ThumbnailError, ThumbnailRequest};
 use onggi_web::error_json::ErrorJson;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::error::{DriveError, Result};
 use crate::file_metadata;
-use crate::operations::download::ASK_AGAIN;
-use crate::operations::share::visit;
+use crate::operations::download::CACHE_REVALIDATE;
+use crate::operations::share::authorize_visitor;
 use crate::request::{self, EntryReference, OwnOrSharedDrive, Root};
 use crate::router::DriveApi;
 
@@ -61,7 +61,7 @@ pub async fn thumbnail(
     let (entry, Revision { rev }): (EntryReference, _) = (request::query(&uri)?, request::query(&uri)?);
     let rev = rev.as_deref().map(request::revision).transpose()?;
     let file = api.drive().file(&actor, entry.at()?, rev).await?;
-    answer(&api, &actor, &file, &uri, &headers).await
+    respond_with_size(&api, &actor, &file, &uri, &headers).await
 }
 
 /// Get a thumbnail of a shared file
@@ -82,26 +82,32 @@ pub async fn shared_thumbnail(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let access = visit(&api, &token, &headers).await?;
+    let access = authorize_visitor(&api, &token, &headers).await?;
     let SharedPath { path } = request::query(&uri)?;
     if access.link.downloads_max.is_some() {
         return Err(ShareError::Denied("a link with a limit of downloads has no thumbnails").into());
     }
     let file = api.shares().file(&access, name::tree_path(&path)?, false).await?;
-    answer(&api, access.owner(), &file, &uri, &headers).await
+    respond_with_size(&api, access.owner(), &file, &uri, &headers).await
 }
 
-async fn answer(api: &DriveApi, actor: &Actor, file: &StoredFile, uri: &Uri, headers: &HeaderMap) -> Result<Response> {
+async fn respond_with_size(
+    api: &DriveApi,
+    actor: &Actor,
+    file: &StoredFile,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Result<Response> {
     let edge = match request::query::<Size>(uri)?.size.as_deref() {
         None | Some("small") => 480,
         Some("large") => 2048,
         Some(_) => return Err(DriveError::invalid("`size` must be `small` or `large`")),
     };
-    of_edge(api, actor, file, edge, headers).await
+    thumbnail_response(api, actor, file, edge, headers).await
 }
 
 /// Returns the response with a file's thumbnail. `edge` is the maximum length of its longer side.
-pub async fn of_edge(
+pub async fn thumbnail_response(
     api: &DriveApi,
     actor: &Actor,
     file: &StoredFile,
@@ -112,12 +118,13 @@ pub async fn of_edge(
     let (entry, revision) = (&file.entry, &file.revision);
     let tag =
         format!("\"{:x}-{:x}-{}-{edge}-{EDITION}\"", entry.record.id.0, revision.rev, hex::encode(revision.etag.md5));
-    let for_caches = ([(ETAG, tag.as_str())], [(CACHE_CONTROL, ASK_AGAIN)]);
+    let for_caches = ([(ETAG, tag.as_str())], [(CACHE_CONTROL, CACHE_REVALIDATE)]);
     if request::text(headers, IF_NONE_MATCH.as_str()).is_some_and(|known| known.contains(&tag)) {
         return Ok((StatusCode::NOT_MODIFIED, for_caches, ()).into_response());
     }
     let media_type = file_metadata::media_type(revision.headers.content_type.as_deref(), &entry.path);
-    let picture = thumbnails.get(api.drive(), Wanted { owner: actor.principal.user, file, media_type, edge }).await?;
+    let picture =
+        thumbnails.get(api.drive(), ThumbnailRequest { owner: actor.principal.user, file, media_type, edge }).await?;
     let for_browsers = [
         (CONTENT_TYPE, if picture.starts_with(b"\x89PNG") { "image/png" } else { "image/jpeg" }),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),

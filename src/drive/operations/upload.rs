@@ -116,14 +116,14 @@ pub fn unknown_type(upload_type: &str) -> DriveError {
 }
 
 /// A file that arrives in one request.
-pub struct Sent {
+pub struct UploadedFile {
     media_type: Option<String>,
     bytes: Option<u64>,
     pieces: Pieces,
 }
 
-pub fn media(head: &Parts, body: Body) -> Sent {
-    Sent {
+pub fn media(head: &Parts, body: Body) -> UploadedFile {
+    UploadedFile {
         media_type: request::content_type(&head.headers).map(str::to_owned),
         bytes: request::content_length(&head.headers),
         pieces: request::pieces(body),
@@ -131,14 +131,14 @@ pub fn media(head: &Parts, body: Body) -> Sent {
 }
 
 /// Reads a multipart body, and returns the JSON document and the file after it.
-pub async fn related(head: &Parts, body: Body) -> Result<(Bytes, Sent)> {
+pub async fn related(head: &Parts, body: Body) -> Result<(Bytes, UploadedFile)> {
     let boundary = request::content_type(&head.headers)
         .and_then(multipart::boundary)
         .ok_or_else(|| DriveError::invalid("the Content-Type of a multipart upload must have a boundary"))?;
     let pieces = request::pieces(body);
     let unreadable = |error: BoxError| DriveError::invalid(error.to_string());
     let parts = multipart::read(&boundary, pieces).await.map_err(unreadable)?;
-    Ok((parts.document, Sent { media_type: parts.file_type, bytes: None, pieces: parts.file }))
+    Ok((parts.document, UploadedFile { media_type: parts.file_type, bytes: None, pieces: parts.file }))
 }
 
 /// Stores a file that arrives in one request. `revises` is the file that gets new contents, even if it is moved before
@@ -148,7 +148,7 @@ pub async fn store(
     actor: &Actor,
     metadata: &FileMetadata,
     revises: Option<EntryId>,
-    sent: Sent,
+    sent: UploadedFile,
 ) -> Result<Entry> {
     let target = FileTarget { revises, ..metadata.target(sent.media_type.as_deref())? };
     let claims = FileClaims { bytes: sent.bytes, content_hash: metadata.content_hash()?, md5: None };
@@ -178,7 +178,7 @@ pub async fn begin(
     }
     let media_type = request::text(&head.headers, "x-upload-content-type");
     let details = SessionDetails { revises, ..metadata.details(media_type)? };
-    let bytes = announced(&head.headers)?;
+    let bytes = announced_length(&head.headers)?;
     if kind == SessionKind::Concurrent && bytes.is_none() {
         // Without the size, nobody can tell which piece is the last missing one.
         return Err(DriveError::invalid("a `parallel` upload must begin with X-Upload-Content-Length"));
@@ -189,7 +189,7 @@ pub async fn begin(
     Ok((StatusCode::OK, [(LOCATION, location)]).into_response())
 }
 
-pub fn announced(headers: &HeaderMap) -> Result<Option<u64>> {
+pub fn announced_length(headers: &HeaderMap) -> Result<Option<u64>> {
     let Some(text) = request::text(headers, "x-upload-content-length") else { return Ok(None) };
     let bytes = text.parse().map_err(|_| DriveError::invalid("X-Upload-Content-Length must be a number of bytes"))?;
     Ok(Some(bytes))

@@ -137,8 +137,8 @@ impl LocalAuthority {
 
 impl AuthorityFiles {
     /// Stores the authority on a disk that has none, or that has a different one from a start without the other disks.
-    /// A damaged authority is left to `mend`.
-    pub fn keep(&self, data_dir: &Path) -> Result<()> {
+    /// A damaged authority is left to `repair`.
+    pub fn ensure_on(&self, data_dir: &Path) -> Result<()> {
         match LocalAuthority::open(data_dir) {
             Ok(there) if there.as_ref().is_none_or(|there| there.files != *self) => self.write(data_dir),
             _ => Ok(()),
@@ -147,7 +147,7 @@ impl AuthorityFiles {
 
     /// Replaces a damaged authority, and returns whether it did. The intact key of a different authority is left alone,
     /// because that may be the one that clients trust.
-    pub fn mend(&self, data_dir: &Path) -> Result<bool> {
+    pub fn repair(&self, data_dir: &Path) -> Result<bool> {
         let Err(error) = LocalAuthority::open(data_dir) else { return Ok(false) };
         if fs::read_to_string(key_path(data_dir)).is_ok_and(|key| key != self.key && is_authority_key(&key)) {
             return Err(error);
@@ -254,7 +254,7 @@ mod tests {
         let (_directory, disks) = disks();
         let (trusted, meanwhile) = (files(&disks), files(&disks[1..]));
         assert!(trusted != meanwhile);
-        files(&disks).keep(&disks[1]).unwrap();
+        files(&disks).ensure_on(&disks[1]).unwrap();
         assert!(files(&disks[1..]) == trusted);
     }
 
@@ -263,8 +263,8 @@ mod tests {
         let (_directory, disks) = disks();
         let (trusted, other) = (files(&disks), files(&disks[1..]));
         fs::write(authority_path(&disks[0]), "").unwrap();
-        other.keep(&disks[0]).unwrap();
-        assert!(other.mend(&disks[0]).is_err());
+        other.ensure_on(&disks[0]).unwrap();
+        assert!(other.repair(&disks[0]).is_err());
         assert_eq!(files(&disks[..1]).key, trusted.key, "its certificate is made again");
     }
 
@@ -273,14 +273,14 @@ mod tests {
         let (_directory, disks) = disks();
         let trusted = files(&disks);
         fs::create_dir(&disks[1]).unwrap();
-        trusted.keep(&disks[1]).unwrap();
+        trusted.ensure_on(&disks[1]).unwrap();
         for (path, text) in [(authority_path(&disks[0]), &trusted.certificate), (key_path(&disks[0]), &trusted.key)] {
             for at in [100, 130, 170] {
                 let mut bytes = text.clone().into_bytes();
                 bytes[at] ^= 1;
                 fs::write(&path, bytes).unwrap();
                 assert!(files(&disks) == trusted, "{at}");
-                assert!(trusted.mend(&disks[0]).unwrap() && files(&disks[..1]) == trusted);
+                assert!(trusted.repair(&disks[0]).unwrap() && files(&disks[..1]) == trusted);
             }
         }
     }

@@ -8,9 +8,9 @@ use onggi_s3::reply::Reply;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::admin::policies::policies_of;
-use crate::admin::{Call, check_name, done, json_reply, parse};
-use crate::fault::{Fault, Result};
+use crate::admin::policies::policy_names_for;
+use crate::admin::{Call, check_name, empty_reply, json_reply, parse};
+use crate::fault::{MinioError, Result};
 
 /// The tag of a disabled group.
 const DISABLED: &str = "disabled-by-mc";
@@ -29,7 +29,7 @@ pub fn is_disabled(identity: &IamUserRecord) -> bool {
 }
 
 /// Returns the stored names of the policies that a disabled group gets back.
-pub fn remembered(group: &IamUserRecord) -> impl Iterator<Item = &String> {
+pub fn suspended_policies(group: &IamUserRecord) -> impl Iterator<Item = &String> {
     group.tags.iter().map(|(name, _)| name).filter(|name| is_disabled(group) && name.starts_with(MANAGED_POLICY))
 }
 
@@ -40,7 +40,7 @@ pub fn tag(names: impl IntoIterator<Item = String>) -> IamChange {
 impl Call<'_> {
     pub(super) async fn group(&self, name: &str) -> Result<IamUserRecord> {
         let found = self.find(&format!("{GROUP}{}", check_name(name)?)).await?;
-        found.ok_or_else(|| Fault::missing("XMinioAdminNoSuchGroup", "group"))
+        found.ok_or_else(|| MinioError::missing("XMinioAdminNoSuchGroup", "group"))
     }
 
     /// Adds or removes members. Adding creates the group if necessary, and removing an empty list of members deletes
@@ -63,11 +63,14 @@ impl Call<'_> {
         }
         if is_remove && users.is_empty() {
             if !self.linked(&group.name).await?.is_empty() {
-                return Err(Fault::refused("XMinioAdminGroupNotEmpty", "The group has members, and cannot be removed"));
+                return Err(MinioError::refused(
+                    "XMinioAdminGroupNotEmpty",
+                    "The group has members, and cannot be removed",
+                ));
             }
             self.remove(group).await?;
         }
-        done()
+        empty_reply()
     }
 
     /// Enables or disables a group. The tags are set first and removed last, so that repeating an interrupted call
@@ -77,7 +80,7 @@ impl Call<'_> {
         self.caller.require(if is_enabled { "EnableGroup" } else { "DisableGroup" })?;
         let group = self.group(self.parameter("group")?).await?;
         if is_enabled {
-            let mut remove: Vec<String> = remembered(&group).cloned().collect();
+            let mut remove: Vec<String> = suspended_policies(&group).cloned().collect();
             for to in &remove {
                 self.change(&group.name, IamChange::Link { to: to.clone() }).await?;
             }
@@ -89,9 +92,9 @@ impl Call<'_> {
                 self.change(&group.name, IamChange::Unlink { from }).await?;
             }
         } else {
-            return Err(Fault::not_implemented("Disabling a group with inline policies"));
+            return Err(MinioError::not_implemented("Disabling a group with inline policies"));
         }
-        done()
+        empty_reply()
     }
 
     pub(super) async fn group_info(&self) -> Result<Reply> {
@@ -102,13 +105,13 @@ impl Call<'_> {
             "name": group.shown_name(),
             "status": if is_disabled(&group) { "disabled" } else { "enabled" },
             "members": members,
-            "policy": policies_of(&group).join(","),
+            "policy": policy_names_for(&group).join(","),
             "updatedAt": iso_8601(group.created_ms),
         })))
     }
 
     pub(super) async fn list_groups(&self) -> Result<Reply> {
         self.caller.require("ListGroups")?;
-        Ok(json_reply(&self.all(GROUP).await?.iter().map(IamUserRecord::shown_name).collect()))
+        Ok(json_reply(&self.list_identities(GROUP).await?.iter().map(IamUserRecord::shown_name).collect()))
     }
 }

@@ -16,8 +16,8 @@ use onggi_services::accounts::identity::{ALL_RIGHTS, KeyEntry, ROOT_KEY};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::admin::{Call, PAGE, chosen, existing};
-use crate::fault::{Fault, Result};
+use crate::admin::{Call, PAGE, existing, validate_key_pair};
+use crate::fault::{MinioError, Result};
 use crate::policy;
 
 /// Separates the name from the description, which are stored as one string.
@@ -45,7 +45,7 @@ struct Fields {
 
 /// The properties of a service account, without its secret.
 #[derive(Clone, Default, PartialEq)]
-struct Terms {
+struct ServiceAccountTerms {
     /// The IAM user that the key belongs to, or `None` for the account's owner.
     user: Option<String>,
     policy: Option<String>,
@@ -54,8 +54,8 @@ struct Terms {
     expires_ms: Option<u64>,
 }
 
-impl Terms {
-    fn of(entry: &KeyEntry) -> Self {
+impl ServiceAccountTerms {
+    fn from_entry(entry: &KeyEntry) -> Self {
         let text = &entry.key.description;
         let (name, description) = text.split_once(SEPARATOR).unwrap_or((text, ""));
         Self {
@@ -74,10 +74,12 @@ impl Terms {
 
     /// Applies the given fields. An entirely empty policy, without even a version, removes the policy, and a date of
     /// 1970 removes the expiry.
-    fn with(mut self, fields: &Fields) -> Result<Self> {
+    fn with_fields(mut self, fields: &Fields) -> Result<Self> {
         let document = match &fields.policy {
             Value::String(text) if text.is_empty() => Value::Null,
-            Value::String(text) => serde_json::from_str(text).map_err(|_| Fault::invalid("The policy is not JSON"))?,
+            Value::String(text) => {
+                serde_json::from_str(text).map_err(|_| MinioError::invalid("The policy is not JSON"))?
+            }
             document => document.clone(),
         };
         if !document.is_null() {
@@ -87,7 +89,7 @@ impl Terms {
         }
         if let Some(date) = fields.expiration.as_deref().filter(|date| !date.starts_with("0001-")) {
             let seconds = parse_iso_8601(date).filter(|at| *at == 0 || *at > unix_seconds(SystemTime::now()));
-            let seconds = seconds.ok_or_else(|| Fault::invalid("The expiration must be a date in the future"))?;
+            let seconds = seconds.ok_or_else(|| MinioError::invalid("The expiration must be a date in the future"))?;
             self.expires_ms = (seconds > 0).then_some(seconds * 1000);
         }
         for (field, new) in [(&mut self.name, &fields.name), (&mut self.description, &fields.description)] {
@@ -97,7 +99,7 @@ impl Terms {
         }
         let text = self.text();
         if text.len() > DESCRIPTION_BYTES || text.chars().any(char::is_control) {
-            return Err(Fault::invalid(
+            return Err(MinioError::invalid(
                 "The name and the description must be plain text of at most 254 bytes together",
             ));
         }
@@ -145,7 +147,7 @@ impl Call<'_> {
         match user {
             Some(user) => self.caller.require_unless_self(user, action),
             None if self.caller.rights.is_none() => Ok(()),
-            None => Err(Fault::denied()),
+            None => Err(MinioError::denied()),
         }
     }
 
@@ -172,30 +174,34 @@ impl Call<'_> {
         if is_root { &self.endpoints.setup.root.access_key } else { &self.caller.principal.name }
     }
 
-    async fn service_account(&self, action: &str) -> Result<(AccessKeyRecord, Terms)> {
+    async fn service_account(&self, action: &str) -> Result<(AccessKeyRecord, ServiceAccountTerms)> {
         let found = existing(self.identity.access_key(self.parameter("accessKey")?).await)?;
-        let found = found.filter(|entry| entry.key.user == self.account).map(|entry| (Terms::of(&entry), entry.key));
+        let found = found
+            .filter(|entry| entry.key.user == self.account)
+            .map(|entry| (ServiceAccountTerms::from_entry(&entry), entry.key));
         let found = found.filter(|(terms, key)| is_service_account(key, terms.user.as_deref()));
-        let (terms, key) = found.ok_or_else(|| Fault::missing("XMinioInvalidIAMCredentials", "service account"))?;
+        let (terms, key) =
+            found.ok_or_else(|| MinioError::missing("XMinioInvalidIAMCredentials", "service account"))?;
         self.require_for(terms.user.as_deref(), action)?;
         Ok((key, terms))
     }
 
-    async fn store(&self, pair: &KeyPair, terms: &Terms) -> Result<()> {
+    async fn store(&self, pair: &KeyPair, terms: &ServiceAccountTerms) -> Result<()> {
         Ok(self.identity.add_key(self.account, pair, &terms.text(), (terms.rights(), terms.expires_ms), None).await?)
     }
 
     pub(super) async fn add_key(&self) -> Result<Reply> {
-        let fields: Fields = self.opened().await?;
+        let fields: Fields = self.decrypt_body().await?;
         let user = self.target(&fields.target_user, "CreateServiceAccount").await?;
-        let terms = Terms { user, ..Terms::default() }.with(&fields)?;
+        let terms = ServiceAccountTerms { user, ..ServiceAccountTerms::default() }.with_fields(&fields)?;
         let made = KeyPair::generate();
         let or = |given: String, made: &str| if given.is_empty() { made.to_owned() } else { given };
-        let pair = chosen(or(fields.access_key, &made.access_key), or(fields.secret_key, made.secret.expose()))?;
+        let pair =
+            validate_key_pair(or(fields.access_key, &made.access_key), or(fields.secret_key, made.secret.expose()))?;
         // A key with the name of a user would be mistaken for that user's own key.
         let is_taken = existing(self.identity.access_key(&pair.access_key).await)?.is_some();
         if is_taken || self.find(&pair.access_key).await?.is_some() {
-            return Err(Fault::refused("XMinioIAMServiceAccountNotAllowed", "The access key is in use"));
+            return Err(MinioError::refused("XMinioIAMServiceAccountNotAllowed", "The access key is in use"));
         }
         self.store(&pair, &terms).await?;
         let expiration = iso_8601(terms.expires_ms.unwrap_or(0));
@@ -206,13 +212,15 @@ impl Call<'_> {
 
     pub(super) async fn update_key(&self) -> Result<Reply> {
         let (key, standing) = self.service_account("UpdateServiceAccount").await?;
-        let fields: Fields = self.opened().await?;
+        let fields: Fields = self.decrypt_body().await?;
         let is_enabled = if fields.status.is_empty() { key.enabled } else { Self::is_enabled(&fields.status)? };
-        let terms = standing.clone().with(&fields)?;
+        let terms = standing.clone().with_fields(&fields)?;
         if terms != standing || !fields.secret_key.is_empty() {
             let secret = Some(fields.secret_key).filter(|secret| !secret.is_empty());
-            let secret =
-                secret.map(|secret| chosen(key.access_key.clone(), secret)).transpose()?.map(|pair| pair.secret);
+            let secret = secret
+                .map(|secret| validate_key_pair(key.access_key.clone(), secret))
+                .transpose()?
+                .map(|pair| pair.secret);
             let changed = AccessKeyRecord { enabled: is_enabled, description: terms.text(), ..key };
             self.identity.replace_key(changed, secret, (terms.rights(), terms.expires_ms)).await?;
         } else {
@@ -227,7 +235,7 @@ impl Call<'_> {
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 
-    fn described(&self, key: &AccessKeyRecord, terms: &Terms) -> Value {
+    fn describe_key(&self, key: &AccessKeyRecord, terms: &ServiceAccountTerms) -> Value {
         json!({
             "accessKey": key.access_key,
             "parentUser": terms.user.as_deref().unwrap_or(self.owner()),
@@ -250,8 +258,8 @@ impl Call<'_> {
             (None, None) => vec![ALL_RIGHTS.to_owned()],
         };
         let statements =
-            documents.iter().filter_map(|document| policy::shown(document)["Statement"].as_array().cloned());
-        let mut described = self.described(&key, &terms);
+            documents.iter().filter_map(|document| policy::to_original(document)["Statement"].as_array().cloned());
+        let mut described = self.describe_key(&key, &terms);
         described["policy"] =
             json!({"Version": "2012-10-17", "Statement": statements.flatten().collect::<Value>()}).to_string().into();
         described["userType"] = "Service Account".into();
@@ -263,7 +271,7 @@ impl Call<'_> {
         let mut described = Vec::new();
         for key in self.keys_of(user).await?.iter().filter(|key| is_service_account(key, user)) {
             let entry = existing(self.identity.access_key(&key.access_key).await)?;
-            described.extend(entry.map(|entry| self.described(key, &Terms::of(&entry))));
+            described.extend(entry.map(|entry| self.describe_key(key, &ServiceAccountTerms::from_entry(&entry))));
         }
         Ok(described)
     }
@@ -276,12 +284,12 @@ impl Call<'_> {
     /// Lists the service accounts of several users. Temporary credentials are not stored, so they cannot be listed.
     pub(super) async fn list_keys_of_users(&self) -> Result<Reply> {
         if self.query.get("listType") == Some("sts-only") {
-            return Err(Fault::not_implemented("Listing temporary credentials"));
+            return Err(MinioError::not_implemented("Listing temporary credentials"));
         }
         let mut names = self.parameters("users");
         if self.query.get("all") == Some("true") {
             self.caller.require("ListUsers")?;
-            names.extend(self.all("").await?.into_iter().map(|user| user.name));
+            names.extend(self.list_identities("").await?.into_iter().map(|user| user.name));
         }
         if names.is_empty() || self.query.get("all") == Some("true") {
             names.push(String::new());
@@ -301,13 +309,13 @@ impl Call<'_> {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::{Fields, Terms};
+    use super::{Fields, ServiceAccountTerms};
 
     #[test]
     fn a_policy_that_is_not_understood_does_not_remove_the_limit() {
         let with = |policy: Value| {
-            let limited = Terms { policy: Some("{}".to_owned()), ..Terms::default() };
-            limited.with(&Fields { policy, ..Fields::default() }).ok().map(|terms| terms.policy)
+            let limited = ServiceAccountTerms { policy: Some("{}".to_owned()), ..ServiceAccountTerms::default() };
+            limited.with_fields(&Fields { policy, ..Fields::default() }).ok().map(|terms| terms.policy)
         };
         assert_eq!(with(json!({"Version": "", "Statement": null})), Some(None));
         assert_eq!(with(json!({"statement": [{"effect": "Deny"}]})), None);

@@ -8,9 +8,9 @@ use onggi_s3::reply::Reply;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::admin::groups::{is_disabled, remembered, tag};
-use crate::admin::{Call, check_name, done, json_reply, parse};
-use crate::fault::{Fault, Result};
+use crate::admin::groups::{is_disabled, suspended_policies, tag};
+use crate::admin::{Call, check_name, empty_reply, json_reply, parse};
+use crate::fault::{MinioError, Result};
 use crate::policy;
 
 #[derive(Deserialize)]
@@ -25,13 +25,13 @@ struct Association {
 /// Returns the stored names of the policies of a user or group.
 fn stored_names(identity: &IamUserRecord) -> Vec<String> {
     let attached = identity.links.iter().filter(|link| link.starts_with(MANAGED_POLICY));
-    let mut names: Vec<String> = attached.chain(remembered(identity)).cloned().collect();
+    let mut names: Vec<String> = attached.chain(suspended_policies(identity)).cloned().collect();
     names.sort();
     names.dedup();
     names
 }
 
-pub fn policies_of(identity: &IamUserRecord) -> Vec<String> {
+pub fn policy_names_for(identity: &IamUserRecord) -> Vec<String> {
     stored_names(identity).iter().filter_map(|name| Some(name.rsplit('/').next()?.to_owned())).collect()
 }
 
@@ -44,8 +44,8 @@ fn document(policy: &IamUserRecord) -> &str {
     policy.policy(version).map_or("", |version| &version.document)
 }
 
-fn no_such_policy() -> Fault {
-    Fault::missing("XMinioAdminNoSuchPolicy", "policy")
+fn no_such_policy() -> MinioError {
+    MinioError::missing("XMinioAdminNoSuchPolicy", "policy")
 }
 
 impl Call<'_> {
@@ -71,29 +71,30 @@ impl Call<'_> {
             self.prune(&standing).await?;
             self.change(&standing.name, IamChange::AddVersion { document: new, is_default: true }).await?;
         }
-        done()
+        empty_reply()
     }
 
     pub(super) async fn remove_policy(&self) -> Result<Reply> {
         self.caller.require("DeletePolicy")?;
         let name = self.parameter("name")?;
         if policy::built_in(name).is_some() {
-            return Err(Fault::invalid("A built-in policy cannot be removed"));
+            return Err(MinioError::invalid("A built-in policy cannot be removed"));
         }
-        let Some(policy) = self.find(&stored_name(name)?).await? else { return done() };
-        let is_remembered = self.all(GROUP).await?.iter().any(|group| stored_names(group).contains(&policy.name));
+        let Some(policy) = self.find(&stored_name(name)?).await? else { return empty_reply() };
+        let is_remembered =
+            self.list_identities(GROUP).await?.iter().any(|group| stored_names(group).contains(&policy.name));
         if is_remembered || !self.linked(&policy.name).await?.is_empty() {
-            return Err(Fault::refused("XMinioIAMPolicyInUse", "The policy is in use, and cannot be removed"));
+            return Err(MinioError::refused("XMinioIAMPolicyInUse", "The policy is in use, and cannot be removed"));
         }
         self.prune(&policy).await?;
         self.change(&policy.name, IamChange::Delete).await?;
-        done()
+        empty_reply()
     }
 
     /// Returns the policy's document in MinIO's form, and its creation time.
     async fn shown_policy(&self, name: &str) -> Result<(Value, u64)> {
         match self.find(&stored_name(name)?).await? {
-            Some(found) => Ok((policy::shown(document(&found)), found.created_ms)),
+            Some(found) => Ok((policy::to_original(document(&found)), found.created_ms)),
             None => Ok((policy::built_in(name).ok_or_else(no_such_policy)?, 0)),
         }
     }
@@ -109,7 +110,7 @@ impl Call<'_> {
     }
 
     async fn policy_names(&self) -> Result<Vec<String>> {
-        let stored = self.all(MANAGED_POLICY).await?;
+        let stored = self.list_identities(MANAGED_POLICY).await?;
         Ok(stored.iter().map(IamUserRecord::shown_name).chain(policy::BUILT_IN).map(str::to_owned).collect())
     }
 
@@ -149,11 +150,11 @@ impl Call<'_> {
 
     pub(super) async fn attach(&self, is_attached: bool) -> Result<Reply> {
         self.caller.require("UpdatePolicyAssociation")?;
-        let Association { policies, user, group } = self.opened().await?;
+        let Association { policies, user, group } = self.decrypt_body().await?;
         let identity = match (user.is_empty(), group.is_empty()) {
             (false, true) => self.user(&user).await?,
             (true, false) => self.group(&group).await?,
-            _ => return Err(Fault::invalid("Name either a user or a group")),
+            _ => return Err(MinioError::invalid("Name either a user or a group")),
         };
         let (standing, mut changed) = (stored_names(&identity), Vec::new());
         for (name, stored) in policies.iter().zip(self.attachable(&policies).await?) {
@@ -164,7 +165,7 @@ impl Call<'_> {
         }
         if changed.is_empty() {
             let message = "The specified policy change is already in effect";
-            return Err(Fault::refused("XMinioAdminPolicyChangeAlreadyApplied", message));
+            return Err(MinioError::refused("XMinioAdminPolicyChangeAlreadyApplied", message));
         }
         let field = if is_attached { "policiesAttached" } else { "policiesDetached" };
         self.sealed_reply(&json!({field: changed, "updatedAt": now()})).await
@@ -186,25 +187,27 @@ impl Call<'_> {
         for policy in stored_names(&identity).iter().filter(|policy| !wanted.contains(policy)) {
             self.link(&identity, policy, false).await?;
         }
-        done()
+        empty_reply()
     }
 
     pub(super) async fn policy_entities(&self) -> Result<Reply> {
         self.caller.require("ListUserPolicies")?;
-        let (users, groups) = (self.all("").await?, self.all(GROUP).await?);
+        let (users, groups) = (self.list_identities("").await?, self.list_identities(GROUP).await?);
         let [of_users, of_groups, mut of_policies] = ["user", "group", "policy"].map(|name| self.parameters(name));
         if of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty() {
-            of_policies = users.iter().chain(&groups).flat_map(policies_of).collect();
+            of_policies = users.iter().chain(&groups).flat_map(policy_names_for).collect();
             of_policies.sort();
             of_policies.dedup();
         }
         let mappings = |field: &str, all: &[IamUserRecord], wanted: &[String]| -> Vec<Value> {
             let named = all.iter().filter(|identity| wanted.iter().any(|name| name == identity.shown_name()));
-            named.map(|identity| json!({field: identity.shown_name(), "policies": policies_of(identity)})).collect()
+            named
+                .map(|identity| json!({field: identity.shown_name(), "policies": policy_names_for(identity)}))
+                .collect()
         };
         let having = |all: &[IamUserRecord], policy: &String| -> Value {
             all.iter()
-                .filter(|identity| policies_of(identity).contains(policy))
+                .filter(|identity| policy_names_for(identity).contains(policy))
                 .map(IamUserRecord::shown_name)
                 .collect()
         };

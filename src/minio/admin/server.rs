@@ -6,8 +6,8 @@ use onggi_services::{BucketName, Principal};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::admin::{Call, done, json_reply, parse};
-use crate::fault::{Fault, Result};
+use crate::admin::{Call, empty_reply, json_reply, parse};
+use crate::fault::{MinioError, Result};
 use crate::survey::{Survey, used_bytes};
 
 #[derive(Default, Deserialize)]
@@ -29,18 +29,18 @@ impl Call<'_> {
 
     fn bucket(&self) -> Result<BucketName> {
         let name = BucketName::parse(self.parameter("bucket")?)?;
-        if name.is_of_drive() { Err(Fault::invalid("A drive has the quota of its user")) } else { Ok(name) }
+        if name.is_drive() { Err(MinioError::invalid("A drive has the quota of its user")) } else { Ok(name) }
     }
 
     pub(super) async fn set_quota(&self) -> Result<Reply> {
         self.caller.require_operator("SetBucketQuota")?;
         let Quota { size, quota, quotatype, rate, requests } = parse(&self.body)?;
         if rate > 0 || requests > 0 || !["", "hard"].contains(&quotatype.as_str()) {
-            return Err(Fault::not_implemented("A quota other than a hard limit on the size"));
+            return Err(MinioError::not_implemented("A quota other than a hard limit on the size"));
         }
         let bytes = [size, quota].into_iter().find(|bytes| *bytes > 0);
         self.inside.services.buckets.set_quota(&self.bucket()?, bytes).await?;
-        done()
+        empty_reply()
     }
 
     pub(super) async fn quota(&self) -> Result<Reply> {
@@ -73,7 +73,7 @@ fn info(survey: &Survey) -> Value {
             "uptime": status.map_or(0, |status| status.uptime_seconds),
             "version": status.map(|status| format!("Onggi {}", status.version)),
             "network": network,
-            "drives": disks.map(|(disk, index)| described(disk, index)).collect::<Value>(),
+            "drives": disks.map(|(disk, index)| describe_disk(disk, index)).collect::<Value>(),
             "poolNumber": 1,
             "poolNumbers": [1],
         }));
@@ -99,7 +99,7 @@ fn info(survey: &Survey) -> Value {
     })
 }
 
-fn described(disk: &LocalDisk, index: u64) -> Value {
+fn describe_disk(disk: &LocalDisk, index: u64) -> Value {
     json!({
         "endpoint": disk.data_dir,
         "path": disk.data_dir,

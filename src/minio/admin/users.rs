@@ -9,9 +9,9 @@ use onggi_services::accounts::identity::KeyEntry;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::admin::policies::policies_of;
-use crate::admin::{Call, check_name, chosen, done, existing, json_reply};
-use crate::fault::{Fault, Result};
+use crate::admin::policies::policy_names_for;
+use crate::admin::{Call, check_name, empty_reply, existing, json_reply, validate_key_pair};
+use crate::fault::{MinioError, Result};
 
 const DISABLED: &str = "disabled-by-mc";
 const DENY_ALL: &str = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
@@ -25,7 +25,7 @@ struct NewUser {
 
 impl Call<'_> {
     pub(super) async fn user(&self, name: &str) -> Result<IamUserRecord> {
-        self.find(check_name(name)?).await?.ok_or_else(|| Fault::missing("XMinioAdminNoSuchUser", "user"))
+        self.find(check_name(name)?).await?.ok_or_else(|| MinioError::missing("XMinioAdminNoSuchUser", "user"))
     }
 
     /// Returns the access key that has the user's name. Fails if that key belongs to somebody else.
@@ -33,7 +33,7 @@ impl Call<'_> {
         let rights = Some(KeyRights::IamUser(user.to_owned()));
         match existing(self.identity.access_key(user).await)? {
             Some(entry) if entry.key.user != self.account || entry.rights != rights => {
-                Err(Fault::invalid(format!("The access key {user} is in use")))
+                Err(MinioError::invalid(format!("The access key {user} is in use")))
             }
             found => Ok(found),
         }
@@ -43,9 +43,9 @@ impl Call<'_> {
     pub(super) async fn add_user(&self) -> Result<Reply> {
         let name = check_name(self.parameter("accessKey")?)?;
         self.caller.require_unless_self(name, "CreateUser")?;
-        let NewUser { secret_key, status } = self.opened().await?;
+        let NewUser { secret_key, status } = self.decrypt_body().await?;
         let is_enabled = status.as_deref().filter(|status| !status.is_empty()).map_or(Ok(true), Self::is_enabled)?;
-        let pair = chosen(name.to_owned(), secret_key)?;
+        let pair = validate_key_pair(name.to_owned(), secret_key)?;
         let standing = self.own_key(name).await?;
         let user = self.ensure(name.to_owned(), IamKind::User, Vec::new()).await?;
         let rights = (Some(KeyRights::IamUser(name.to_owned())), None);
@@ -54,14 +54,14 @@ impl Call<'_> {
             Some(standing) => self.identity.replace_key(standing.key, Some(pair.secret), rights).await?,
         }
         self.enable_user(&user, is_enabled).await?;
-        done()
+        empty_reply()
     }
 
     pub(super) async fn set_user_status(&self) -> Result<Reply> {
         let is_enabled = Self::is_enabled(self.parameter("status")?)?;
         self.caller.require(if is_enabled { "EnableUser" } else { "DisableUser" })?;
         self.enable_user(&self.user(self.parameter("accessKey")?).await?, is_enabled).await?;
-        done()
+        empty_reply()
     }
 
     async fn enable_user(&self, user: &IamUserRecord, is_enabled: bool) -> Result<()> {
@@ -89,7 +89,7 @@ impl Call<'_> {
             self.identity.delete_access_key(&key.access_key, None).await?;
         }
         self.remove(user).await?;
-        done()
+        empty_reply()
     }
 
     /// Deletes a user without keys, or a group without members.
@@ -106,25 +106,25 @@ impl Call<'_> {
     pub(super) async fn user_info(&self) -> Result<Reply> {
         let name = self.parameter("accessKey")?;
         self.caller.require_unless_self(name, "GetUser")?;
-        Ok(json_reply(&described(&self.user(name).await?)))
+        Ok(json_reply(&describe_user(&self.user(name).await?)))
     }
 
     pub(super) async fn list_users(&self) -> Result<Reply> {
         self.caller.require("ListUsers")?;
         let mut users = Map::new();
-        for listed in self.all("").await? {
+        for listed in self.list_identities("").await? {
             // Each user is read again, because listings leave out the policies.
-            users.extend(self.find(&listed.name).await?.map(|user| (listed.name, described(&user))));
+            users.extend(self.find(&listed.name).await?.map(|user| (listed.name, describe_user(&user))));
         }
         self.sealed_reply(&users.into()).await
     }
 }
 
-fn described(user: &IamUserRecord) -> Value {
+fn describe_user(user: &IamUserRecord) -> Value {
     let groups: Vec<&str> = user.links.iter().filter_map(|link| link.strip_prefix(GROUP)).collect();
     json!({
         "status": if user.policy(DISABLED).is_some() { "disabled" } else { "enabled" },
-        "policyName": policies_of(user).join(","),
+        "policyName": policy_names_for(user).join(","),
         "memberOf": groups,
         "updatedAt": iso_8601(user.created_ms),
     })

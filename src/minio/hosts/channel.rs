@@ -25,8 +25,8 @@ use tokio::time::timeout;
 
 use crate::admin::json_reply;
 use crate::hosts::PATH;
-use crate::takeover::among::Standing;
-use crate::takeover::offer::{Offered, Wish};
+use crate::takeover::among::TakeoverStatus;
+use crate::takeover::offer::{FileRequest, FileResponse};
 
 /// The header that carries the request, so that a host can answer before it is able to read bodies.
 const HEADER: &str = "x-onggi-question";
@@ -40,7 +40,7 @@ pub enum Question {
     /// Asks about one of MinIO's files or folders.
     File {
         path: PathBuf,
-        wish: Wish,
+        wish: FileRequest,
     },
     /// Asks for a join token. `earlier` is the id of the token of an interrupted join.
     Invite {
@@ -57,8 +57,8 @@ pub enum Answer {
         has_takeover: bool,
     },
     Member,
-    Takeover(Box<Standing>),
-    File(Offered),
+    Takeover(Box<TakeoverStatus>),
+    File(FileResponse),
     /// An invitation to join. It has no token if the earlier token has already admitted the host.
     Invited {
         peer: String,

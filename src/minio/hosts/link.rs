@@ -49,13 +49,13 @@ impl Link {
         self.is_due.store(is_due, Ordering::SeqCst);
     }
 
-    /// Returns how many attempts of `insist` have got no answer.
+    /// Returns how many attempts of `ask_until_answered` have got no answer.
     pub fn outages(&self) -> u64 {
         self.outages.load(Ordering::SeqCst)
     }
 
     /// Asks until the host answers as a member, however long that takes.
-    pub async fn insist(&self, client: &JsonClient, origin: &str, question: Question) -> Answer {
+    pub async fn ask_until_answered(&self, client: &JsonClient, origin: &str, question: Question) -> Answer {
         let mut logged: Option<Instant> = None;
         loop {
             let why = match self.channel.ask(client, origin, question.clone()).await {

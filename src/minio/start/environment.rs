@@ -101,7 +101,7 @@ impl Environment {
     }
 
     /// Returns the rest of each variable's name after the prefix `beginning`, such as the name of a target.
-    pub fn endings(&self, beginning: &str) -> Vec<String> {
+    pub fn suffixes(&self, beginning: &str) -> Vec<String> {
         self.variables.keys().filter_map(|name| Some(name.strip_prefix(beginning)?.to_owned())).collect()
     }
 
@@ -246,7 +246,7 @@ impl Environment {
     fn webhooks(&mut self, settings: &mut Settings) -> Result<Vec<Webhook>> {
         const ENABLE: &str = "MINIO_NOTIFY_WEBHOOK_ENABLE";
         let mut webhooks = Vec::new();
-        for ending in self.endings(ENABLE) {
+        for ending in self.suffixes(ENABLE) {
             let is_enabled = self.switch(&format!("{ENABLE}{ending}"))? == Some(true);
             let endpoint = format!("MINIO_NOTIFY_WEBHOOK_ENDPOINT{ending}");
             let (url, token) = (self.take(&endpoint), self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{ending}")));
@@ -282,7 +282,7 @@ impl Environment {
     }
 
     /// Returns a warning for each variable that has not been translated. Fails if such a variable protects something.
-    pub fn rest(self) -> Result<Vec<String>> {
+    pub fn into_warnings(self) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
         for (name, value) in self.variables {
             let protecting = PROTECTING.iter().find(|(beginning, _)| name.starts_with(beginning));

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::start::Settings;
 use crate::start::environment::Environment;
-use crate::start::outside::in_memory;
+use crate::start::outside::in_memory_file;
 
 const ORIGIN: &str = "MINIO_IDENTITY_LDAP_SERVER_ADDR";
 
@@ -48,7 +48,7 @@ pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored
     set("user_filter", &filter);
     if let (Some(dn), Some(password)) = (take("LOOKUP_BIND_DN"), take("LOOKUP_BIND_PASSWORD")) {
         set("bind_dn", &dn);
-        set("bind_password_file", &in_memory(&password)?);
+        set("bind_password_file", &in_memory_file(&password)?);
     }
     set("group_filter", take("GROUP_SEARCH_FILTER").as_deref().unwrap_or("none"));
     set("group_base", &take("GROUP_SEARCH_BASE_DN").unwrap_or_default());

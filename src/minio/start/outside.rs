@@ -24,7 +24,7 @@ const OPENID: &str = "MINIO_IDENTITY_OPENID_";
 const AUDIT: &str = "MINIO_AUDIT_WEBHOOK_";
 
 /// Writes `text` to a file that exists only in the memory of this process until it exits, and returns the file's path.
-pub fn in_memory(text: &str) -> Result<String> {
+pub fn in_memory_file(text: &str) -> Result<String> {
     let mut file = File::from(memfd_create("onggi", MemfdFlags::CLOEXEC).context("create a file in memory")?);
     file.write_all(text.as_bytes())?;
     Ok(format!("/proc/self/fd/{}", file.into_raw_fd()))
@@ -43,7 +43,7 @@ pub fn authorities(certs: &Path, settings: &mut Settings, ignored: &mut Vec<Stri
     if all.trim().is_empty() {
         return Ok(None);
     }
-    let file = in_memory(&all)?;
+    let file = in_memory_file(&all)?;
     for section in ["oidc", "ldap", "audit", "traces", "vault", "office"] {
         settings.set("--certs-dir", &format!("{section}.ca"), &file);
     }
@@ -51,8 +51,8 @@ pub fn authorities(certs: &Path, settings: &mut Settings, ignored: &mut Vec<Stri
 }
 
 pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<()> {
-    let mut endings = BTreeSet::from_iter(environment.endings(&format!("{AUDIT}ENABLE")));
-    endings.extend(environment.endings(&format!("{AUDIT}ENDPOINT")));
+    let mut endings = BTreeSet::from_iter(environment.suffixes(&format!("{AUDIT}ENABLE")));
+    endings.extend(environment.suffixes(&format!("{AUDIT}ENDPOINT")));
     let mut has_one = false;
     for ending in endings {
         let name = |key: &str| format!("{AUDIT}{key}{ending}");
@@ -67,7 +67,7 @@ pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &m
         settings.set(&name("ENDPOINT"), "audit.webhook", url);
         settings.set(&name("ENDPOINT"), "audit.reads", true);
         if let Some(token) = token {
-            settings.set(&name("AUTH_TOKEN"), "audit.token_file", in_memory(&token)?);
+            settings.set(&name("AUTH_TOKEN"), "audit.token_file", in_memory_file(&token)?);
         }
         let difference = "arrays of entries with Onggi's fields, not MinIO's (docs/operate/monitor.md#audit-log)";
         ignored.push(format!("{} gets {difference}", name("ENDPOINT")));
@@ -79,7 +79,7 @@ pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &m
 /// stay untranslated, and so cause warnings.
 pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
     let mut enabled = Vec::new();
-    for ending in environment.endings(&format!("{OPENID}CONFIG_URL")) {
+    for ending in environment.suffixes(&format!("{OPENID}CONFIG_URL")) {
         if environment.switch(&format!("{OPENID}ENABLE{ending}"))? != Some(false) {
             enabled.push(ending);
         }
@@ -113,7 +113,7 @@ pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &
         None => set("policy_claim", &claim),
     }
     if let Some(secret) = take("CLIENT_SECRET") {
-        set("client_secret_file", &in_memory(&secret)?);
+        set("client_secret_file", &in_memory_file(&secret)?);
     }
     if let Some(name) = take("DISPLAY_NAME") {
         set("name", &name);

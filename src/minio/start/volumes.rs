@@ -20,10 +20,10 @@ pub struct Volumes {
     /// The directories of this host. There is at least one.
     pub directories: Vec<PathBuf>,
     /// The list of hosts, or `None` if there is only one host.
-    pub several: Option<Several>,
+    pub several: Option<MultiHost>,
 }
 
-pub struct Several {
+pub struct MultiHost {
     pub list: List,
     pub own_name: String,
     /// The largest number of disks that one host has.
@@ -69,7 +69,7 @@ impl Volumes {
                 let list = List { origins: hosts.iter().map(|host| host.origin.clone()).collect(), own };
                 let disks_max = hosts.iter().map(|host| host.directories.len()).max().unwrap_or(1);
                 let Host { name, directories, .. } = hosts.remove(own);
-                Ok(Self { directories, several: Some(Several { list, own_name: name, disks_max }) })
+                Ok(Self { directories, several: Some(MultiHost { list, own_name: name, disks_max }) })
             }
         }
     }

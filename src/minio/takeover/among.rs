@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
 use onggi_base::outside::JsonClient;
-use onggi_minio_data::{Data, DiskPath, Remote, Secrets};
+use onggi_minio_data::{DiskPath, MinioData, Remote, Secrets};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -20,8 +20,8 @@ use tokio::task::spawn_blocking;
 use crate::hosts::Link;
 use crate::hosts::channel::{Answer, Question};
 use crate::takeover::config::Config;
-use crate::takeover::offer::{self, Offered, Other, Wish};
-use crate::takeover::record::{self, Done, Record, Trace};
+use crate::takeover::offer::{self, FileRequest, FileResponse, RemoteHost};
+use crate::takeover::record::{self, Record, TakeoverCounts, Trace};
 use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, State, Takeover, WRONG_SECRETS, has_files};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ const READERS_MAX: usize = 64;
 const PROTECTING: [&str; 3] = ["MINIO_API_", "MINIO_POLICY_", "MINIO_AUDIT_"];
 const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each host, and start again";
 
-pub(super) struct Among {
+pub(super) struct HostListTakeover {
     pub(super) link: Arc<Link>,
     secrets: Secrets,
     /// Whether this host has joined the cluster with its disks.
@@ -41,13 +41,13 @@ pub(super) struct Among {
 
 /// The takeover status that a host reports to the other hosts.
 #[derive(Serialize, Deserialize)]
-pub struct Standing {
+pub struct TakeoverStatus {
     is_due: bool,
     has_arrived: bool,
     directories: Vec<PathBuf>,
     /// The host's record, without its buckets, which may be too many for a response.
     record: Option<Record>,
-    done: Done,
+    done: TakeoverCounts,
     trace: Trace,
     /// Whether MinIO has run on this host's directories since this host started.
     has_minio_run: bool,
@@ -56,8 +56,8 @@ pub struct Standing {
 impl Takeover {
     /// Prepares the takeover for a host of a list, without changing anything. Such a host may learn only from the
     /// others that there is data to take over.
-    pub fn of_host(directories: &[PathBuf], link: Arc<Link>, secrets: Secrets) -> Result<Self> {
-        let (record, trace) = (Record::read(directories), Trace::of(directories));
+    pub fn for_host_list(directories: &[PathBuf], link: Arc<Link>, secrets: Secrets) -> Result<Self> {
+        let (record, trace) = (Record::read(directories), Trace::read(directories));
         if let Some(record) = &record {
             ensure!(record.is_complete || !trace.is_after(&record.trace), RAN_MEANWHILE);
             link.set_due(!record.is_complete);
@@ -66,7 +66,7 @@ impl Takeover {
         }
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
         let (state, readers) = (Arc::new(Mutex::new(State { record, done })), Arc::new(Semaphore::new(READERS_MAX)));
-        let among = Some(Among { link, secrets, has_arrived: AtomicBool::new(false), readers });
+        let among = Some(HostListTakeover { link, secrets, has_arrived: AtomicBool::new(false), readers });
         Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, among, trace, state })
     }
 
@@ -75,23 +75,23 @@ impl Takeover {
         self.among.as_ref().is_some_and(|among| !among.link.is_due()) && self.state.lock().record.is_none()
     }
 
-    pub fn standing(&self) -> Option<Standing> {
+    pub fn status(&self) -> Option<TakeoverStatus> {
         let (among, state) = (self.among.as_ref()?, self.state.lock());
         let (record, done) = (state.record.clone(), state.done);
         drop(state);
-        Some(Standing {
+        Some(TakeoverStatus {
             is_due: among.link.is_due() || record.is_some(),
             has_arrived: among.has_arrived.load(Ordering::SeqCst),
             directories: self.directories.clone(),
             record: record.map(|record| Record { buckets: Default::default(), ..record }),
             done,
             trace: self.trace.clone(),
-            has_minio_run: Trace::of(&self.directories).is_after(&self.trace),
+            has_minio_run: Trace::read(&self.directories).is_after(&self.trace),
         })
     }
 
     /// Serves a file request of the first host. Returns `None` if no takeover is under way, or this host is too busy.
-    pub async fn offer(&self, path: PathBuf, wish: Wish) -> Option<Offered> {
+    pub async fn serve_file(&self, path: PathBuf, wish: FileRequest) -> Option<FileResponse> {
         let among = self.among.as_ref().filter(|among| among.link.is_due())?;
         let (permit, directories) = (among.readers.clone().try_acquire_owned().ok()?, self.directories.clone());
         let read = move || {
@@ -103,7 +103,7 @@ impl Takeover {
 
     /// Waits until this host is to import, and returns the data on the disks of all hosts. Returns `None` once the
     /// takeover is complete.
-    pub(super) async fn lead_or_follow(&self, among: &Among) -> Result<Option<(Data, Trace)>> {
+    pub(super) async fn lead_or_follow(&self, among: &HostListTakeover) -> Result<Option<(MinioData, Trace)>> {
         among.has_arrived.store(true, Ordering::SeqCst);
         let (client, mut logged) = (among.link.client()?, Instant::now());
         let others = loop {
@@ -128,7 +128,8 @@ impl Takeover {
         let mut disks: Vec<DiskPath> = self.directories.iter().map(DiskPath::local).collect();
         let mut trace = self.trace.clone();
         for (origin, standing) in others {
-            let other = Other { link: among.link.clone(), client: client.clone(), origin, runtime: Handle::current() };
+            let other =
+                RemoteHost { link: among.link.clone(), client: client.clone(), origin, runtime: Handle::current() };
             let remote: Arc<dyn Remote> = Arc::new(other);
             disks.extend(standing.directories.into_iter().map(|path| DiskPath::remote(remote.clone(), path)));
             trace = trace.with_deployments_of(&standing.trace);
@@ -139,14 +140,14 @@ impl Takeover {
 
     /// Adopts the most advanced record of all hosts, with this host's own times and disks. Returns whether the takeover
     /// is complete.
-    fn adopt(&self, among: &Among, others: &[(String, Standing)]) -> Result<bool> {
+    fn adopt(&self, among: &HostListTakeover, others: &[(String, TakeoverStatus)]) -> Result<bool> {
         let own = self.state.lock().record.clone();
         let records = others.iter().filter_map(|(_, other)| other.record.as_ref());
         let further = records.max_by_key(|record| record.rank());
         if let Some(further) = further.filter(|further| own.as_ref().is_none_or(|own| further.rank() > own.rank())) {
             let mut record = further.clone();
             record.began_ns = own.as_ref().map_or_else(record::now_ns, |own| own.began_ns);
-            record.trace = own.map_or_else(|| self.trace.of_deployments_in(&further.trace), |own| own.trace);
+            record.trace = own.map_or_else(|| self.trace.with_only_deployments_of(&further.trace), |own| own.trace);
             if record.is_complete {
                 record.disks = record::own_folders(&self.directories).count();
                 record.buckets = self.directories.iter().flat_map(|directory| folders_in(directory)).collect();
@@ -165,10 +166,10 @@ impl Takeover {
     }
 }
 
-impl Among {
+impl HostListTakeover {
     /// Asks all other hosts for their status. Returns the answers by host, and for each host without an answer the
     /// reason.
-    async fn ask_all(&self, client: &JsonClient) -> (Vec<(String, Standing)>, Vec<String>) {
+    async fn ask_all(&self, client: &JsonClient) -> (Vec<(String, TakeoverStatus)>, Vec<String>) {
         let origins = self.link.others();
         let asked = origins.iter().map(|origin| self.link.channel.ask(client, origin, Question::Takeover));
         let answers = join_all(asked.collect::<Vec<_>>()).await;
@@ -184,10 +185,10 @@ impl Among {
     }
 
     /// Waits until every host answers. Returns whether MinIO has run on any of them.
-    pub(super) async fn gather(&self) -> Result<bool> {
+    pub(super) async fn wait_for_all_hosts(&self) -> Result<bool> {
         let (client, mut has_minio_run) = (self.link.client()?, false);
         for origin in self.link.others() {
-            let answer = self.link.insist(&client, &origin, Question::Takeover).await;
+            let answer = self.link.ask_until_answered(&client, &origin, Question::Takeover).await;
             has_minio_run |= matches!(answer, Answer::Takeover(standing) if standing.has_minio_run);
         }
         Ok(has_minio_run)
@@ -196,12 +197,12 @@ impl Among {
 
 /// Opens MinIO's data on all hosts, and checks its stored settings. The settings of `mc admin config` can be read only
 /// now, when the hosts already run without them.
-fn open(disks: &[DiskPath], secrets: Secrets) -> Result<Data> {
-    let data = Data::of_disks(disks, secrets).context("the hosts hold MinIO's data, which cannot be read")?;
+fn open(disks: &[DiskPath], secrets: Secrets) -> Result<MinioData> {
+    let data = MinioData::from_disks(disks, secrets).context("the hosts hold MinIO's data, which cannot be read")?;
     // If the KMS key is wrong, it has already become the master key, so the operator must start again.
     data.check_secrets().with_context(|| format!("{WRONG_SECRETS}; {START_AGAIN}"))?;
     let config = match data.config() {
-        Ok(json) => Config::of(&json),
+        Ok(json) => Config::from_json(&json),
         Err(error) => Config { variables: Vec::new(), ignored: vec![format!("{error:#}")] },
     };
     config.ignored.iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use onggi_base::text::counted;
 use onggi_client::output::bytes;
 use onggi_cluster::placement::Safety;
-use onggi_gateway::extension::Private;
+use onggi_gateway::extension::ImportContext;
 use onggi_minio_data::Size;
 
 /// The estimated bytes that a version's records and their share of the logs take on one disk.
@@ -20,7 +20,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 const SETTLE_POLL: Duration = Duration::from_millis(250);
 
 /// Fails if the data does not fit. The cluster's figures include the disks of all `hosts`.
-pub async fn check(node: &Private<'_>, size: &Size, hosts: usize) -> Result<()> {
+pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Result<()> {
     let (begun, disks) = (Instant::now(), (node.system.status().drives.len() * hosts) as u64);
     let time_max = if disks > 1 { SETTLE_TIME_MAX } else { SETTLE_TIME_ALONE_MAX };
     loop {
@@ -64,7 +64,7 @@ fn with_redundancy(bytes: u64, safety: &Safety) -> u64 {
 }
 
 /// Describes the free space of each file system, which is named by its first directory.
-pub fn free_space(node: &Private<'_>) -> String {
+pub fn free_space(node: &ImportContext<'_>) -> String {
     let mut file_systems = BTreeMap::new();
     for disk in node.system.status().drives {
         let device = std::fs::metadata(&disk.data_dir).map(|folder| folder.dev()).ok();

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use onggi_minio_data::{Data, Secrets};
+use onggi_minio_data::{MinioData, Secrets};
 use serde_json::Value;
 
 /// A target with one of these keys is in use, unless it is turned off.
@@ -34,8 +34,8 @@ pub struct Config {
 
 impl Config {
     pub fn read(directories: &[PathBuf], secrets: Secrets) -> Self {
-        match Data::open(directories, secrets).and_then(|data| data.config()) {
-            Ok(json) => Self::of(&json),
+        match MinioData::open(directories, secrets).and_then(|data| data.config()) {
+            Ok(json) => Self::from_json(&json),
             Err(error) => {
                 let warning = format!("what `mc admin config` has set is ignored: {error:#}");
                 Self { variables: Vec::new(), ignored: vec![warning] }
@@ -43,7 +43,7 @@ impl Config {
         }
     }
 
-    pub fn of(json: &Value) -> Self {
+    pub fn from_json(json: &Value) -> Self {
         let mut config = Self::default();
         for (subsystem, targets) in json.as_object().into_iter().flatten() {
             for (target, pairs) in targets.as_object().into_iter().flatten() {

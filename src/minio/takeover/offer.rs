@@ -23,14 +23,14 @@ use crate::start::OWN_FOLDER;
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub enum Wish {
+pub enum FileRequest {
     Kind,
     Read { offset: u64, bytes: usize },
     List { skipped: usize },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Offered {
+pub enum FileResponse {
     Kind(FileKind),
     /// The bytes that were read, in base64.
     Bytes(String),
@@ -41,18 +41,18 @@ pub enum Offered {
 }
 
 /// Serves a request for a file or folder in `directories`. This function blocks.
-pub fn answer(directories: &[PathBuf], path: &Path, wish: Wish) -> Offered {
+pub fn answer(directories: &[PathBuf], path: &Path, wish: FileRequest) -> FileResponse {
     let is_plain = path.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
     let Some(directory) = directories.iter().find(|directory| is_plain && path.starts_with(directory)) else {
-        return Offered::Failed("it is not in a directory of MinIO's".to_owned());
+        return FileResponse::Failed("it is not in a directory of MinIO's".to_owned());
     };
-    match resolve(directories, directory, path).and_then(|path| look(&path, wish)) {
+    match resolve(directories, directory, path).and_then(|path| serve(&path, wish)) {
         Ok(offered) => offered,
         // A disk that is no longer mounted must report a failure, because "absent" would count as evidence that a
         // version was never written.
-        Err(_) if !holds_data(directory) => Offered::Failed("the directory has no data of MinIO's".to_owned()),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Offered::Absent,
-        Err(error) => Offered::Failed(error.to_string()),
+        Err(_) if !holds_data(directory) => FileResponse::Failed("the directory has no data of MinIO's".to_owned()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => FileResponse::Absent,
+        Err(error) => FileResponse::Failed(error.to_string()),
     }
 }
 
@@ -65,80 +65,82 @@ fn resolve(directories: &[PathBuf], directory: &Path, path: &Path) -> io::Result
     }
 }
 
-fn look(path: &Path, wish: Wish) -> io::Result<Offered> {
+fn serve(path: &Path, wish: FileRequest) -> io::Result<FileResponse> {
     let kind = DiskPath::local(path).kind()?;
     match wish {
-        Wish::Kind => Ok(Offered::Kind(kind)),
+        FileRequest::Kind => Ok(FileResponse::Kind(kind)),
         // Opening a pipe would block forever.
-        Wish::Read { .. } if kind != FileKind::File => Err(io::Error::other("it is no regular file")),
-        Wish::Read { offset, bytes } => {
+        FileRequest::Read { .. } if kind != FileKind::File => Err(io::Error::other("it is no regular file")),
+        FileRequest::Read { offset, bytes } => {
             let (mut file, mut read) = (File::open(path)?, Vec::new());
             file.seek(SeekFrom::Start(offset))?;
             file.take(bytes.min(ANSWER_BYTES_MAX) as u64).read_to_end(&mut read)?;
-            Ok(Offered::Bytes(STANDARD.encode(read)))
+            Ok(FileResponse::Bytes(STANDARD.encode(read)))
         }
-        Wish::List { skipped } => {
+        FileRequest::List { skipped } => {
             let (mut entries, mut bytes) = (Vec::new(), 0);
             for entry in DiskPath::local(path).entries()?.skip(skipped) {
                 if bytes >= ANSWER_BYTES_MAX {
-                    return Ok(Offered::Entries(entries, true));
+                    return Ok(FileResponse::Entries(entries, true));
                 }
                 let entry = entry?;
                 bytes += serde_json::to_vec(&entry)?.len();
                 entries.push(entry);
             }
-            Ok(Offered::Entries(entries, false))
+            Ok(FileResponse::Entries(entries, false))
         }
     }
 }
 
 /// Another host of the list, whose disks are read remotely.
 #[derive(Clone)]
-pub struct Other {
+pub struct RemoteHost {
     pub link: Arc<Link>,
     pub client: JsonClient,
     pub origin: String,
     pub runtime: Handle,
 }
 
-impl Other {
-    fn ask(&self, path: &Path, wish: Wish) -> io::Result<Offered> {
+impl RemoteHost {
+    fn ask(&self, path: &Path, wish: FileRequest) -> io::Result<FileResponse> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let (other, question) = (self.clone(), Question::File { path: path.to_owned(), wish });
         // If the runtime shuts down, it drops the task, which ends the wait.
         self.runtime.spawn(async move {
-            let answer = other.link.insist(&other.client, &other.origin, question).await;
+            let answer = other.link.ask_until_answered(&other.client, &other.origin, question).await;
             let _ = sender.send(answer);
         });
         match receiver.recv().map_err(io::Error::other)? {
-            Answer::File(Offered::Absent) => Err(ErrorKind::NotFound.into()),
-            Answer::File(Offered::Failed(why)) => Err(io::Error::other(why)),
+            Answer::File(FileResponse::Absent) => Err(ErrorKind::NotFound.into()),
+            Answer::File(FileResponse::Failed(why)) => Err(io::Error::other(why)),
             Answer::File(offered) => Ok(offered),
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }
 }
 
-impl Remote for Other {
+impl Remote for RemoteHost {
     fn name(&self) -> &str {
         &self.origin
     }
 
     fn kind(&self, path: &Path) -> io::Result<FileKind> {
-        let Offered::Kind(kind) = self.ask(path, Wish::Kind)? else { return Err(ErrorKind::InvalidData.into()) };
+        let FileResponse::Kind(kind) = self.ask(path, FileRequest::Kind)? else {
+            return Err(ErrorKind::InvalidData.into());
+        };
         Ok(kind)
     }
 
     fn read(&self, path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        match self.ask(path, Wish::Read { offset, bytes })? {
-            Offered::Bytes(text) => STANDARD.decode(text).map_err(io::Error::other),
+        match self.ask(path, FileRequest::Read { offset, bytes })? {
+            FileResponse::Bytes(text) => STANDARD.decode(text).map_err(io::Error::other),
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }
 
     fn list(&self, path: &Path, skipped: usize) -> io::Result<(Vec<Entry>, bool)> {
-        match self.ask(path, Wish::List { skipped })? {
-            Offered::Entries(entries, has_more) => Ok((entries, has_more)),
+        match self.ask(path, FileRequest::List { skipped })? {
+            FileResponse::Entries(entries, has_more) => Ok((entries, has_more)),
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }
@@ -148,7 +150,7 @@ impl Remote for Other {
 mod tests {
     use std::fs;
 
-    use super::{Offered, Wish, answer};
+    use super::{FileRequest, FileResponse, answer};
 
     #[test]
     fn only_minios_files_are_offered_and_a_disk_that_is_gone_has_failed() {
@@ -160,13 +162,14 @@ mod tests {
         }
         std::os::unix::fs::symlink("../outside", disks[0].join("out")).unwrap();
         std::os::unix::fs::symlink(".onggi", disks[0].join("own")).unwrap();
-        let read = |name: &str| answer(&disks, &disks[0].join(name), Wish::Read { offset: 1, bytes: usize::MAX });
-        assert!(matches!(read(".minio.sys/format.json"), Offered::Bytes(text) if text == "YXI="));
+        let read =
+            |name: &str| answer(&disks, &disks[0].join(name), FileRequest::Read { offset: 1, bytes: usize::MAX });
+        assert!(matches!(read(".minio.sys/format.json"), FileResponse::Bytes(text) if text == "YXI="));
         for name in [".onggi/master-key", "../outside", "out", "own/master-key"] {
-            assert!(matches!(read(name), Offered::Failed(_)), "{name}");
+            assert!(matches!(read(name), FileResponse::Failed(_)), "{name}");
         }
-        assert!(matches!(read("jars/k/xl.meta"), Offered::Absent));
+        assert!(matches!(read("jars/k/xl.meta"), FileResponse::Absent));
         fs::remove_dir_all(disks[0].join(".minio.sys")).unwrap();
-        assert!(matches!(read("jars/k/xl.meta"), Offered::Failed(_)));
+        assert!(matches!(read("jars/k/xl.meta"), FileResponse::Failed(_)));
     }
 }

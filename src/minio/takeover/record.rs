@@ -26,7 +26,7 @@ pub struct Record {
     pub bytes: u64,
     /// The buckets up to this name are finished, and their result is in `done`.
     pub last_bucket: String,
-    pub done: Done,
+    pub done: TakeoverCounts,
     pub report: PathBuf,
     /// Whether the takeover is complete, so that clients may have been served.
     pub is_complete: bool,
@@ -39,7 +39,7 @@ pub struct Record {
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Done {
+pub struct TakeoverCounts {
     pub versions: u64,
     pub bytes: u64,
     pub failed: u64,
@@ -90,8 +90,8 @@ impl Record {
     }
 }
 
-impl Done {
-    pub fn with(self, counts: &Counts) -> Self {
+impl TakeoverCounts {
+    pub fn plus(self, counts: &Counts) -> Self {
         Self {
             versions: self.versions + counts.copied + counts.unchanged,
             bytes: self.bytes + counts.copied_bytes + counts.unchanged_bytes,
@@ -101,7 +101,7 @@ impl Done {
 }
 
 impl Trace {
-    pub fn of(directories: &[PathBuf]) -> Self {
+    pub fn read(directories: &[PathBuf]) -> Self {
         let systems = || directories.iter().map(|directory| directory.join(SYSTEM));
         let deployment = |system: PathBuf| {
             let format: Value = serde_json::from_slice(&fs::read(system.join("format.json")).ok()?).ok()?;
@@ -120,7 +120,7 @@ impl Trace {
     }
 
     /// Returns a trace with the deployments of `other`. It keeps its own time, because each host has its own clock.
-    pub fn of_deployments_in(&self, other: &Self) -> Self {
+    pub fn with_only_deployments_of(&self, other: &Self) -> Self {
         Self { deployments: other.deployments.clone(), ran_ns: self.ran_ns }
     }
 

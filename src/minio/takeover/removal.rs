@@ -98,7 +98,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         record.report.display()
     );
     ensure!(
-        is_forced || !Trace::of(&alone).is_after(&record.trace),
+        is_forced || !Trace::read(&alone).is_after(&record.trace),
         "MinIO has run on it after the takeover, and its changes would be lost: import them, and pass --force"
     );
     if is_forced {

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::setup::NewBucket;
 use crate::takeover::config::Config;
-use crate::takeover::record::{Done, Record, Trace};
+use crate::takeover::record::{Record, TakeoverCounts, Trace};
 use crate::takeover::removal::{RemoveArguments, remove};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity};
 
@@ -36,7 +36,7 @@ impl Disk {
 
     fn keep(&self, record: Record) {
         let all = [self.path("")];
-        Record { trace: Trace::of(&all), ..record }.write(&all).unwrap();
+        Record { trace: Trace::read(&all), ..record }.write(&all).unwrap();
     }
 
     fn find(&self) -> Result<Takeover, String> {
@@ -83,7 +83,7 @@ fn only_folders_that_minio_did_not_make_become_buckets() {
     ["empty", "new"].iter().for_each(|name| fs::create_dir(disk.path(name)).unwrap());
     let buckets = || -> Vec<String> {
         let folders = ["jars", "empty", "new"].map(|name| NewBucket::parse(name).unwrap());
-        disk.find().unwrap().without_minios(folders.into()).iter().map(NewBucket::name).collect()
+        disk.find().unwrap().exclude_minio_folders(folders.into()).iter().map(NewBucket::name).collect()
     };
     assert!(buckets().is_empty());
     disk.keep(complete());
@@ -95,7 +95,7 @@ fn nothing_is_removed_that_was_not_taken_over_unless_forced() {
     let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
     disk.keep(Record::default());
     assert!(disk.remove(true).contains("no readable record"));
-    disk.keep(Record { done: Done { failed: 2, ..Done::default() }, ..complete() });
+    disk.keep(Record { done: TakeoverCounts { failed: 2, ..TakeoverCounts::default() }, ..complete() });
     assert!(disk.remove(false).contains("2 items could not be taken over"));
     disk.keep(complete());
     disk.run_minio();
@@ -163,7 +163,7 @@ fn a_minio_that_runs_beside_the_node_is_warned_of() {
 #[test]
 fn minios_settings_become_variables_or_are_named() {
     let pair = |key: &str, value: &str| serde_json::json!([{ "key": key, "value": value }]);
-    let config = Config::of(&serde_json::json!({
+    let config = Config::from_json(&serde_json::json!({
         "api": { "_": pair("cors_allow_origin", "*") },
         "heal": { "_": null },
         "notify_redis": { "_": pair("enable", "off"), "two": pair("enable", "on") },

@@ -41,11 +41,11 @@ impl Fixture {
         files.load_or_create_key().unwrap();
         let disk = [node as u8; 16];
         let identity = NodeIdentity { node: NodeId(node), cluster: [cluster; 16], disk, credentials };
-        files.keep(&NewIdentity { identity: &identity, issued_ms: NOW_MS }).unwrap();
+        files.save(&NewIdentity { identity: &identity, issued_ms: NOW_MS }).unwrap();
         if let Some((host, disks)) = host {
             let known = |(node, name): &(u64, &str)| KnownDisk::new(NodeId(*node), [*node as u8; 16], &self.path(name));
             let disks = disks.iter().map(known).collect();
-            HostFile::new(HostId(host), disks, std::iter::empty()).keep(&self.path(name)).unwrap();
+            HostFile::new(HostId(host), disks, std::iter::empty()).save(&self.path(name)).unwrap();
         }
     }
 
@@ -115,7 +115,7 @@ fn the_node_of_a_disk_that_was_declared_lost_is_remembered() {
     fixture.member("b", 3, 1, Some((1, &[(1, "a"), (3, "b")])));
     assert_eq!(declared_lost(&["a", "b"], &["b"]), []);
     let known = HostFile::load(&fixture.path("a")).unwrap().unwrap();
-    HostFile::new(known.host(), known.disks, [NodeId(2)].into_iter()).keep(&fixture.path("a")).unwrap();
+    HostFile::new(known.host(), known.disks, [NodeId(2)].into_iter()).save(&fixture.path("a")).unwrap();
     assert_eq!(declared_lost(&["a", "b"], &[]), [NodeId(2)]);
 }
 

@@ -21,7 +21,7 @@ pub async fn check(opened: &[OpenDisk], reports: &[DiskReport]) -> Result<()> {
         let mut agreeing = Vec::new();
         let mut diverged = Vec::new();
         for other in &disks {
-            let side = if one.0.node != other.0.node && contradict(*one, *other).await {
+            let side = if one.0.node != other.0.node && logs_diverge(*one, *other).await {
                 &mut diverged
             } else {
                 &mut agreeing
@@ -39,7 +39,7 @@ pub async fn check(opened: &[OpenDisk], reports: &[DiskReport]) -> Result<()> {
 
 /// Returns whether the logs of two disks have diverged. An error counts as no, because a disk that cannot be read must
 /// not keep the others from starting.
-async fn contradict(one: Disk<'_>, other: Disk<'_>) -> bool {
+async fn logs_diverge(one: Disk<'_>, other: Disk<'_>) -> bool {
     let compared = have_diverged((one.0, &one.1.engine), (other.0, &other.1.engine)).await;
     compared.inspect_err(|error| tracing::warn!(%error, "cannot compare the logs of two disks")).unwrap_or(false)
 }

@@ -112,7 +112,7 @@ impl PeerFiles {
     }
 
     /// Saves the identity. After that, the node is a member.
-    pub fn keep(&self, new: &NewIdentity<'_>) -> Result<()> {
+    pub fn save(&self, new: &NewIdentity<'_>) -> Result<()> {
         let identity = new.identity;
         self.replace("ca.pem", &pem("CERTIFICATE", &identity.credentials.authority))?;
         self.replace("node-cert.pem", &pem("CERTIFICATE", &identity.credentials.certificate))?;
@@ -158,7 +158,7 @@ impl PeerFiles {
         file.nodes.into_iter().map(entry).collect()
     }
 
-    pub fn keep_nodes(&self, nodes: impl Iterator<Item = (NodeId, PeerEntry)>) -> Result<()> {
+    pub fn save_nodes(&self, nodes: impl Iterator<Item = (NodeId, PeerEntry)>) -> Result<()> {
         let known = |(node, PeerEntry { address, disk }): (NodeId, PeerEntry)| KnownNode {
             node: node.0,
             address,
@@ -174,7 +174,7 @@ impl PeerFiles {
         Ok(Some(AuthorityRecord { certificate: decode(&file.certificate)?, sealed_key: decode(&file.sealed_key)? }))
     }
 
-    pub fn keep_authority(&self, authority: &AuthorityRecord) -> Result<()> {
+    pub fn save_authority(&self, authority: &AuthorityRecord) -> Result<()> {
         let file = AuthorityFile {
             format: FORMAT,
             certificate: STANDARD.encode(&authority.certificate),

@@ -106,7 +106,7 @@ fn the_others_are_known_before_the_records_are_here() {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), [1; 16], nothing(), NOW_MS).unwrap();
     let told = [node(2, [2; 16], NodeState::Active), node(3, [3; 16], NodeState::Active)];
-    PeerFiles::new(directory.path()).keep_nodes(peers_of(&told)).unwrap();
+    PeerFiles::new(directory.path()).save_nodes(peer_entries(&told)).unwrap();
     let before = NodeRecord { peer_address: "before:1".to_owned(), ..node(2, [2; 16], NodeState::Active) };
     let recorded = MembershipRecords { nodes: vec![before, node(4, [4; 16], NodeState::Active)], ..nothing() };
     let peers = run(directory.path(), [1; 16], recorded, NOW_MS).unwrap().peers;

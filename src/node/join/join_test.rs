@@ -46,7 +46,7 @@ fn admit(authority: &Authority, request: &Bytes) -> Result<Bytes> {
 
 async fn refused(data_dir: &Path, token: &JoinToken) -> String {
     let called = async |_: DiskId, _: Bytes| -> Result<Bytes> { bail!("the cluster was called") };
-    format!("{:#}", join(data_dir, &Invited::by(token), describe, called).await.unwrap_err())
+    format!("{:#}", join(data_dir, &Invited::from_token(token), describe, called).await.unwrap_err())
 }
 
 #[tokio::test]
@@ -61,14 +61,14 @@ async fn an_interrupted_join_goes_on_as_the_same_node() {
             ensure!(answered, "the answer was lost");
             admit(&authority, &request)
         };
-        let joined = join(&data_dir, &Invited::by(&token), describe, call).await;
+        let joined = join(&data_dir, &Invited::from_token(&token), describe, call).await;
         assert_eq!(joined.is_ok(), answered);
         assert_eq!(is_member(&data_dir).unwrap(), answered);
     }
     assert_eq!(seen[0], seen[1], "the same disk and the same key");
 
     // The directory starts as that node.
-    assert_eq!(first_start::find(&data_dir).unwrap().unwrap(), MasterKey([7; 32]));
+    assert_eq!(first_start::find_master_key(&data_dir).unwrap().unwrap(), MasterKey([7; 32]));
     let disk = onggi_storage_engine::disk::Identity { disk: seen[0].node.disk, cluster: CLUSTER };
     let recorded = onggi_cluster::membership::MembershipRecords {
         master_keys: None,
@@ -103,10 +103,10 @@ async fn a_join_that_was_begun_stays_with_its_cluster() {
 #[tokio::test]
 async fn another_master_key_is_not_overwritten() {
     let directory = TempDir::new().unwrap();
-    first_start::keep(directory.path(), &MasterKey([8; 32])).unwrap();
+    first_start::save_master_key(directory.path(), &MasterKey([8; 32])).unwrap();
     let (authority, token) = token(CLUSTER);
     let call = async |_: DiskId, request: Bytes| admit(&authority, &request);
-    let error = join(directory.path(), &Invited::by(&token), describe, call).await.unwrap_err().to_string();
+    let error = join(directory.path(), &Invited::from_token(&token), describe, call).await.unwrap_err().to_string();
     assert!(error.contains("is not the cluster's"), "{error}");
     assert!(!is_member(directory.path()).unwrap());
 }

@@ -4,12 +4,12 @@ use onggi_storage_engine::disk::Poison;
 use onggi_storage_engine::error::{DiskFault, Error, ErrorKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Idle {
+pub struct IdleReason {
     pub why: String,
     pub fault: Option<DiskFault>,
 }
 
-impl Idle {
+impl IdleReason {
     /// Creates a reason without a fault, which `healer` does not try to recover from.
     pub fn new(why: impl Into<String>) -> Self {
         Self { why: why.into(), fault: None }
@@ -21,7 +21,7 @@ impl Idle {
     }
 }
 
-impl From<&anyhow::Error> for Idle {
+impl From<&anyhow::Error> for IdleReason {
     fn from(error: &anyhow::Error) -> Self {
         Self { why: format!("{error:#}"), fault: fault_of(error) }
     }
@@ -33,9 +33,9 @@ pub fn fault_of(error: &anyhow::Error) -> Option<DiskFault> {
 
 /// Attaches the disk's fault to `error`. This is needed because Raft passes on only the text of the errors that stop
 /// it.
-pub fn with_fault_of_disk(error: anyhow::Error, poison: &Poison) -> anyhow::Error {
+pub fn with_disk_fault(error: anyhow::Error, poison: &Poison) -> anyhow::Error {
     let damage = poison.damage().and_then(Error::fault);
-    let cause = if poison.is_curable() { poison.fault() } else { None };
+    let cause = if poison.is_recoverable() { poison.fault() } else { None };
     match cause.or(damage) {
         Some(fault) => Error::new(ErrorKind::Internal, format!("{error:#}")).with_fault(fault).into(),
         None => error,
@@ -52,14 +52,14 @@ mod tests {
     fn the_cause_decides_and_not_the_name_of_a_directory() {
         let no_space = Error::io("write to rocksdb", std::io::ErrorKind::StorageFull.into());
         let through_the_cluster = anyhow!(onggi_cluster::Error::from(no_space.clone())).context("open the disk");
-        assert_eq!(Idle::from(&through_the_cluster).fault, Some(DiskFault::NoSpace));
+        assert_eq!(IdleReason::from(&through_the_cluster).fault, Some(DiskFault::NoSpace));
 
         let text_only = || anyhow!("open /mnt/the database is damaged: Too many open files");
         let poison = Poison::default();
-        assert!(!Idle::from(&with_fault_of_disk(text_only(), &poison)).is_recoverable());
+        assert!(!IdleReason::from(&with_disk_fault(text_only(), &poison)).is_recoverable());
         poison.set(no_space);
-        assert!(Idle::from(&with_fault_of_disk(text_only(), &poison)).is_recoverable());
+        assert!(IdleReason::from(&with_disk_fault(text_only(), &poison)).is_recoverable());
         poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
-        assert!(!Idle::from(&with_fault_of_disk(text_only(), &poison)).is_recoverable());
+        assert!(!IdleReason::from(&with_disk_fault(text_only(), &poison)).is_recoverable());
     }
 }

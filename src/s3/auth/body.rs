@@ -158,7 +158,7 @@ mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue};
 
     use crate::auth::body::{BodyDecoder, BodyIntegrity};
-    use crate::auth::signature::SHA256_OF_NOTHING;
+    use crate::auth::signature::EMPTY_SHA256;
 
     fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
         let pairs = pairs.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
@@ -187,8 +187,8 @@ mod tests {
         assert_eq!(outcome("UNSIGNED-PAYLOAD", &[], "hello"), "hello");
         assert_eq!(outcome(of_hello, &[("content-length", "5")], "hello"), "hello");
         assert_eq!(outcome(&of_hello.to_uppercase(), &[], "hello"), "hello");
-        assert_eq!(outcome(SHA256_OF_NOTHING, &[], ""), "");
-        assert_eq!(outcome(SHA256_OF_NOTHING, &[], "hello"), "XAmzContentSHA256Mismatch");
+        assert_eq!(outcome(EMPTY_SHA256, &[], ""), "");
+        assert_eq!(outcome(EMPTY_SHA256, &[], "hello"), "XAmzContentSHA256Mismatch");
         assert_eq!(outcome("UNSIGNED-PAYLOAD", &[("content-length", "6")], "hello"), "IncompleteBody");
         assert_eq!(outcome("UNSIGNED-PAYLOAD", &[("content-length", "five")], "hello"), "InvalidArgument");
         assert_eq!(outcome("sha256", &[], "hello"), "InvalidArgument");

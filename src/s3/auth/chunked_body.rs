@@ -7,7 +7,7 @@
 use bytes::{Buf, Bytes};
 use sha2::{Digest, Sha256};
 
-use crate::auth::signature::{SHA256_OF_NOTHING, SigningKey, matches, sha256_hex};
+use crate::auth::signature::{EMPTY_SHA256, SigningKey, matches, sha256_hex};
 use crate::error::{ErrorCode, Result, S3Error};
 
 /// Minimum size of all chunks except the last one.
@@ -251,7 +251,7 @@ impl ChunkSigner {
     pub(crate) fn verify_chunk(&mut self, payload: ChunkHasher, signature: &str) -> Result<()> {
         let string_to_sign = self.string_to_sign(
             "AWS4-HMAC-SHA256-PAYLOAD",
-            &format!("{SHA256_OF_NOTHING}\n{}", hex::encode(payload.sha256.finalize())),
+            &format!("{EMPTY_SHA256}\n{}", hex::encode(payload.sha256.finalize())),
         );
         self.verify(string_to_sign, signature)
     }

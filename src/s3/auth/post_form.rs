@@ -24,7 +24,7 @@ const HEADER_FIELDS: &[&str] =
     &["cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"];
 
 /// Fields for authentication.
-const PROOF_FIELDS: &[&str] = &[
+const AUTH_FIELDS: &[&str] = &[
     "policy",
     "signature",
     "awsaccesskeyid",
@@ -110,7 +110,7 @@ where
 
 impl PostForm {
     #[cfg(test)]
-    pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
+    pub(crate) fn from_fields(fields: &[(&str, &str)]) -> Self {
         Self { fields: fields.iter().map(|(name, value)| (name.to_ascii_lowercase(), (*value).to_owned())).collect() }
     }
 
@@ -125,7 +125,7 @@ impl PostForm {
 
     /// Returns whether the form contains any authentication field. If it does, authentication must succeed.
     pub fn claims_identity(&self) -> bool {
-        self.iter().any(|(name, _)| PROOF_FIELDS.contains(&name))
+        self.iter().any(|(name, _)| AUTH_FIELDS.contains(&name))
     }
 
     pub fn key(&self) -> Result<&str> {
@@ -147,7 +147,7 @@ impl PostForm {
         for (name, value) in self.iter() {
             let header = match name {
                 "acl" => "x-amz-acl",
-                _ if PROOF_FIELDS.contains(&name) => continue,
+                _ if AUTH_FIELDS.contains(&name) => continue,
                 _ if name.starts_with("x-amz-") || name.starts_with("x-minio-") || HEADER_FIELDS.contains(&name) => {
                     name
                 }

@@ -42,8 +42,8 @@ impl Authenticator {
         F: Future<Output = Result<Option<SecretKey>>>,
     {
         let policy = form.get("policy").ok_or_else(|| missing_field("policy"))?;
-        let proof = FormProof::find(form, self.options.sigv2_presigned)?;
-        if let FormProof::V4 { credential, .. } = &proof {
+        let proof = FormSignature::find(form, self.options.sigv2_presigned)?;
+        if let FormSignature::V4 { credential, .. } = &proof {
             let date_time = form.get("x-amz-date").unwrap_or("");
             let code = ErrorCode::AuthorizationQueryParametersError;
             credential.check(date_time, &self.options, code)?;
@@ -51,10 +51,10 @@ impl Authenticator {
         let access_key = proof.access_key().to_owned();
         let secret = lookup(access_key.clone()).await?.ok_or_else(|| unknown_access_key(&access_key))?;
         let (computed, provided) = match &proof {
-            FormProof::V4 { credential, signature } => {
+            FormSignature::V4 { credential, signature } => {
                 (self.signing_keys.get(&secret, credential).sign(policy), signature)
             }
-            FormProof::V2 { signature, .. } => (sigv2::sign(&secret, policy), signature),
+            FormSignature::V2 { signature, .. } => (sigv2::sign(&secret, policy), signature),
         };
         if !matches(&computed, provided) {
             return Err(mismatch(&access_key, policy, provided));
@@ -68,12 +68,12 @@ impl Authenticator {
     }
 }
 
-enum FormProof<'a> {
+enum FormSignature<'a> {
     V4 { credential: Credential, signature: &'a str },
     V2 { access_key: &'a str, signature: &'a str },
 }
 
-impl<'a> FormProof<'a> {
+impl<'a> FormSignature<'a> {
     fn find(form: &'a PostForm, sigv2_allowed: bool) -> Result<Self> {
         if let Some(signature) = form.get("x-amz-signature") {
             check_algorithm(form.get("x-amz-algorithm").unwrap_or(""))?;
@@ -84,7 +84,7 @@ impl<'a> FormProof<'a> {
         }
         match (form.get("awsaccesskeyid"), form.get("signature")) {
             (Some(access_key), Some(signature)) if sigv2_allowed => Ok(Self::V2 { access_key, signature }),
-            (Some(_), Some(_)) => Err(sigv2::turned_off("s3.sigv2")),
+            (Some(_), Some(_)) => Err(sigv2::disabled_error("s3.sigv2")),
             (None, Some(_)) => Err(missing_field("AWSAccessKeyId")),
             (_, None) => Err(missing_field("X-Amz-Signature")),
         }
@@ -92,8 +92,8 @@ impl<'a> FormProof<'a> {
 
     fn access_key(&self) -> &str {
         match self {
-            FormProof::V4 { credential, .. } => &credential.access_key,
-            FormProof::V2 { access_key, .. } => access_key,
+            FormSignature::V4 { credential, .. } => &credential.access_key,
+            FormSignature::V2 { access_key, .. } => access_key,
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::auth::sigv4::Credential;
 use crate::auth::{SecretKey, SignedRequest};
 use crate::error::{ErrorCode, Result, S3Error};
 
-pub const SHA256_OF_NOTHING: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+pub const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 /// The most derived keys in the cache, which is enough for a day's keys and regions. Beyond it, the cache is cleared,
 /// and each key must be derived again with four HMACs.
@@ -241,13 +241,13 @@ pub fn unsigned_headers(request: &SignedRequest<'_>, signed: &[String]) -> Vec<S
 
 // Verification of Signature Version 4, independent of its place in the request.
 // Does not own: parsing it from the Authorization header (`sigv4`) and from the query (`presigned`).
-// Invariant: a `ProofV4` exists only if all checks that do not need the secret have succeeded.
+// Invariant: a `SignatureV4` exists only if all checks that do not need the secret have succeeded.
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 const ALGORITHM_V4A: &str = "AWS4-ECDSA-P256-SHA256";
 
-pub struct ProofV4 {
+pub struct SignatureV4 {
     pub(crate) credential: Credential,
     pub(crate) signed_headers: Vec<String>,
     pub(crate) signature: String,
@@ -260,7 +260,7 @@ pub struct ProofV4 {
     pub(crate) left_out: Option<&'static str>,
 }
 
-impl ProofV4 {
+impl SignatureV4 {
     pub fn access_key(&self) -> &str {
         &self.credential.access_key
     }

@@ -61,7 +61,7 @@ pub const SIGNED_PARAMETERS: &[&str] = &[
 pub const UNSUPPORTED: &str =
     "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
 
-pub struct ProofV2 {
+pub struct SignatureV2 {
     access_key: String,
     signature: String,
     /// The signed time: `Expires` from the query, or the `Date` header. It is empty if the request has `x-amz-date`.
@@ -71,7 +71,7 @@ pub struct ProofV2 {
 
 /// Returns the error for a Version 2 signature, which names the `setting` that would allow it. Clients recognize the
 /// first two sentences, which are the same as in AWS.
-pub fn turned_off(setting: &str) -> S3Error {
+pub fn disabled_error(setting: &str) -> S3Error {
     S3Error::invalid_request(format!(
         "{UNSUPPORTED} An operator can allow Signature Version 2 with the setting {setting}."
     ))
@@ -82,7 +82,7 @@ pub fn in_header(headers: &HeaderMap) -> Option<&str> {
     headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("AWS ")
 }
 
-impl ProofV2 {
+impl SignatureV2 {
     pub fn in_header(request: &SignedRequest<'_>) -> Result<Self> {
         let Some((access_key, signature)) = in_header(request.headers).and_then(|proof| proof.trim().rsplit_once(':'))
         else {
@@ -104,7 +104,7 @@ impl ProofV2 {
 
     pub fn in_query(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
         if !options.sigv2_presigned {
-            return Err(turned_off("s3.sigv2"));
+            return Err(disabled_error("s3.sigv2"));
         }
         let parameter = |name: &str| {
             request.query.get(name).filter(|value| !value.is_empty()).map(str::to_owned).ok_or_else(|| {
@@ -162,7 +162,7 @@ fn check_parameters(request: &SignedRequest<'_>) -> Result<()> {
         let message = format!("The sub-resource {name:?} cannot be signed with Signature Version 2.");
         return Err(S3Error::access_denied(message));
     }
-    if let Some((name, _)) = request.query.iter().find(|(name, value)| reads_as_several(name, value)) {
+    if let Some((name, _)) = request.query.iter().find(|(name, value)| is_ambiguous_value(name, value)) {
         let message =
             format!("The value of {name:?} contains another parameter, which Signature Version 2 cannot distinguish.");
         return Err(S3Error::access_denied(message));
@@ -173,7 +173,7 @@ fn check_parameters(request: &SignedRequest<'_>) -> Result<()> {
 /// Returns whether a value could be confused with several parameters. Version 2 signs decoded values:
 /// `response-expires=0%26versionId%3D1` has the same signature as `response-expires=0&versionId=1`, which would give
 /// access to another version. Line breaks separate the other signed parts.
-fn reads_as_several(name: &str, value: &str) -> bool {
+fn is_ambiguous_value(name: &str, value: &str) -> bool {
     let is_parameter = |text: &str| text.split('=').next().is_some_and(|name| SIGNED_PARAMETERS.contains(&name));
     value.contains('\n') || (SIGNED_PARAMETERS.contains(&name) && value.split('&').skip(1).any(is_parameter))
 }

@@ -8,14 +8,14 @@ use time::OffsetDateTime;
 use time::macros::format_description;
 
 use crate::auth::body::UNSIGNED_PAYLOAD;
-use crate::auth::signature::{ProofV4, check_algorithm, require_signed, signed_header_names};
+use crate::auth::signature::{SignatureV4, check_algorithm, require_signed, signed_header_names};
 use crate::auth::{AuthOptions, CLOCK_SKEW_MAX, SignedRequest, sigv2};
 use crate::error::{ErrorCode, Result, S3Error};
 
-impl ProofV4 {
+impl SignatureV4 {
     pub fn in_header(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
         let authorization = request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or("");
-        let fields = fields_of(authorization)?;
+        let fields = parse_authorization(authorization)?;
         let code = ErrorCode::AuthorizationHeaderMalformed;
         let field = |name: &str| {
             let value = fields.iter().find(|(have, _)| *have == name).map(|(_, value)| *value);
@@ -52,7 +52,7 @@ impl ProofV4 {
 }
 
 /// Parses `AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…`. Spaces after the commas are optional.
-fn fields_of(authorization: &str) -> Result<Vec<(&str, &str)>> {
+fn parse_authorization(authorization: &str) -> Result<Vec<(&str, &str)>> {
     let (algorithm, rest) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
     if algorithm == "AWS" {
         return Err(S3Error::invalid_request(sigv2::UNSUPPORTED));
@@ -89,7 +89,7 @@ const SIGNATURE: &str = "X-Amz-Signature";
 /// The longest validity of a presigned URL: seven days.
 const EXPIRES_SECONDS_MAX: u64 = 604_800;
 
-impl ProofV4 {
+impl SignatureV4 {
     pub fn in_query(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
         let code = ErrorCode::AuthorizationQueryParametersError;
         let parameter = |name: &str| {

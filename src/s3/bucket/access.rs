@@ -11,7 +11,7 @@ use onggi_services::Services;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply, ReplyBody};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::reader::{Element, malformed, parse};
 
@@ -95,7 +95,7 @@ pub async fn get_public_access_block(services: &Services, request: Request) -> R
 
 pub async fn put_public_access_block(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let block = parse_public_access_block(&document)?;
     let setting = BucketSetting::PublicAccessBlock(Some(block));
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
@@ -117,10 +117,12 @@ pub async fn get_bucket_ownership_controls(services: &Services, request: Request
 
 pub async fn put_bucket_ownership_controls(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let ownership = parse_ownership_controls(&document)?;
     let access = services.policies.bucket_access(&request.principal, &bucket).await?;
-    if ownership == Ownership::BucketOwnerEnforced && access.shown_of_bucket().admits_others_than(&[access.owner()]) {
+    if ownership == Ownership::BucketOwnerEnforced
+        && access.effective_bucket_acl().grants_to_others_than(&[access.owner()])
+    {
         return Err(ErrorCode::InvalidBucketAclWithObjectOwnership.into());
     }
     let setting = BucketSetting::OwnershipControls(ownership);
@@ -148,7 +150,7 @@ pub async fn get_bucket_policy(services: &Services, request: Request) -> Result<
 pub async fn put_bucket_policy(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     // Content-MD5 and checksum are optional, because MinIO's `mc anonymous set` sends neither.
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let unreadable = |why: text::Unreadable| {
         S3Error::with_message(ErrorCode::MalformedPolicy, format!("The policy cannot be read: {why}"))
     };

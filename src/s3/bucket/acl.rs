@@ -10,13 +10,13 @@ use onggi_cluster::metadata::acl::{Acl, Grant, Grantee, Permission};
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::{Access, Action, Facts};
-use onggi_services::access::{AskedAcl, BucketAccess, CannedAcl};
+use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
 use onggi_services::{BucketName, Principal, Services};
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::Owner;
 use crate::xml::reader::{Element, parse};
@@ -170,25 +170,25 @@ fn parse_grants(headers: &HeaderMap) -> Result<Vec<Grant>> {
 }
 
 /// Returns the ACL that the headers describe, if there is one. The order of the errors is that of Amazon S3.
-pub fn from_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option<AskedAcl>> {
+pub fn from_headers(headers: &HeaderMap, access: &BucketAccess) -> Result<Option<RequestedAcl>> {
     let canned = parse_canned(headers)?;
     let has_grants = has_grants(headers);
-    if !access.has_acls() && (has_grants || canned.is_some_and(|canned| !canned.is_closed())) {
+    if !access.has_acls() && (has_grants || canned.is_some_and(|canned| !canned.is_owners_only())) {
         return Err(ErrorCode::AccessControlListNotSupported.into());
     }
     match (canned, has_grants) {
         (Some(_), true) => {
             Err(S3Error::invalid_request("Specifying both Canned ACLs and Header Grants is not allowed"))
         }
-        (Some(canned), false) => Ok(Some(AskedAcl::Canned(canned))),
-        (None, true) => Ok(Some(AskedAcl::Grants(parse_grants(headers)?))),
+        (Some(canned), false) => Ok(Some(RequestedAcl::Canned(canned))),
+        (None, true) => Ok(Some(RequestedAcl::Grants(parse_grants(headers)?))),
         (None, false) => Ok(None),
     }
 }
 
 /// Fails if a user in the ACL does not exist. Otherwise a user who is created later with that id would get the rights.
-async fn check_users(services: &Services, asked: &AskedAcl) -> Result<()> {
-    let AskedAcl::Grants(grants) = asked else { return Ok(()) };
+async fn check_users(services: &Services, asked: &RequestedAcl) -> Result<()> {
+    let RequestedAcl::Grants(grants) = asked else { return Ok(()) };
     let users = grants.iter().filter_map(|grant| match grant.grantee {
         Grantee::User(user) => Some(user),
         _ => None,
@@ -196,18 +196,18 @@ async fn check_users(services: &Services, asked: &AskedAcl) -> Result<()> {
     let mut users: Vec<UserId> = users.collect();
     users.sort_unstable();
     users.dedup();
-    match services.policies.exist(users).await? {
+    match services.policies.all_users_exist(users).await? {
         true => Ok(()),
         false => Err(unknown_user("")),
     }
 }
 
 /// Adds the ACL's condition keys: the name of a canned ACL, or each grantee under the key of its permission.
-pub fn add_facts(facts: &mut Facts, asked: Option<&AskedAcl>) {
+pub fn add_facts(facts: &mut Facts, asked: Option<&RequestedAcl>) {
     let grants = match asked {
         None => return,
-        Some(AskedAcl::Canned(canned)) => return facts.add("s3:x-amz-acl", canned.name()),
-        Some(AskedAcl::Grants(grants)) => grants,
+        Some(RequestedAcl::Canned(canned)) => return facts.add("s3:x-amz-acl", canned.name()),
+        Some(RequestedAcl::Grants(grants)) => grants,
     };
     for (permission, _, header) in PERMISSIONS {
         for grant in grants.iter().filter(|grant| grant.permission == permission) {
@@ -223,11 +223,11 @@ pub fn add_facts(facts: &mut Facts, asked: Option<&AskedAcl>) {
 
 /// Returns the ACL that the request asks for a new bucket, and the ACL to store. `access` holds the bucket's owner and
 /// object ownership.
-pub async fn of_new_bucket(
+pub async fn for_new_bucket(
     services: &Services,
     headers: &HeaderMap,
     access: &BucketAccess,
-) -> Result<(Option<AskedAcl>, Option<Acl>)> {
+) -> Result<(Option<RequestedAcl>, Option<Acl>)> {
     let conflict = |error: S3Error| match error.code {
         ErrorCode::AccessControlListNotSupported => ErrorCode::InvalidBucketAclWithObjectOwnership.into(),
         _ => error,
@@ -239,59 +239,59 @@ pub async fn of_new_bucket(
 }
 
 /// Returns the ACL of a new object whose writer is not restricted by a policy.
-pub async fn of_own_object(
+pub async fn for_own_object(
     services: &Services,
     principal: &Principal,
     bucket: &BucketName,
     headers: &HeaderMap,
 ) -> Result<Option<Acl>> {
-    if parse_canned(headers)?.is_none_or(CannedAcl::is_closed) && !has_grants(headers) {
+    if parse_canned(headers)?.is_none_or(CannedAcl::is_owners_only) && !has_grants(headers) {
         // The request grants nothing beyond the default, so the settings of the bucket do not matter.
         return Ok(None);
     }
     let access = services.policies.bucket_access(principal, bucket).await?;
-    of_new_object(services, &access, None, from_headers(headers, &access)?).await
+    for_new_object(services, &access, None, from_headers(headers, &access)?).await
 }
 
 /// Returns the ACL of an object that a restricted caller creates with the access `write`.
-pub async fn of_restricted_callers_object(
+pub async fn for_restricted_callers_object(
     services: &Services,
     restricted: &RestrictedCaller,
     write: &Access,
-    asked: Option<AskedAcl>,
+    asked: Option<RequestedAcl>,
 ) -> Result<Option<Acl>> {
-    if asked.is_some() && restricted.is_denied(&write.with(Action::PutObjectAcl)) {
+    if asked.is_some() && restricted.is_denied(&write.with_action(Action::PutObjectAcl)) {
         return Err(ErrorCode::AccessDenied.into());
     }
-    let acl = of_new_object(services, &restricted.access, restricted.user(), asked).await?;
-    require_may_open(restricted, write, acl.as_ref())?;
+    let acl = for_new_object(services, &restricted.access, restricted.user(), asked).await?;
+    require_may_grant(restricted, write, acl.as_ref())?;
     Ok(acl)
 }
 
-async fn of_new_object(
+async fn for_new_object(
     services: &Services,
     access: &BucketAccess,
     writer: Option<UserId>,
-    asked: Option<AskedAcl>,
+    asked: Option<RequestedAcl>,
 ) -> Result<Option<Acl>> {
-    if asked == Some(AskedAcl::Canned(CannedAcl::LogDeliveryWrite)) {
+    if asked == Some(RequestedAcl::Canned(CannedAcl::LogDeliveryWrite)) {
         return Err(S3Error::invalid_argument("This ACL is for buckets.", CANNED, "log-delivery-write"));
     }
-    let asked = asked.unwrap_or(AskedAcl::Canned(CannedAcl::Private));
+    let asked = asked.unwrap_or(RequestedAcl::Canned(CannedAcl::Private));
     check_users(services, &asked).await?;
     Ok(access.acl_of_new_object(writer, &asked)?)
 }
 
 /// Checks that a restricted caller who writes an object may grant others access to it.
-fn require_may_open(restricted: &RestrictedCaller, write: &Access, acl: Option<&Acl>) -> Result<()> {
-    let opens = acl.is_some_and(|acl| acl.admits_others_than(&[acl.owner, restricted.access.owner()]));
-    match opens && !restricted.may_open(write) {
+fn require_may_grant(restricted: &RestrictedCaller, write: &Access, acl: Option<&Acl>) -> Result<()> {
+    let opens = acl.is_some_and(|acl| acl.grants_to_others_than(&[acl.owner, restricted.access.owner()]));
+    match opens && !restricted.may_set_acl_on_write(write) {
         true => Err(ErrorCode::AccessDenied.into()),
         false => Ok(()),
     }
 }
 
-fn facts_of(asked: &AskedAcl) -> Facts {
+fn acl_facts(asked: &RequestedAcl) -> Facts {
     let mut facts = Facts::default();
     add_facts(&mut facts, Some(asked));
     facts
@@ -301,9 +301,14 @@ fn facts_of(asked: &AskedAcl) -> Facts {
 
 /// Returns the ACL that PutBucketAcl or PutObjectAcl describes in its headers or its body. `owner` is the current
 /// owner.
-async fn asked(services: &Services, access: &BucketAccess, owner: UserId, request: Request) -> Result<AskedAcl> {
+async fn requested_acl(
+    services: &Services,
+    access: &BucketAccess,
+    owner: UserId,
+    request: Request,
+) -> Result<RequestedAcl> {
     let headers = request.headers.clone();
-    let document = request.body.into_document(&headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&headers, DocumentChecksum::IfSent).await?;
     let from_document = match document.is_empty() {
         true => None,
         false => {
@@ -317,7 +322,7 @@ async fn asked(services: &Services, access: &BucketAccess, owner: UserId, reques
             if !access.has_acls() && grants.as_deref().ok() != Some(&Acl::private(owner).grants[..]) {
                 return Err(ErrorCode::AccessControlListNotSupported.into());
             }
-            Some(AskedAcl::Grants(grants?))
+            Some(RequestedAcl::Grants(grants?))
         }
     };
     if from_document.is_some() && (text(&headers, CANNED).is_some() || has_grants(&headers)) {
@@ -331,7 +336,7 @@ async fn asked(services: &Services, access: &BucketAccess, owner: UserId, reques
     Ok(asked)
 }
 
-async fn access_of<'a>(services: &Services, request: &'a Request) -> Result<Cow<'a, BucketAccess>> {
+async fn load_bucket_access<'a>(services: &Services, request: &'a Request) -> Result<Cow<'a, BucketAccess>> {
     Ok(match &request.restricted {
         Some(restricted) => Cow::Borrowed(&*restricted.access),
         None => Cow::Owned(services.policies.bucket_access(&request.principal, request.bucket()?).await?),
@@ -341,20 +346,20 @@ async fn access_of<'a>(services: &Services, request: &'a Request) -> Result<Cow<
 fn caller(request: &Request) -> Owner {
     let sender =
         request.restricted.as_ref().map_or(Some(&request.principal), |restricted| restricted.sender.principal.as_ref());
-    sender.map_or(Owner { id: String::new(), display_name: String::new() }, owner::of)
+    sender.map_or(Owner { id: String::new(), display_name: String::new() }, owner::from_principal)
 }
 
 pub async fn get_bucket_acl(services: &Services, request: Request) -> Result<Reply> {
-    let access = access_of(services, &request).await?;
-    Ok(reply::xml(document(&access.shown_of_bucket(), &caller(&request))))
+    let access = load_bucket_access(services, &request).await?;
+    Ok(reply::xml(document(&access.effective_bucket_acl(), &caller(&request))))
 }
 
 pub async fn put_bucket_acl(services: &Services, mut request: Request) -> Result<Reply> {
-    let access = access_of(services, &request).await?.into_owned();
+    let access = load_bucket_access(services, &request).await?.into_owned();
     let (bucket, principal, restricted) =
         (request.bucket()?.clone(), request.principal.clone(), request.restricted.take());
-    let asked = asked(services, &access, access.owner(), request).await?;
-    authorize::decide_again(services, restricted.as_ref(), &facts_of(&asked), &[])?;
+    let asked = requested_acl(services, &access, access.owner(), request).await?;
+    authorize::reauthorize(services, restricted.as_ref(), &acl_facts(&asked), &[])?;
     let setting = BucketSetting::Acl(access.acl_of_bucket(&asked)?);
     services.buckets.set_bucket_setting(&principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
@@ -362,21 +367,21 @@ pub async fn put_bucket_acl(services: &Services, mut request: Request) -> Result
 
 pub async fn get_object_acl(services: &Services, request: Request) -> Result<Reply> {
     let found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
-    let access = access_of(services, &request).await?;
-    Ok(reply::xml(document(&access.shown(found.acl.as_ref()), &caller(&request))))
+    let access = load_bucket_access(services, &request).await?;
+    Ok(reply::xml(document(&access.effective_acl(found.acl.as_ref()), &caller(&request))))
 }
 
 pub async fn put_object_acl(services: &Services, mut request: Request) -> Result<Reply> {
     let target = request.object()?;
     let found = services.objects.find(&request.principal, &target, request.version()?).await?;
-    let access = access_of(services, &request).await?.into_owned();
+    let access = load_bucket_access(services, &request).await?.into_owned();
     let (restricted, mut principal) = (request.restricted.take(), request.principal.clone());
     let owner = found.acl.as_ref().map_or(access.owner(), |acl| acl.owner);
-    let asked = asked(services, &access, owner, request).await?;
+    let asked = requested_acl(services, &access, owner, request).await?;
     let acl = access.acl_of_object(found.acl.as_ref(), &asked)?;
-    principal.needs = authorize::decide_again(services, restricted.as_ref(), &facts_of(&asked), &[])?;
+    principal.needs = authorize::reauthorize(services, restricted.as_ref(), &acl_facts(&asked), &[])?;
     if let Some(restricted) = restricted.as_ref().filter(|restricted| restricted.user() == Some(owner)) {
-        require_may_open(restricted, &authorize::resolved(restricted, &facts_of(&asked))?, acl.as_ref())?;
+        require_may_grant(restricted, &authorize::resolved_access(restricted, &acl_facts(&asked))?, acl.as_ref())?;
     }
     services.objects.set_acl(&principal, &target, found.selector(), acl).await?;
     Ok(reply::empty(StatusCode::OK))

@@ -17,7 +17,7 @@ use crate::S3Options;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::router::Target;
 use crate::xml::reader::{Element, malformed, parse};
@@ -67,7 +67,7 @@ pub fn preflight(rules: &[CorsRule], request: &HeaderMap) -> Result<HeaderMap> {
 
 /// Returns the CORS headers for the response to an actual request. They are empty if no rule allows it or if it is not
 /// from a browser. The request is processed anyway, but the browser does not show the response to the page.
-pub fn actual(rules: &[CorsRule], method: &Method, request: &HeaderMap) -> HeaderMap {
+pub fn actual_request_headers(rules: &[CorsRule], method: &Method, request: &HeaderMap) -> HeaderMap {
     let Some(origin) = request.get(ORIGIN).and_then(|value| value.to_str().ok()) else { return HeaderMap::new() };
     let rule = rules.iter().find(|rule| rule.allows(origin, method.as_str()));
     rule.map_or_else(HeaderMap::new, |rule| rule.reply_headers(origin, method.as_str()))
@@ -220,7 +220,7 @@ pub fn to_xml(rules: &[CorsRule]) -> String {
 
 pub async fn put_bucket_cors(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let rules = parse_request(&document)?;
     let setting = BucketSetting::Cors(to_xml(&rules).into());
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
@@ -268,7 +268,7 @@ pub async fn response_headers(
     headers: &HeaderMap,
 ) -> HeaderMap {
     let rules = rules(services, options, target).await.unwrap_or_default();
-    let mut reply = actual(&rules, method, headers);
+    let mut reply = actual_request_headers(&rules, method, headers);
     if !rules.is_empty() && reply.is_empty() {
         reply.insert(VARY, HeaderValue::from_static("Origin"));
     }
@@ -307,7 +307,7 @@ mod tests {
     use expect_test::expect;
     use http::{HeaderMap, HeaderValue, Method};
 
-    use crate::bucket::cors::{CorsRule, actual, matches, preflight};
+    use crate::bucket::cors::{CorsRule, actual_request_headers, matches, preflight};
 
     fn rules() -> Vec<CorsRule> {
         let list = |items: &[&str]| items.iter().map(|&item| item.to_owned()).collect();
@@ -380,11 +380,11 @@ mod tests {
     #[test]
     fn actual_requests() {
         let from = |origin| request(&[("origin", origin)]);
-        let allowed = actual(&rules(), &Method::PUT, &from("https://app.example.com"));
+        let allowed = actual_request_headers(&rules(), &Method::PUT, &from("https://app.example.com"));
         assert_eq!(allowed["access-control-allow-origin"], "https://app.example.com");
         assert_eq!(allowed["access-control-expose-headers"], "ETag, x-amz-version-id");
-        assert!(actual(&rules(), &Method::DELETE, &from("https://app.example.com")).is_empty());
-        assert!(actual(&rules(), &Method::GET, &HeaderMap::new()).is_empty());
+        assert!(actual_request_headers(&rules(), &Method::DELETE, &from("https://app.example.com")).is_empty());
+        assert!(actual_request_headers(&rules(), &Method::GET, &HeaderMap::new()).is_empty());
     }
 
     #[test]

@@ -18,7 +18,7 @@ use onggi_services::{Error, Services};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::reader::{malformed, parse};
 
@@ -42,8 +42,8 @@ const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";
 const CUSTOMER_KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 
 /// The headers that carry a customer's key (SSE-C): for the object, and below for the source of a copy.
-const OF_OBJECT: [&str; 3] = [CUSTOMER_ALGORITHM, CUSTOMER_KEY, CUSTOMER_KEY_MD5];
-const OF_SOURCE: [&str; 3] = [
+const OBJECT_KEY_HEADERS: [&str; 3] = [CUSTOMER_ALGORITHM, CUSTOMER_KEY, CUSTOMER_KEY_MD5];
+const SOURCE_KEY_HEADERS: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-algorithm",
     "x-amz-copy-source-server-side-encryption-customer-key",
     "x-amz-copy-source-server-side-encryption-customer-key-md5",
@@ -51,7 +51,7 @@ const OF_SOURCE: [&str; 3] = [
 
 /// Returns the encryption that a request asks for its new object. Unsupported kinds were already refused when the
 /// headers were checked.
-pub fn asked(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
+pub fn from_headers(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
     let text = |name| headers.get(name).map_or("", |value| value.to_str().unwrap_or("?"));
     let (kind, key_id, context) = (text(HEADER), text(KEY_ID), text(CONTEXT));
     if kind != KMS && !(key_id.is_empty() && context.is_empty()) {
@@ -64,21 +64,23 @@ pub fn asked(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
             let message = "Server Side Encryption with Customer provided key is incompatible with the encryption method specified";
             Err(S3Error::invalid_argument(message, HEADER.as_str(), kind))
         }
-        (KMS, None) => Ok(Encryption::Named(KeyChoice { name: key_name(key_id)?.into(), context: checked(context)? })),
+        (KMS, None) => {
+            Ok(Encryption::Named(KeyChoice { name: key_name(key_id)?.into(), context: validate_context(context)? }))
+        }
         (_, None) => Ok(Encryption::Cluster),
     }
 }
 
 /// Checks that a part or a completion that repeats encryption headers agrees with its upload.
-pub async fn require_as_upload(services: &Services, request: &Request) -> Result<()> {
+pub async fn require_same_as_upload(services: &Services, request: &Request) -> Result<()> {
     if [HEADER, KEY_ID, CONTEXT].iter().all(|name| !request.headers.contains_key(name)) {
         return Ok(());
     }
-    let repeated = asked(&request.headers, request.origin)?;
+    let repeated = from_headers(&request.headers, request.origin)?;
     let target = request.upload()?;
     // The operation itself reports a missing upload.
     let Some(upload) = Box::pin(services.multipart.find(&request.principal, &target)).await? else { return Ok(()) };
-    let agrees = match (repeated, Encryption::of_upload(&upload)) {
+    let agrees = match (repeated, Encryption::from_upload(&upload)) {
         (Encryption::Named(repeated), Encryption::Named(chosen)) => {
             (!names_key(&request.headers) || repeated.name == chosen.name)
                 && (repeated.context.is_empty() || repeated.context == chosen.context)
@@ -100,11 +102,11 @@ pub fn names_key(headers: &HeaderMap) -> bool {
 
 fn key_name(id: &str) -> Result<&str> {
     let invalid = || S3Error::with_message(ErrorCode::KmsNotFound, format!("Invalid keyId '{id}'"));
-    Some(named_key::name_in(id)).filter(|name| named_key::is_key_name(name)).ok_or_else(invalid)
+    Some(named_key::name_from_key_id(id)).filter(|name| named_key::is_key_name(name)).ok_or_else(invalid)
 }
 
 /// Validates an encryption context, which must be a JSON object of strings in Base64.
-fn checked(context: &str) -> Result<String> {
+fn validate_context(context: &str) -> Result<String> {
     let is_pairs = |json: Vec<u8>| serde_json::from_slice::<BTreeMap<String, String>>(&json).is_ok();
     if context.is_empty() || context.len() <= ENCRYPTION_CONTEXT_BYTES && STANDARD.decode(context).is_ok_and(is_pairs) {
         return Ok(context.to_owned());
@@ -138,17 +140,21 @@ pub fn require_key(restricted: Option<&RestrictedCaller>, action: Action, name: 
 
 /// Returns the key that the client sends with an object, or to read one.
 pub fn customer_key(headers: &HeaderMap, origin: RequestOrigin) -> Result<Option<CustomerKey>> {
-    key_of(OF_OBJECT, headers, origin)
+    parse_customer_key(OBJECT_KEY_HEADERS, headers, origin)
 }
 
 /// Returns the key of the source of a copy.
 pub fn source_key(headers: &HeaderMap, origin: RequestOrigin) -> Result<Option<CustomerKey>> {
-    key_of(OF_SOURCE, headers, origin)
+    parse_customer_key(SOURCE_KEY_HEADERS, headers, origin)
 }
 
 /// Parses a customer's key (SSE-C) from the three headers in `names`. The errors are the same as in AWS, and never
 /// contain the key.
-fn key_of(names: [&'static str; 3], headers: &HeaderMap, origin: RequestOrigin) -> Result<Option<CustomerKey>> {
+fn parse_customer_key(
+    names: [&'static str; 3],
+    headers: &HeaderMap,
+    origin: RequestOrigin,
+) -> Result<Option<CustomerKey>> {
     let [algorithm, key, md5] = names.map(|name| headers.get(name).map(|value| value.to_str().unwrap_or("?")));
     if (algorithm, key, md5) == (None, None, None) {
         return Ok(None);
@@ -180,7 +186,7 @@ fn key_of(names: [&'static str; 3], headers: &HeaderMap, origin: RequestOrigin) 
 }
 
 /// Converts an error of a copy or of a part upload. In these operations, a wrong customer key gives 400 instead of 403.
-pub fn of_copy_or_part(error: Error) -> S3Error {
+pub fn copy_or_part_error(error: Error) -> S3Error {
     match error {
         Error::CustomerKey(CustomerKeyFault::Wrong) => {
             S3Error::invalid_request("The provided encryption parameters did not match the ones used originally.")
@@ -272,7 +278,7 @@ pub async fn get_bucket_encryption(services: &Services, request: Request) -> Res
 
 pub async fn put_bucket_encryption(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let encryption = parse_configuration(&document)?;
     if let Some(name) = encryption.named_key() {
         services.encryption.require_key(request.principal.user, name).await?;
@@ -296,9 +302,9 @@ mod tests {
         let key = STANDARD.encode([7; 32]);
         let md5 = CustomerKey::new(&[7; 32]).md5;
         let parse = |over_tls, values: [&str; 3]| {
-            let named = OF_OBJECT.iter().zip(values).filter(|(_, value)| !value.is_empty());
+            let named = OBJECT_KEY_HEADERS.iter().zip(values).filter(|(_, value)| !value.is_empty());
             let headers = named.map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect();
-            match asked(&headers, RequestOrigin { over_tls, tls_version: None, source: None }) {
+            match from_headers(&headers, RequestOrigin { over_tls, tls_version: None, source: None }) {
                 Ok(Encryption::Customer(key)) => key.md5,
                 Ok(_) => "none".to_owned(),
                 Err(error) => {

@@ -8,7 +8,7 @@ use onggi_services::Services;
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::reader::{malformed, parse};
 
@@ -22,7 +22,7 @@ pub async fn get_bucket_request_payment(services: &Services, request: Request) -
 
 pub async fn put_bucket_request_payment(services: &Services, request: Request) -> Result<Reply> {
     services.buckets.get(&request.principal, request.bucket()?).await?;
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     match parse(&document, "RequestPaymentConfiguration")?.text("Payer") {
         Some("BucketOwner") => Ok(reply::empty(StatusCode::OK)),
         Some("Requester") => Err(S3Error::not_implemented("Requester Pays")),
@@ -32,7 +32,7 @@ pub async fn put_bucket_request_payment(services: &Services, request: Request) -
 
 pub async fn put_bucket_accelerate_configuration(services: &Services, request: Request) -> Result<Reply> {
     services.buckets.get(&request.principal, request.bucket()?).await?;
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     match parse(&document, "AccelerateConfiguration")?.text("Status") {
         Some("Suspended") | None => Ok(reply::empty(StatusCode::OK)),
         Some("Enabled") => Err(S3Error::not_implemented("Transfer Acceleration")),

@@ -24,7 +24,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::object::tagging::check_object_tags;
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::{Document, TAG};
 use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{parse_tags, write_tags};
@@ -89,7 +89,7 @@ fn parse_rule(rule: &Element, is_first_form: bool) -> Result<LifecycleRule> {
         upload_days: rule.child("AbortIncompleteMultipartUpload").map(parse_upload_days).transpose()?,
         filter,
     };
-    check_together(&parsed)?;
+    check_combinations(&parsed)?;
     Ok(parsed)
 }
 
@@ -177,7 +177,7 @@ fn parse_count(element: &Element, action: &str, max: u32) -> Result<u32> {
 
 /// Checks that the elements of a rule may be combined. Delete markers and uploads have neither tags nor a size, and the
 /// first schema version does not support `NewerNoncurrentVersions`.
-fn check_together(rule: &LifecycleRule) -> Result<()> {
+fn check_combinations(rule: &LifecycleRule) -> Result<()> {
     let LifecycleFilter { form, tags, larger_than_bytes, smaller_than_bytes, .. } = &rule.filter;
     if *form == FilterForm::OfRule && rule.noncurrent.is_some_and(|noncurrent| noncurrent.kept.is_some()) {
         return Err(S3Error::invalid_request("NewerNoncurrentVersions element can only be used in Lifecycle V2."));
@@ -263,7 +263,7 @@ pub fn write(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
 }
 
 /// Adds the headers that say when an incomplete upload will be aborted.
-pub fn write_of_upload(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
+pub fn write_abort_headers(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
     if let Some(Expiry { at_ms, rule }) = expiry {
         reply::insert(headers, ABORT_DATE, timestamp::http_date(*at_ms));
         reply::insert(headers, ABORT_RULE_ID, rule.as_str());
@@ -299,7 +299,7 @@ pub async fn get_bucket_lifecycle_configuration(services: &Services, request: Re
 pub async fn put_bucket_lifecycle_configuration(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     let small_objects = parse_small_objects(request.header(SMALL_OBJECTS.as_str()))?;
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let rules = parse_configuration(&document)?;
     match services.lifecycle.set_rules(&request.principal, &bucket, rules, small_objects).await {
         Err(Error::Refused(Refusal::WrongBucketKind)) => {

@@ -16,7 +16,7 @@ use onggi_base::observability::access;
 use onggi_cluster::metadata::bucket::{BucketSetting, LogKeys, LogTarget};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_services::access::admission::{Admission, RequestSender};
-use onggi_services::access::policy::{Access, Action, AskTarget};
+use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::buckets::access_logs::{AccessLogService, LoggedBucket};
 use onggi_services::{BoxError, BucketName, Error, ObjectKey, ObjectTarget, Principal, Services};
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::owner::canonical_id;
 use crate::reply::{self, Reply, ReplyBody};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::router::operation::Scope;
 use crate::router::{Operation, Query, Route, Target};
@@ -88,7 +88,7 @@ pub async fn get_bucket_logging(services: &Services, request: Request) -> Result
 
 pub async fn put_bucket_logging(services: &Services, request: Request) -> Result<Reply> {
     let (bucket, sender) = (request.bucket()?.clone(), request.sender());
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let target = parse_status(&document)?;
     if let Some(target) = &target {
         check_target(services, sender, &request.principal, target).await?;
@@ -105,7 +105,10 @@ async fn check_target(services: &Services, sender: RequestSender, owner: &Princi
     let missing = || invalid("The target bucket for logging does not exist");
     let name = BucketName::parse(&target.bucket).map_err(|_| missing())?;
     let Admission { principal, restricted, .. } = services.policies.admit(sender, &name).await?;
-    authorize::require(restricted.as_ref(), &Access::new(Action::PutObject, AskTarget::Prefix(target.prefix.clone())))?;
+    authorize::require(
+        restricted.as_ref(),
+        &Access::new(Action::PutObject, AccessTarget::Prefix(target.prefix.clone())),
+    )?;
     if principal.user != owner.user {
         return Err(invalid("The owner for the bucket to be logged and the target bucket must be the same"));
     }
@@ -114,7 +117,7 @@ async fn check_target(services: &Services, sender: RequestSender, owner: &Princi
         Ok(bucket) if bucket.object_lock.is_some() => {
             Err(invalid("The target bucket for logging cannot have Object Lock"))
         }
-        Ok(_) if name.is_of_drive() => Err(invalid("The target bucket for logging cannot be a drive")),
+        Ok(_) if name.is_drive() => Err(invalid("The target bucket for logging cannot be a drive")),
         found => Ok(found.map(drop)?),
     }
 }
@@ -123,20 +126,20 @@ async fn check_target(services: &Services, sender: RequestSender, owner: &Princi
 // ended.
 
 task_local! {
-    static LOGGED: Mutex<Notes>;
+    static LOGGED: Mutex<AccessLogNotes>;
 }
 
 #[derive(Default)]
-struct Notes {
-    main: Option<Logged>,
+struct AccessLogNotes {
+    main: Option<LoggedAccess>,
     /// The source of a copy, or the keys of a batch.
-    more: Vec<Logged>,
+    more: Vec<LoggedAccess>,
 }
 
 /// An access to a bucket that has logging enabled. It is noted as soon as the bucket has been found, even if the
 /// request is then refused.
 #[derive(Clone)]
-struct Logged {
+struct LoggedAccess {
     bucket: Arc<LoggedBucket>,
     requester: Option<String>,
     operation: String,
@@ -146,8 +149,8 @@ struct Logged {
     outcome: Option<(StatusCode, Option<ErrorCode>)>,
 }
 
-impl Logged {
-    fn of(admission: &Admission, operation: impl FnOnce() -> String) -> Option<Self> {
+impl LoggedAccess {
+    fn new(admission: &Admission, operation: impl FnOnce() -> String) -> Option<Self> {
         let bucket = admission.log.clone()?;
         let requester = match &admission.restricted {
             Some(restricted) => restricted.sender.principal.as_ref(),
@@ -161,7 +164,7 @@ impl Logged {
     }
 }
 
-fn write(write: impl FnOnce(&mut Notes)) {
+fn update_notes(write: impl FnOnce(&mut AccessLogNotes)) {
     let _ = LOGGED.try_with(|notes| write(&mut notes.lock()));
 }
 
@@ -170,12 +173,12 @@ pub fn note(admission: &Admission, route: &Route) {
     let version = route.query.get("versionId");
     match &route.target {
         Target::Service => {}
-        Target::Bucket { bucket } => access::concerns(|| bucket.to_string()),
+        Target::Bucket { bucket } => access::note_object(|| bucket.to_string()),
         Target::Object { bucket, key } => note_object(bucket, key, version),
     }
-    let Some(logged) = Logged::of(admission, || operation_name(route.operation, None)) else { return };
+    let Some(logged) = LoggedAccess::new(admission, || operation_name(route.operation, None)) else { return };
     let key = route.target.object().ok().map(|(_, key)| key.to_owned());
-    write(|notes| notes.main = Some(Logged { key, version: version.map(str::to_owned), ..logged }));
+    update_notes(|notes| notes.main = Some(LoggedAccess { key, version: version.map(str::to_owned), ..logged }));
 }
 
 /// Notes the object that a copy reads.
@@ -183,14 +186,14 @@ pub fn note_source(admission: &Admission, source: &ObjectTarget, version: Versio
     let version = versioning::id_text(version);
     note_object(&source.bucket, source.key.as_str(), version.as_deref());
     let operation = || format!("REST.COPY.{}_GET", if is_for_part { "PART" } else { "OBJECT" });
-    let Some(logged) = Logged::of(admission, operation) else { return };
-    write(|notes| notes.more = vec![Logged { key: Some(source.key.to_string()), version, ..logged }]);
+    let Some(logged) = LoggedAccess::new(admission, operation) else { return };
+    update_notes(|notes| notes.more = vec![LoggedAccess { key: Some(source.key.to_string()), version, ..logged }]);
 }
 
 /// Notes one of the keys that the current DeleteObjects request deletes.
 pub fn note_deletion(key: &str, version: Option<&str>, error: Option<ErrorCode>) {
-    write(|notes| {
-        notes.more.extend(notes.main.clone().map(|batch| Logged {
+    update_notes(|notes| {
+        notes.more.extend(notes.main.clone().map(|batch| LoggedAccess {
             operation: "BATCH.DELETE.OBJECT".to_owned(),
             key: Some(key.chars().take(ObjectKey::BYTES_MAX).collect()),
             version: version.map(|version| version.chars().take(ObjectKey::BYTES_MAX).collect()),
@@ -205,7 +208,7 @@ pub fn unlogged<F: Future>(question: F) -> impl Future<Output = F::Output> {
     LOGGED.scope(Mutex::default(), question)
 }
 
-async fn noted<R>(answer: impl Future<Output = R>) -> (R, Notes) {
+async fn collect_notes<R>(answer: impl Future<Output = R>) -> (R, AccessLogNotes) {
     let answer = async { (answer.await, LOGGED.with(|notes| std::mem::take(&mut *notes.lock()))) };
     LOGGED.scope(Mutex::default(), answer).await
 }
@@ -227,7 +230,7 @@ pub struct RequestFacts {
 }
 
 impl RequestFacts {
-    pub fn of<B>(request: &http::Request<B>, info: &RequestInfo) -> Self {
+    pub fn from_request<B>(request: &http::Request<B>, info: &RequestInfo) -> Self {
         let headers = request.headers();
         let uploaded = headers.get("x-amz-decoded-content-length").or(headers.get(CONTENT_LENGTH));
         Self {
@@ -244,14 +247,19 @@ impl RequestFacts {
         }
     }
 
-    pub fn of_website(self) -> Self {
+    pub fn for_website(self) -> Self {
         Self { is_of_website: true, ..self }
     }
 
     /// Awaits the response, and if the bucket has logging enabled, records the request once the response body has
     /// ended. `region` is logged for buckets without a location.
-    pub async fn logging(self, logs: &AccessLogService, region: &str, answer: impl Future<Output = Reply>) -> Reply {
-        let (reply, mut notes) = noted(answer).await;
+    pub async fn log_request(
+        self,
+        logs: &AccessLogService,
+        region: &str,
+        answer: impl Future<Output = Reply>,
+    ) -> Reply {
+        let (reply, mut notes) = collect_notes(answer).await;
         if let Some(main) = &mut notes.main {
             main.operation = match reply.extensions().get::<Operation>() {
                 _ if self.is_of_website => format!("WEBSITE.{}.OBJECT", self.method),
@@ -259,21 +267,21 @@ impl RequestFacts {
                 None => format!("REST.{}.UNKNOWN", self.method),
             };
         }
-        match self.ending(logs, region, &reply, notes) {
+        match self.pending_record(logs, region, &reply, notes) {
             Some(ending) => reply.map(|body| ReplyBody::Logged(Box::new(LoggedBody { body, ending }))),
             None => reply,
         }
     }
 
-    /// Like `logging`, for a request of the web page. It is recorded when its response begins.
-    pub async fn logging_page<B>(
+    /// Like `log_request`, for a request of the web page. It is recorded when its response begins.
+    pub async fn log_console_request<B>(
         self,
         logs: &AccessLogService,
         region: &str,
         answer: impl Future<Output = http::Response<B>>,
     ) -> http::Response<B> {
-        let (response, notes) = noted(answer).await;
-        if let Some(mut ending) = self.ending(logs, region, &response, notes) {
+        let (response, notes) = collect_notes(answer).await;
+        if let Some(mut ending) = self.pending_record(logs, region, &response, notes) {
             let length = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
             ending.bytes_sent = length.unwrap_or(0);
             ending.error_code = (ending.status == StatusCode::FORBIDDEN).then_some(ErrorCode::AccessDenied);
@@ -281,14 +289,14 @@ impl RequestFacts {
         response
     }
 
-    fn ending<B>(
+    fn pending_record<B>(
         self,
         logs: &AccessLogService,
         region: &str,
         reply: &http::Response<B>,
-        notes: Notes,
-    ) -> Option<Ending> {
-        (notes.main.is_some() || !notes.more.is_empty()).then(|| Ending {
+        notes: AccessLogNotes,
+    ) -> Option<PendingLogRecord> {
+        (notes.main.is_some() || !notes.more.is_empty()).then(|| PendingLogRecord {
             error_code: reply.extensions().get().copied(),
             status: reply.status(),
             object_bytes: object_bytes(&self, reply),
@@ -305,7 +313,7 @@ impl RequestFacts {
 /// A response body that counts the bytes sent, and writes the log record when it is dropped.
 pub struct LoggedBody {
     body: ReplyBody,
-    ending: Ending,
+    ending: PendingLogRecord,
 }
 
 impl LoggedBody {
@@ -326,10 +334,10 @@ impl LoggedBody {
     }
 }
 
-struct Ending {
+struct PendingLogRecord {
     logs: AccessLogService,
     facts: RequestFacts,
-    notes: Notes,
+    notes: AccessLogNotes,
     /// The region to log for buckets without a location.
     region: String,
     error_code: Option<ErrorCode>,
@@ -339,7 +347,7 @@ struct Ending {
     bytes_sent: u64,
 }
 
-impl Drop for Ending {
+impl Drop for PendingLogRecord {
     fn drop(&mut self) {
         let received_ms = timestamp::unix_seconds(self.facts.received) * 1000;
         let main = self.notes.main.iter().map(|logged| (logged, true));
@@ -352,10 +360,10 @@ impl Drop for Ending {
 const TIME: &[BorrowedFormatItem<'_>] =
     format_description!("[[[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000]");
 
-impl Ending {
+impl PendingLogRecord {
     /// Formats one line of the access log. As on Amazon S3, only the main record has the request line and headers,
     /// because the other records may go to another user's log.
-    fn record(&self, logged: &Logged, is_main: bool) -> String {
+    fn record(&self, logged: &LoggedAccess, is_main: bool) -> String {
         let (facts, bucket, total) = (&self.facts, &logged.bucket, self.facts.begun.elapsed());
         let (status, error_code) = logged.outcome.unwrap_or((self.status, self.error_code));
         let query = Query::parse(facts.uri.query().unwrap_or("")).unwrap_or_default();

@@ -8,14 +8,14 @@ use std::collections::HashSet;
 
 use http::StatusCode;
 use onggi_base::http::xml_writer::XmlWriter;
-use onggi_cluster::metadata::notification::{NotificationRule, event_names, names_event};
+use onggi_cluster::metadata::notification::{NotificationRule, event_names, pattern_matches_event};
 use onggi_services::{ObjectKey, Services};
 
 use crate::bucket::rules::{find_repeated, name_unnamed, parse_id};
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::reader::{Element, malformed, parse};
 
@@ -79,7 +79,7 @@ fn parse_rule(rule: &Element) -> Result<NotificationRule> {
 /// Parses an event. Events of Amazon S3 that never occur here are not implemented.
 fn parse_event(event: &Element) -> Result<String> {
     let name = event.text.trim();
-    match event_names().any(|event| names_event(name, event)) {
+    match event_names().any(|event| pattern_matches_event(name, event)) {
         true => Ok(name.to_owned()),
         false if name.starts_with("s3:") => Err(S3Error::not_implemented(&format!("The event {name}"))),
         false => Err(S3Error::invalid_argument("A specified event is not supported for notifications.", "Event", name)),
@@ -149,7 +149,7 @@ pub async fn get_bucket_notification_configuration(services: &Services, request:
 
 pub async fn put_bucket_notification_configuration(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let rules = parse_configuration(&document)?;
     services.notifications.set_rules(&request.principal, &bucket, rules).await?;
     Ok(reply::empty(StatusCode::OK))

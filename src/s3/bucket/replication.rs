@@ -12,7 +12,7 @@ use http::StatusCode;
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::replication::{Destination, ReplicationRule, RuleFilter};
 use onggi_services::access::admission::{RequestSender, RestrictedCaller};
-use onggi_services::access::policy::{Access, Action, AskTarget};
+use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::encryption::Encryption;
 use onggi_services::replication::ReplicationRules;
 use onggi_services::{BucketName, Principal, Services};
@@ -27,7 +27,7 @@ use crate::object::tagging::check_object_tags;
 use crate::owner;
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::{Document, TAG};
 use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{parse_tags, write_tags};
@@ -83,7 +83,7 @@ pub fn parse_configuration(document: &[u8]) -> Result<ReplicationRules> {
             format!("The number of replication rules must not exceed the allowed limit of {RULES_MAX} rules.");
         return Err(S3Error::invalid_request(message));
     }
-    check_together(&rules)?;
+    check_combinations(&rules)?;
     name_unnamed(rules.iter_mut().map(|rule| &mut rule.id).collect());
     Ok(ReplicationRules { role, rules })
 }
@@ -119,7 +119,7 @@ fn parse_rule(rule: &Element) -> Result<ReplicationRule> {
         Some(criteria) => parse_status_of(criteria, "ReplicaModifications")?,
         None => None,
     };
-    check_form(rule, filter.is_first_form)?;
+    check_schema_version(rule, filter.is_first_form)?;
     let destination = rule.require("Destination")?;
     Ok(ReplicationRule {
         id: parse_id(rule, "ID")?,
@@ -155,7 +155,7 @@ fn parse_filter(rule: &Element) -> Result<RuleFilter> {
 }
 
 /// Refuses the elements of the second schema version in a rule of the first, and requires them in a rule of the second.
-fn check_form(rule: &Element, is_first_form: bool) -> Result<()> {
+fn check_schema_version(rule: &Element, is_first_form: bool) -> Result<()> {
     let has = |name: &&str| rule.child(name).is_some();
     let wrong = match is_first_form {
         true => ["DeleteMarkerReplication", "Priority", "SourceSelectionCriteria"]
@@ -216,7 +216,7 @@ fn parse_owner_translation(destination: &Element) -> Result<bool> {
     }
 }
 
-fn check_together(rules: &[ReplicationRule]) -> Result<()> {
+fn check_combinations(rules: &[ReplicationRule]) -> Result<()> {
     if let Some(again) = find_repeated(rules.iter().map(|rule| &rule.id)) {
         return Err(S3Error::invalid_argument("Rule Id must be unique.", "ID", again));
     }
@@ -303,11 +303,11 @@ pub async fn get_bucket_replication(services: &Services, request: Request) -> Re
 
 pub async fn put_bucket_replication(services: &Services, request: Request) -> Result<Reply> {
     let (bucket, sender) = (request.bucket()?.clone(), request.sender());
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let rules = parse_configuration(&document)?;
     check_accounts(&request.principal, &rules)?;
     for rule in &rules.rules {
-        check_rights(request.restricted.as_ref(), rule, OF_SOURCE)?;
+        check_rights(request.restricted.as_ref(), rule, SOURCE_RIGHTS)?;
         check_named_keys(services, request.restricted.as_ref(), rule).await?;
         check_destination(services, sender.clone(), rule).await?;
     }
@@ -318,12 +318,12 @@ pub async fn put_bucket_replication(services: &Services, request: Request) -> Re
 /// The actions that a rule needs, and those that must not be denied.
 type Rights = (&'static [Action], &'static [Action]);
 
-const OF_SOURCE: Rights = (
+const SOURCE_RIGHTS: Rights = (
     &[Action::GetObject, Action::GetObjectVersion],
     &[Action::GetObjectTagging, Action::GetObjectVersionTagging, Action::GetObjectVersionForReplication],
 );
 
-const OF_DESTINATION: Rights = (
+const DESTINATION_RIGHTS: Rights = (
     &[Action::PutObject, Action::DeleteObject],
     &[Action::PutObjectTagging, Action::ReplicateObject, Action::ReplicateDelete, Action::ReplicateTags],
 );
@@ -335,7 +335,7 @@ fn check_rights(
     rule: &ReplicationRule,
     (needed, not_denied): Rights,
 ) -> Result<()> {
-    let access = |action: Action| Access::new(action, AskTarget::Prefix(rule.filter.prefix.clone()));
+    let access = |action: Action| Access::new(action, AccessTarget::Prefix(rule.filter.prefix.clone()));
     let missing = needed.iter().find(|action| !authorize::may(restricted, &access(**action)));
     match missing
         .or_else(|| not_denied.iter().find(|action| authorize::refuse_denied(restricted, &access(**action)).is_err()))
@@ -365,10 +365,10 @@ async fn check_destination(services: &Services, sender: RequestSender, rule: &Re
     let Ok(name) = BucketName::parse(&rule.destination.bucket) else { return Ok(()) };
     let admission = match rule.destination.region.is_empty() {
         true => services.policies.admit(sender, &name).await?,
-        false => sender.in_own_name(name.as_str())?,
+        false => sender.admit_as_self(name.as_str())?,
     };
     let restricted = admission.restricted.filter(RestrictedCaller::is_owner);
-    check_rights(restricted.as_ref(), rule, OF_DESTINATION)?;
+    check_rights(restricted.as_ref(), rule, DESTINATION_RIGHTS)?;
     encryption::require_for_new(restricted.as_ref(), &Encryption::None)
 }
 

@@ -11,7 +11,7 @@ use crate::error::{ErrorCode, Result};
 use crate::object::tagging::check_bucket_tags;
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::{Document, TAG};
 use crate::xml::reader::parse as parse_document;
 use crate::xml::{parse_tags, write_tags};
@@ -32,7 +32,7 @@ pub async fn get_bucket_tagging(services: &Services, request: Request) -> Result
 
 pub async fn put_bucket_tagging(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let tags = bucket::parse_tagging(&document)?;
     check_bucket_tags(&tags)?;
     services.buckets.set_bucket_setting(&request.principal, &bucket, BucketSetting::Tags(tags)).await?;
@@ -50,12 +50,12 @@ pub async fn delete_bucket_tagging(services: &Services, request: Request) -> Res
 /// Lists the tags of a bucket. Without tags, the list is empty, whereas GetBucketTagging returns 404.
 pub async fn list_tags_for_resource(services: &Services, request: Request) -> Result<Reply> {
     let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
-    Ok(reply::xml(listed(&bucket.tags)))
+    Ok(reply::xml(list_tags_xml(&bucket.tags)))
 }
 
 pub async fn tag_resource(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let tags = parse(&document)?;
     check_bucket_tags(&tags)?;
     services.buckets.change_tags(&request.principal, &bucket, tags, Vec::new()).await?;
@@ -77,7 +77,7 @@ pub fn parse(document: &[u8]) -> Result<Pairs> {
     parse_tags(parse_document(document, "TagResourceRequest")?.require("Tags")?)
 }
 
-pub fn listed(tags: &Pairs) -> String {
+pub fn list_tags_xml(tags: &Pairs) -> String {
     let mut xml = XmlWriter::document();
     xml.nest_with_attributes("ListTagsForResourceResult", NAMESPACE, |xml| {
         xml.nest("Tags", |xml| write_tags(xml, tags))
@@ -89,15 +89,15 @@ pub fn listed(tags: &Pairs) -> String {
 mod tests {
     use expect_test::expect;
 
-    use crate::bucket::tagging::{listed, parse};
+    use crate::bucket::tagging::{list_tags_xml, parse};
 
     #[test]
     fn documents() {
         let tags = vec![("team".to_owned(), "a & b".to_owned())];
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>
-            <ListTagsForResourceResult xmlns="http://awss3control.amazonaws.com/doc/2018-08-20/"><Tags><Tag><Key>team</Key><Value>a &amp; b</Value></Tag></Tags></ListTagsForResourceResult>"#]].assert_eq(&listed(&tags));
-        let request = listed(&tags).replace("ListTagsForResourceResult", "TagResourceRequest");
+            <ListTagsForResourceResult xmlns="http://awss3control.amazonaws.com/doc/2018-08-20/"><Tags><Tag><Key>team</Key><Value>a &amp; b</Value></Tag></Tags></ListTagsForResourceResult>"#]].assert_eq(&list_tags_xml(&tags));
+        let request = list_tags_xml(&tags).replace("ListTagsForResourceResult", "TagResourceRequest");
         assert_eq!(parse(request.as_bytes()).unwrap(), tags);
         assert!(parse(b"<TagResourceRequest/>").is_err());
     }

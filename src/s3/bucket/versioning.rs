@@ -10,7 +10,7 @@ use crate::bucket;
 use crate::error::{Result, S3Error};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use onggi_services::Services;
 
@@ -25,7 +25,7 @@ pub async fn get_bucket_versioning(services: &Services, request: Request) -> Res
 
 pub async fn put_bucket_versioning(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let setting = BucketSetting::Versioning(bucket::parse_versioning(&document)?);
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))

@@ -17,9 +17,9 @@ use onggi_services::Services;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
-use crate::router::target::{name_of_host, virtual_host_bucket};
+use crate::router::target::{host_without_port, virtual_host_bucket};
 use crate::xml::KeyEncoding;
 use crate::xml::reader::{Element, malformed, parse};
 
@@ -39,7 +39,7 @@ const RULES_MAX: usize = 50;
 
 #[derive(Debug, PartialEq)]
 enum Website {
-    RedirectAll(Place),
+    RedirectAll(RedirectTarget),
     Pages { index: String, error: Option<String>, rules: Vec<Rule> },
 }
 
@@ -48,14 +48,14 @@ struct Rule {
     prefix: Option<String>,
     /// The error status on which the rule applies. If it is `None`, the rule applies before the object is read.
     status: Option<u16>,
-    to: Place,
+    to: RedirectTarget,
     key: NewKey,
     redirect: StatusCode,
 }
 
 /// The protocol and host of a redirect. A field that is `None` is taken from the request.
 #[derive(Debug, Default, PartialEq)]
-struct Place {
+struct RedirectTarget {
     protocol: Option<String>,
     host: Option<String>,
 }
@@ -72,7 +72,7 @@ fn text(element: &Element, name: &str) -> Option<String> {
     element.child(name).map(|child| child.text.clone()).filter(|text| !text.is_empty())
 }
 
-impl Place {
+impl RedirectTarget {
     fn parse(element: &Element) -> Result<Self> {
         let (protocol, host) = (text(element, "Protocol"), text(element, "HostName"));
         if protocol.as_ref().is_some_and(|protocol| protocol != "http" && protocol != "https") {
@@ -128,7 +128,7 @@ impl Rule {
         Ok(Self {
             prefix: condition.and_then(|condition| text(condition, "KeyPrefixEquals")),
             status: condition.map_or(Ok(None), |condition| status(condition, "HttpErrorCodeReturnedEquals"))?,
-            to: Place::parse(to)?,
+            to: RedirectTarget::parse(to)?,
             key,
             redirect: redirect.ok_or_else(no_redirect)?,
         })
@@ -182,7 +182,7 @@ impl Website {
                 let message = "RedirectAllRequestsTo cannot be provided in conjunction with other Routing Rules.";
                 return Err(S3Error::invalid_request(message));
             }
-            let to = Place::parse(all)?;
+            let to = RedirectTarget::parse(all)?;
             return if to.host.is_some() { Ok(Self::RedirectAll(to)) } else { Err(malformed()) };
         }
         let index = root.child("IndexDocument").and_then(|index| text(index, "Suffix"));
@@ -229,7 +229,7 @@ pub async fn get_bucket_website(services: &Services, request: Request) -> Result
 
 pub async fn put_bucket_website(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let setting = BucketSetting::Website(Website::parse(&document)?.to_xml().into());
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
@@ -245,8 +245,8 @@ pub async fn delete_bucket_website(services: &Services, request: Request) -> Res
 
 /// Returns the bucket whose website is served under `host`: either `BUCKET.DOMAIN`, or the bucket that is named like
 /// the domain.
-pub fn bucket_of_host<'a>(host: &'a str, domains: &'a [String]) -> Option<&'a str> {
-    let is_it = |domain: &&String| domain.eq_ignore_ascii_case(name_of_host(host));
+pub fn bucket_for_host<'a>(host: &'a str, domains: &'a [String]) -> Option<&'a str> {
+    let is_it = |domain: &&String| domain.eq_ignore_ascii_case(host_without_port(host));
     domains.iter().find(is_it).map(String::as_str).or_else(|| virtual_host_bucket(host, domains))
 }
 
@@ -264,7 +264,7 @@ pub struct SiteRequest<'a> {
 /// Whether a read applies the request's conditional and `Range` headers. These headers apply only to the object that
 /// the request names (RFC 9110 §13.2.1, §14.2).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reading {
+pub enum WebsiteReadMode {
     AsAsked,
     Whole,
 }
@@ -275,7 +275,7 @@ impl SiteRequest<'_> {
     pub async fn answer<'r>(
         &self,
         website: &[u8],
-        read: impl Fn(Method, String, Reading) -> BoxFuture<'r, Result<Reply>>,
+        read: impl Fn(Method, String, WebsiteReadMode) -> BoxFuture<'r, Result<Reply>>,
     ) -> Result<Reply> {
         if !matches!(*self.method, Method::GET | Method::HEAD) {
             return Err(S3Error::new(ErrorCode::MethodNotAllowed).header(ALLOW, HeaderValue::from_static("GET, HEAD")));
@@ -297,20 +297,23 @@ impl SiteRequest<'_> {
         }
         let is_folder = self.key.is_empty() || self.key.ends_with('/');
         let key = if is_folder { format!("{}{index}", self.key) } else { self.key.to_owned() };
-        let error = match read(self.method.clone(), key.clone(), Reading::AsAsked).await {
-            Ok(reply) => return Ok(moved(reply)),
+        let error = match read(self.method.clone(), key.clone(), WebsiteReadMode::AsAsked).await {
+            Ok(reply) => return Ok(apply_object_redirect(reply)),
             Err(error) => error,
         };
         let is_missing = matches!(error.code, ErrorCode::NoSuchKey | ErrorCode::AccessDenied);
-        if is_missing && !is_folder && read(Method::HEAD, format!("{key}/{index}"), Reading::Whole).await.is_ok() {
-            return Ok(redirect(StatusCode::FOUND, &Place::default().url(self, &format!("{key}/"))));
+        if is_missing
+            && !is_folder
+            && read(Method::HEAD, format!("{key}/{index}"), WebsiteReadMode::Whole).await.is_ok()
+        {
+            return Ok(redirect(StatusCode::FOUND, &RedirectTarget::default().url(self, &format!("{key}/"))));
         }
         let status = error.code.status();
         if let Some(reply) = routed(Some(status)) {
             return Ok(reply);
         }
         if let Some(page) = error_page.filter(|_| status.is_client_error())
-            && let Ok(mut reply) = read(self.method.clone(), page, Reading::Whole).await
+            && let Ok(mut reply) = read(self.method.clone(), page, WebsiteReadMode::Whole).await
         {
             *reply.status_mut() = status;
             reply.headers_mut().extend(error.headers);
@@ -321,7 +324,7 @@ impl SiteRequest<'_> {
 }
 
 /// Replaces the reply by a redirect if the object has `x-amz-website-redirect-location`.
-fn moved(reply: Reply) -> Reply {
+fn apply_object_redirect(reply: Reply) -> Reply {
     let location = reply.headers().get("x-amz-website-redirect-location").and_then(|location| location.to_str().ok());
     match location {
         Some(location) => redirect(StatusCode::MOVED_PERMANENTLY, location),
@@ -397,7 +400,7 @@ mod tests {
     #[test]
     fn hosts() {
         let domains = ["s3-website.example".to_owned(), "www.example".to_owned()];
-        let bucket = |host| bucket_of_host(host, &domains);
+        let bucket = |host| bucket_for_host(host, &domains);
         assert_eq!(bucket("jars.s3-website.example:9000"), Some("jars"));
         assert_eq!(bucket("WWW.example"), Some("www.example"));
         assert_eq!(bucket("s3.example"), None);

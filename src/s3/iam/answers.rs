@@ -14,7 +14,7 @@ use onggi_services::{Principal, Secret, account_id, iam_arn, identity_arn};
 use crate::iam::calls::{SESSION_SECONDS, Subject};
 
 /// An IAM user, group, role or managed policy.
-pub struct Listed {
+pub struct ListedIdentity {
     pub user: IamUserRecord,
     /// The number of identities that a managed policy is attached to.
     pub attachments: usize,
@@ -38,13 +38,13 @@ pub enum Content {
     },
     Identity(Principal),
     Owner(Principal),
-    User(Principal, Listed),
+    User(Principal, ListedIdentity),
     /// A group and its members.
-    Group(Principal, Listed, IdentityPage),
+    Group(Principal, ListedIdentity, IdentityPage),
     Users {
         caller: Principal,
         subject: Subject,
-        users: Vec<Listed>,
+        users: Vec<ListedIdentity>,
         /// The marker for the next page, if there is one.
         next: Option<String>,
     },
@@ -79,7 +79,7 @@ pub enum Content {
 
 impl Content {
     pub fn groups(caller: &Principal, groups: Vec<IamUserRecord>) -> Self {
-        let users = groups.into_iter().map(|user| Listed { user, attachments: 0 }).collect();
+        let users = groups.into_iter().map(|user| ListedIdentity { user, attachments: 0 }).collect();
         Self::Users { caller: caller.clone(), subject: Subject::Group, users, next: None }
     }
 
@@ -97,11 +97,12 @@ impl Content {
                 xml.text("Arn", &caller.arn());
             }),
             Self::User(caller, user) => {
-                xml.nest(word(&user.user.kind), |xml| write_user(xml, &caller, &user));
+                xml.nest(element_prefix(&user.user.kind), |xml| write_user(xml, &caller, &user));
             }
             Self::Group(caller, group, page) => {
                 xml.nest("Group", |xml| write_user(xml, &caller, &group));
-                let users: Vec<_> = page.identities.into_iter().map(|user| Listed { user, attachments: 0 }).collect();
+                let users: Vec<_> =
+                    page.identities.into_iter().map(|user| ListedIdentity { user, attachments: 0 }).collect();
                 members(xml, "Users", &users, |xml, user| write_user(xml, &caller, user));
                 write_next(xml, page.next.as_deref());
             }
@@ -141,7 +142,7 @@ impl Content {
                 xml.number("IsTruncated", false);
             }
             Self::Policy(user, name) => {
-                xml.text(&format!("{}Name", word(&user.kind)), user.shown_name());
+                xml.text(&format!("{}Name", element_prefix(&user.kind)), user.shown_name());
                 xml.text("PolicyName", &name);
                 xml.text_if("PolicyDocument", document(&user, &name).as_deref());
             }
@@ -198,7 +199,8 @@ impl Content {
             Self::Empty => {}
             Self::Entities(page) => {
                 for kind in ["User", "Group", "Role"] {
-                    let of_kind: Vec<_> = page.identities.iter().filter(|entity| word(&entity.kind) == kind).collect();
+                    let of_kind: Vec<_> =
+                        page.identities.iter().filter(|entity| element_prefix(&entity.kind) == kind).collect();
                     members(xml, &format!("Policy{kind}s"), &of_kind, |xml, entity| {
                         xml.text(&format!("{kind}Name"), entity.shown_name());
                         xml.text(&format!("{kind}Id"), &entity.id);
@@ -238,7 +240,7 @@ fn write_credentials(xml: &mut XmlWriter, credentials: &TemporaryCredentials) {
 }
 
 /// Returns the prefix of the XML element names for this kind of identity, such as `Role` in `RoleName`.
-fn word(kind: &IamKind) -> &'static str {
+fn element_prefix(kind: &IamKind) -> &'static str {
     match kind {
         IamKind::User => "User",
         IamKind::Role { .. } => "Role",
@@ -256,8 +258,8 @@ fn write_version(xml: &mut XmlWriter, kind: &IamKind, name: &str) {
     xml.number("IsDefaultVersion", matches!(kind, IamKind::ManagedPolicy { version } if version == name));
 }
 
-fn write_user(xml: &mut XmlWriter, caller: &Principal, Listed { user, attachments }: &Listed) {
-    let (name, kind) = (user.shown_name(), word(&user.kind));
+fn write_user(xml: &mut XmlWriter, caller: &Principal, ListedIdentity { user, attachments }: &ListedIdentity) {
+    let (name, kind) = (user.shown_name(), element_prefix(&user.kind));
     let arn = identity_arn(caller.user, user);
     xml.text("Path", &user.path);
     xml.text(&format!("{kind}Name"), name);

@@ -21,8 +21,8 @@ use onggi_cluster::metadata::limits::BUCKET_TAGS;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_storage_engine::format::Level;
 
-use crate::iam::answers::{Content, Listed};
-use crate::iam::{Fault, Result};
+use crate::iam::answers::{Content, ListedIdentity};
+use crate::iam::{IamFault, Result};
 use crate::router::Query;
 use onggi_services::access::admission::RequestSender;
 use onggi_services::accounts::identity::{KeyEntry, NewIamUser};
@@ -140,7 +140,7 @@ const CALLS: &[(&str, Service, &[&str])] = &[
 pub const WITH_TOKEN: &str = "AssumeRoleWithWebIdentity";
 pub const WITH_LDAP: &str = "AssumeRoleWithLDAPIdentity";
 
-const PAGES: [&str; 2] = ["Marker", "MaxItems"];
+const PAGINATION_PARAMETERS: [&str; 2] = ["Marker", "MaxItems"];
 
 /// The kind of resource that a call acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,7 +154,7 @@ pub enum Subject {
 impl Subject {
     /// Returns the subject of an action, and the action's name with `User` in place of the subject. All subjects have
     /// nearly the same calls, so they share one implementation.
-    fn of(action: &str) -> (Self, String) {
+    fn from_action(action: &str) -> (Self, String) {
         if action.contains("Role") {
             (Self::Role, action.replace("Role", "User"))
         } else if action.contains("Group") && !action.contains("User") {
@@ -166,7 +166,7 @@ impl Subject {
         }
     }
 
-    pub fn of_kind(kind: &IamKind) -> Self {
+    pub fn from_kind(kind: &IamKind) -> Self {
         match kind {
             IamKind::User => Self::User,
             IamKind::Role { .. } => Self::Role,
@@ -196,24 +196,26 @@ impl Call {
     }
 
     pub fn parse(form: Query) -> Result<Self> {
-        let action = form.get("Action").ok_or_else(|| Fault::invalid("The form has no Action"))?;
+        let action = form.get("Action").ok_or_else(|| IamFault::invalid("The form has no Action"))?;
         let Some((action, service, parameters)) = CALLS.iter().copied().find(|(name, ..)| *name == action) else {
             let message = format!("The call {action} is not implemented");
-            return Err(Fault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
+            return Err(IamFault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
         };
         let is_known = |name: &str| {
             // An empty list is sent as its bare name.
             let is_one = |parameter: &&str| {
                 parameter.trim_end_matches('.') == name || (parameter.ends_with('.') && name.starts_with(parameter))
             };
-            matches!(name, "Action" | "Version") || PAGES.contains(&name) || parameters.iter().any(is_one)
+            matches!(name, "Action" | "Version")
+                || PAGINATION_PARAMETERS.contains(&name)
+                || parameters.iter().any(is_one)
         };
         // SDKs send empty lists and strings, which have no effect and are ignored.
         if let Some((unknown, _)) = form.iter().find(|(name, value)| !is_known(name) && !value.is_empty()) {
             let message = format!("The parameter {unknown} of {action} is not implemented");
-            return Err(Fault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
+            return Err(IamFault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
         }
-        let (subject, verb) = Subject::of(action);
+        let (subject, verb) = Subject::from_action(action);
         Ok(Self { action, subject, verb, service, form })
     }
 
@@ -226,8 +228,8 @@ impl Call {
     }
 
     /// Runs a signed call of STS.
-    pub async fn run_of_sts(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
-        let caller = sender.principal.as_ref().ok_or_else(|| Fault::denied("Calls of STS must be signed"))?;
+    pub async fn run_sts(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
+        let caller = sender.principal.as_ref().ok_or_else(|| IamFault::denied("Calls of STS must be signed"))?;
         self.add_audit_details();
         match self.action {
             "GetSessionToken" => self.session(services, caller),
@@ -243,7 +245,7 @@ impl Call {
         let asks_for_itself =
             self.action == "GetUser" && self.form.get("UserName").is_none() && caller.federated_user().is_none();
         if caller.limits.is_some() && !asks_for_itself {
-            return Err(Fault::denied("A limited access key cannot manage IAM users"));
+            return Err(IamFault::denied("A limited access key cannot manage IAM users"));
         }
         let (identity, account) = (&services.identity, caller.user);
         let changed = match self.verb.as_str() {
@@ -283,7 +285,7 @@ impl Call {
         }
         Ok(match self.action {
             "UpdateRole" => Some(Content::Empty),
-            "UpdateRoleDescription" => Some(self.described(services, caller, &name).await?),
+            "UpdateRoleDescription" => Some(self.describe(services, caller, &name).await?),
             _ => None,
         })
     }
@@ -301,12 +303,13 @@ impl Call {
                 .await?;
         }
         self.log(caller, &name);
-        self.described(services, caller, &name).await
+        self.describe(services, caller, &name).await
     }
 
-    async fn described(&self, services: &Services, caller: &Principal, name: &str) -> Result<Content> {
-        let user = services.identity.shown(services.identity.iam_user(caller.user, name).await?).await?;
-        Ok(Content::User(caller.clone(), Listed { user, attachments: 0 }))
+    async fn describe(&self, services: &Services, caller: &Principal, name: &str) -> Result<Content> {
+        let user =
+            services.identity.with_client_trust_policy(services.identity.iam_user(caller.user, name).await?).await?;
+        Ok(Content::User(caller.clone(), ListedIdentity { user, attachments: 0 }))
     }
 
     fn update(&self) -> Result<IamUpdate> {
@@ -325,7 +328,7 @@ impl Call {
 
     fn session_s(&self) -> Result<Option<u32>> {
         let parse = |text: &str| text.parse().ok().filter(|seconds| ROLE_SECONDS.contains(seconds));
-        let invalid = || Fault::invalid("MaxSessionDuration must be from 3600 to 43200");
+        let invalid = || IamFault::invalid("MaxSessionDuration must be from 3600 to 43200");
         self.form.get("MaxSessionDuration").map(|text| parse(text).ok_or_else(invalid)).transpose()
     }
 
@@ -378,7 +381,7 @@ impl Call {
         if self.action == "CreateAccessKey" {
             let name = self.form.get("UserName").unwrap_or(&caller.name);
             if name == caller.name {
-                return Err(Fault::denied("Access keys of the account's owner are created on the web page"));
+                return Err(IamFault::denied("Access keys of the account's owner are created on the web page"));
             }
             let pair = identity.create_iam_key(caller.user, name).await?;
             self.log(caller, name);
@@ -388,7 +391,7 @@ impl Call {
         }
         let (user, access_key) = (self.owner_of_key(services, caller).await?, self.required("AccessKeyId")?);
         if user == caller.name {
-            return Err(Fault::denied("Access keys of the account's owner are managed on the web page"));
+            return Err(IamFault::denied("Access keys of the account's owner are managed on the web page"));
         }
         if self.form.get("UserName").is_some_and(|named| named != user) {
             return Err(no_such_key());
@@ -399,7 +402,7 @@ impl Call {
             let is_enabled = match self.required("Status")? {
                 "Active" => true,
                 "Inactive" => false,
-                _ => return Err(Fault::invalid("Status must be Active or Inactive")),
+                _ => return Err(IamFault::invalid("Status must be Active or Inactive")),
             };
             identity.set_access_key_enabled(access_key, is_enabled, None).await?;
         }
@@ -419,7 +422,7 @@ impl Call {
 
     fn required(&self, parameter: &str) -> Result<&str> {
         let value = self.form.get(parameter).filter(|value| !value.is_empty());
-        value.ok_or_else(|| Fault::invalid(format!("The parameter {parameter} is missing")))
+        value.ok_or_else(|| IamFault::invalid(format!("The parameter {parameter} is missing")))
     }
 
     /// Returns the name in `parameter`, after checking its length and that it has only the characters that AWS allows.
@@ -428,7 +431,7 @@ impl Call {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
         match name.len() <= length_max && name.bytes().all(is_allowed) {
             true => Ok(name),
-            false => Err(Fault::invalid(format!(
+            false => Err(IamFault::invalid(format!(
                 "{parameter} must have at most {length_max} letters, digits and characters of +=,.@_-"
             ))),
         }
@@ -440,7 +443,7 @@ impl Call {
             && path.ends_with('/')
             && path.len() <= 512
             && path.bytes().all(|byte| byte.is_ascii_graphic());
-        if is_valid { Ok(Some(path)) } else { Err(Fault::invalid("Path must begin and end with a slash")) }
+        if is_valid { Ok(Some(path)) } else { Err(IamFault::invalid("Path must begin and end with a slash")) }
     }
 
     /// Returns the values of `NAME.1…`, `NAME.2…` and so on.
@@ -456,7 +459,7 @@ impl Call {
         };
         match keys.len() == values.len() && keys.len() <= BUCKET_TAGS && keys.iter().all(is_valid) {
             true => Ok(keys.into_iter().zip(values).collect()),
-            false => Err(Fault::invalid("There can be 50 tags, and each needs a key of its own and a value")),
+            false => Err(IamFault::invalid("There can be 50 tags, and each needs a key of its own and a value")),
         }
     }
 
@@ -478,7 +481,7 @@ impl Call {
 /// Returns the stored name of the policy with the ARN. The path does not matter, because names are unique.
 fn stored_policy_name(arn: &str, caller: &Principal) -> Result<String> {
     let named = arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(":policy/"));
-    let (account, path) = named.ok_or_else(|| Fault::invalid("PolicyArn is not the ARN of a policy"))?;
+    let (account, path) = named.ok_or_else(|| IamFault::invalid("PolicyArn is not the ARN of a policy"))?;
     let name = path.rsplit('/').next().unwrap_or(path);
     match account {
         "aws" if built_in_policy(name).is_some() => Ok(format!("{BUILT_IN_POLICY}{name}")),
@@ -487,12 +490,12 @@ fn stored_policy_name(arn: &str, caller: &Principal) -> Result<String> {
     }
 }
 
-fn no_such_policy() -> Fault {
-    Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")
+fn no_such_policy() -> IamFault {
+    IamFault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")
 }
 
-fn no_such_key() -> Fault {
-    Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such access key")
+fn no_such_key() -> IamFault {
+    IamFault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such access key")
 }
 
 /// Returns the name of the IAM user that a key belongs to, or else the name of the account's owner.

@@ -68,7 +68,7 @@ impl CopySource {
         Ok(Self { bucket, key: key.to_owned(), version })
     }
 
-    fn of(request: &Request) -> Result<Self> {
+    fn from_request(request: &Request) -> Result<Self> {
         Self::parse(request.header("x-amz-copy-source").unwrap_or(""))
     }
 
@@ -138,7 +138,7 @@ pub async fn copy_object(services: &Services, request: Request) -> Result<Reply>
 
 async fn copy(services: &Services, request: &Request) -> Result<Reply> {
     let target = request.object()?;
-    let (mut options, named) = (options(request)?, CopySource::of(request)?);
+    let (mut options, named) = (options(request)?, CopySource::from_request(request)?);
     // There is only one storage class, but a client that specifies it wants the object to be rewritten.
     let changes = options.headers.is_some()
         || options.redirect.is_some()
@@ -165,7 +165,7 @@ async fn copy(services: &Services, request: &Request) -> Result<Reply> {
             Err(Error::Vanished) => continue,
             outcome => {
                 let written = outcome?;
-                let mut reply = copied(&source, &written.object);
+                let mut reply = copy_reply(&source, &written.object);
                 lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
                 encryption::write(&written.encryption, reply.headers_mut());
                 return Ok(reply);
@@ -191,8 +191,8 @@ pub async fn admit_copy(
         NewObject { tags, lock: *lock, condition: Some(condition), encryption, redirect: redirect.as_deref(), facts };
     let acl = new.admit(services, (principal, restricted), &target.bucket, headers).await?;
     let keeps_key = *encryption == Encryption::None
-        && source.is_of(principal)
-        && !target.bucket.is_of_drive()
+        && source.is_owned_by(principal)
+        && !target.bucket.is_drive()
         && restricted.is_some_and(|restricted| !restricted.access.encrypts);
     if keeps_key {
         encryption::require_key(restricted, Action::GenerateDataKey, source.encryption().named_key())?;
@@ -220,7 +220,7 @@ fn options(request: &Request) -> Result<CopyOptions> {
         checksum: requested_algorithm(&request.headers)?,
         lock: object_lock::from_headers(&request.headers)?,
         acl: None,
-        encryption: encryption::asked(&request.headers, request.origin)?,
+        encryption: encryption::from_headers(&request.headers, request.origin)?,
         storage_class: headers::storage_class(&request.headers),
     })
 }
@@ -237,12 +237,12 @@ async fn find_source(
     let admission = services.policies.admit(request.sender(), &target.bucket).await?;
     logging::note_source(&admission, &target, source.version, request.query.has("uploadId"));
     let Admission { mut principal, restricted, .. } = admission;
-    let mut read = authorize::of_version(authorize::READ, &target.key, source.version);
+    let mut read = authorize::version_access(authorize::READ, &target.key, source.version);
     if let Some(restricted) = &restricted {
         read = authorize::with_existing_tags(services, &mut principal, restricted, (&target, source.version), read)
             .await?;
     }
-    principal.needs = authorize::need(restricted.as_ref(), &read)?;
+    principal.needs = authorize::required_grant(restricted.as_ref(), &read)?;
     owner::check_expected(&request.headers, "x-amz-source-expected-bucket-owner", &principal)?;
     let customer_key = encryption::source_key(&request.headers, request.origin)?;
     let mut found = match services.objects.find(&principal, &target, source.version).await {
@@ -255,13 +255,13 @@ async fn find_source(
         }
         found => found?,
     };
-    found.unlock(customer_key).map_err(|fault| encryption::of_copy_or_part(fault.into()))?;
+    found.unlock(customer_key).map_err(|fault| encryption::copy_or_part_error(fault.into()))?;
     encryption::require_key(restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
     if with_tags && !found.object.tags.is_empty() {
-        let read_tags = authorize::of_version(authorize::READ_TAGS, &target.key, source.version);
+        let read_tags = authorize::version_access(authorize::READ_TAGS, &target.key, source.version);
         authorize::require(restricted.as_ref(), &read_tags.with_existing_tags(&found.object.tags))?;
     }
-    ReadConditions::of_copy_source(&request.headers).require(&found.object.etag, found.modified_ms)?;
+    ReadConditions::for_copy_source(&request.headers).require(&found.object.etag, found.modified_ms)?;
     Ok(found)
 }
 
@@ -277,7 +277,7 @@ fn refuse_copy_to_itself(source: &FoundObject, target: &ObjectTarget) -> Result<
     Ok(())
 }
 
-fn copied(source: &FoundObject, written: &ObjectWritten) -> Reply {
+fn copy_reply(source: &FoundObject, written: &ObjectWritten) -> Reply {
     let document = object_copied(&written.etag, written.modified_ms, written.checksum.as_ref());
     let mut reply = reply::xml(document);
     write_new_version(reply.headers_mut(), written);
@@ -302,9 +302,9 @@ async fn copy_part(services: &Services, request: &Request) -> Result<Reply> {
     let target = request.upload()?;
     let number = request.required_part_number()?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    let named = CopySource::of(request)?;
-    authorize::decide_copied_part(services, request.restricted.as_ref(), &named.facts())?;
-    encryption::require_as_upload(services, request).await?;
+    let named = CopySource::from_request(request)?;
+    authorize::authorize_copied_part(services, request.restricted.as_ref(), &named.facts())?;
+    encryption::require_same_as_upload(services, request).await?;
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = find_source(services, request, &named, false).await?;
         let range = match request.header("x-amz-copy-source-range") {
@@ -319,7 +319,7 @@ async fn copy_part(services: &Services, request: &Request) -> Result<Reply> {
         let key = customer_key.as_ref();
         let part = match services.multipart.copy_part(&request.principal, &source, range, &target, number, key).await {
             Err(Error::Vanished) => continue,
-            part => part.map_err(encryption::of_copy_or_part)?,
+            part => part.map_err(encryption::copy_or_part_error)?,
         };
         let mut reply = reply::xml(part_copied(part.md5, part.modified_ms, part.checksum.as_ref()));
         encryption::write(&part.encryption, reply.headers_mut());

@@ -16,7 +16,7 @@ use crate::object::origin;
 use crate::object_lock::{self, bypasses_governance};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::service_error::{DELETE_MARKER, VERSION_ID};
 use crate::xml::reader::{malformed, parse};
@@ -116,7 +116,7 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
         return Err(S3Error::header_not_implemented("x-minio-force-delete"));
     }
     let target = request.object()?;
-    if let Some(origin) = origin::of_request(&request)? {
+    if let Some(origin) = origin::from_request(&request)? {
         services.objects.import_marker(&request.principal, target, origin).await?;
         return Ok(reply::empty(StatusCode::NO_CONTENT));
     }
@@ -124,7 +124,8 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
     let deletion = Deletion { key: target.key, version, condition: conditional::delete_condition(&request.headers)? };
     let bypass = object_lock::bypasses_governance(&request.headers)?;
     let mut only = [Ok::<_, S3Error>(deletion)];
-    authorize::permitted(services, (&request.principal, request.restricted.as_ref()), &mut only, bypass).await;
+    authorize::authorize_deletions(services, (&request.principal, request.restricted.as_ref()), &mut only, bypass)
+        .await;
     let [deletion] = only;
     let deleted = services.objects.delete(&request.principal, &target.bucket, deletion?, bypass).await?;
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
@@ -142,13 +143,14 @@ pub async fn delete_objects(services: &Services, request: Request) -> Result<Rep
     let bucket = request.bucket()?.clone();
     // The document is read only after the access to the bucket has been checked.
     services.buckets.get(&request.principal, &bucket).await?;
-    let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let delete = parse_request(&document)?;
     let bypass = bypasses_governance(&request.headers)?;
 
     delete.objects.iter().for_each(|entry| note_object(&bucket, &entry.key, entry.version_id.as_deref()));
     let mut parsed: Vec<Result<Deletion>> = delete.objects.iter().map(deletion).collect();
-    authorize::permitted(services, (&request.principal, request.restricted.as_ref()), &mut parsed, bypass).await;
+    authorize::authorize_deletions(services, (&request.principal, request.restricted.as_ref()), &mut parsed, bypass)
+        .await;
     let valid = parsed.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
     let mut decided = services.objects.delete_many(&request.principal, &bucket, valid, bypass).await?.into_iter();
     let replies: Vec<_> = parsed

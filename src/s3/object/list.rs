@@ -95,7 +95,7 @@ pub async fn list_objects(services: &Services, request: Request) -> Result<Reply
     let bucket = request.bucket()?;
     let page = services.listing.objects(&request.principal, bucket, listing.objects(after)).await?;
 
-    let owner = owner::of(&request.principal);
+    let owner = owner::from_principal(&request.principal);
     let document = document(bucket, &listing, &page, Some(&owner));
     Ok(reply::xml(document.to_v1(marker, page.next.as_deref())))
 }
@@ -150,7 +150,7 @@ pub async fn list_objects_v2(services: &Services, request: Request) -> Result<Re
     let bucket = request.bucket()?;
     let page = services.listing.objects(&request.principal, bucket, listing.objects(after)).await?;
 
-    let owner = (request.query.get("fetch-owner") == Some("true")).then(|| owner::of(&request.principal));
+    let owner = (request.query.get("fetch-owner") == Some("true")).then(|| owner::from_principal(&request.principal));
     let document = document(bucket, &listing, &page, owner.as_ref());
     let next_token = page.next.as_deref().map(listing::token);
     Ok(reply::xml(document.to_v2(start_after, token, next_token.as_deref())))

@@ -55,7 +55,7 @@ pub async fn list_multipart_uploads(services: &Services, request: Request) -> Re
     let list = ListUploads {
         prefix: listing.prefix.clone(),
         delimiter: listing.delimiter.clone(),
-        after: after(key_marker, upload_marker)?,
+        after: parse_markers(key_marker, upload_marker)?,
         limit: listing.limit as usize,
     };
     let bucket = request.bucket()?;
@@ -67,14 +67,14 @@ pub async fn list_multipart_uploads(services: &Services, request: Request) -> Re
         key_marker,
         id_marker: upload_marker,
         next: page.next.as_ref().map(|next| (next.key.as_str(), next.upload.map(|id| id.to_string()))),
-        owner: &owner::of(&request.principal),
+        owner: &owner::from_principal(&request.principal),
         common_prefixes: &page.common_prefixes,
     };
     Ok(reply::xml(to_xml(&marked, &page.uploads.iter().map(entry).collect::<Vec<_>>())))
 }
 
 /// Parses the position after which the listing starts. An upload marker without a key marker is ignored.
-fn after(key_marker: &str, upload_marker: &str) -> Result<Option<UploadsAfter>> {
+fn parse_markers(key_marker: &str, upload_marker: &str) -> Result<Option<UploadsAfter>> {
     if key_marker.is_empty() {
         return Ok(None);
     }

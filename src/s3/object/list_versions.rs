@@ -79,7 +79,7 @@ pub async fn list_object_versions(services: &Services, request: Request) -> Resu
         after: None,
         limit: listing.limit as usize,
     };
-    let after = after(key_marker, version_marker)?;
+    let after = parse_markers(key_marker, version_marker)?;
     let bucket = request.bucket()?;
     let page = services.listing.versions(&request.principal, bucket, list, after).await?;
 
@@ -89,13 +89,13 @@ pub async fn list_object_versions(services: &Services, request: Request) -> Resu
         key_marker,
         id_marker: version_marker,
         next: page.next.as_ref().map(|next| (next.key.as_str(), next.version.map(|id| id.to_string()))),
-        owner: &owner::of(&request.principal),
+        owner: &owner::from_principal(&request.principal),
         common_prefixes: &page.common_prefixes,
     };
     Ok(reply::xml(to_xml(&marked, &page.versions.iter().map(entry).collect::<Vec<_>>())))
 }
 
-fn after(key_marker: &str, version_marker: &str) -> Result<Option<(String, VersionSelector)>> {
+fn parse_markers(key_marker: &str, version_marker: &str) -> Result<Option<(String, VersionSelector)>> {
     match (key_marker, version_marker) {
         ("", "") => Ok(None),
         ("", version) => {

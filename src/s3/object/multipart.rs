@@ -24,7 +24,7 @@ use crate::object::new_object::NewObject;
 use crate::object::origin;
 use crate::reply::{self, Reply, write_new_version, write_part_checksum};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
 use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{KeyEncoding, Owner, write_checksum, write_checksum_kind};
@@ -182,18 +182,18 @@ pub async fn create_multipart_upload(services: &Services, request: Request) -> R
             .filter(|restricted| !restricted.is_owner())
             .and_then(RestrictedCaller::user),
         acl: None,
-        encryption: encryption::asked(&request.headers, request.origin)?,
+        encryption: encryption::from_headers(&request.headers, request.origin)?,
         storage_class: headers::storage_class(&request.headers),
-        origin: origin::of_request(&request)?,
+        origin: origin::from_request(&request)?,
     };
-    let new = NewObject::of_upload(&options);
+    let new = NewObject::for_upload(&options);
     options.acl = new.admit(services, request.actor(), &target.bucket, &request.headers).await?;
     let bound = options.checksum;
     let begun = services.multipart.create(&request.principal, target.clone(), options).await?;
 
     let document = initiated(target.bucket.as_str(), target.key.as_str(), &begun.upload.to_string());
     let mut reply = reply::xml(document);
-    lifecycle::write_of_upload(begun.expiry.as_ref(), reply.headers_mut());
+    lifecycle::write_abort_headers(begun.expiry.as_ref(), reply.headers_mut());
     encryption::write(&begun.encryption, reply.headers_mut());
     if let Some((algorithm, kind)) = bound {
         reply::insert(reply.headers_mut(), CHECKSUM_ALGORITHM, checksum::algorithm_name(algorithm));
@@ -206,11 +206,11 @@ pub async fn upload_part(services: &Services, request: Request) -> Result<Reply>
     let target = request.upload()?;
     let number = request.required_part_number()?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    encryption::require_as_upload(services, &request).await?;
+    encryption::require_same_as_upload(services, &request).await?;
     let key = customer_key.as_ref();
     let body = request.body.into_upload(&request.headers)?;
     let part = services.multipart.put_part(&request.principal, &target, number, key, body).await;
-    let part = part.map_err(encryption::of_copy_or_part)?;
+    let part = part.map_err(encryption::copy_or_part_error)?;
     let mut reply = reply::empty(StatusCode::OK);
     reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag { md5: part.md5, parts: None }));
     write_part_checksum(reply.headers_mut(), part.checksum.as_ref());
@@ -223,19 +223,20 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
     let (checksum, checksum_type) = completed_checksum(&request.headers)?;
     let condition = conditional::write_condition(&request.headers)?;
     if let Some(write) = request.restricted.as_ref().and_then(|restricted| restricted.admitted.first()) {
-        authorize::decide_by_existing(services, request.actor(), (write, VersionSelector::Latest), &condition).await?;
+        authorize::authorize_against_existing(services, request.actor(), (write, VersionSelector::Latest), &condition)
+            .await?;
     }
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    encryption::require_as_upload(services, &request).await?;
+    encryption::require_same_as_upload(services, &request).await?;
     let expected_bytes = request.number_header("x-amz-mp-object-size")?;
     // The checksum in the headers is that of the object, not of this document.
-    let document = request.body.into_document(&request.headers, DocumentProof::NotNeeded).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::NotNeeded).await?;
     let parts = parse_complete(&document)?;
 
     let options = CompleteOptions { customer_key, parts, checksum, checksum_type, expected_bytes, condition };
     let object = target.target.clone();
     let completed = services.multipart.complete(&request.principal, target, options).await;
-    let Written { object: written, expiry, encryption, alias } = completed.map_err(encryption::of_copy_or_part)?;
+    let Written { object: written, expiry, encryption, alias } = completed.map_err(encryption::copy_or_part_error)?;
     let path = KeyEncoding::Url.encode(object.key.as_str());
     let document = Completed {
         location: &format!("{}/{path}", request.bucket_url),
@@ -282,7 +283,7 @@ pub async fn list_parts(services: &Services, request: Request) -> Result<Reply> 
     let page = services.multipart.parts(&request.principal, &target, marker, limit as usize).await?;
     if customer_key.is_some() {
         let checked = CustomerKey::check(customer_key.as_ref(), page.upload.options.customer_key.as_ref());
-        checked.map_err(|fault| encryption::of_copy_or_part(fault.into()))?;
+        checked.map_err(|fault| encryption::copy_or_part_error(fault.into()))?;
     }
 
     let document = PartListing {
@@ -292,13 +293,13 @@ pub async fn list_parts(services: &Services, request: Request) -> Result<Reply> 
         part_number_marker: u32::from(marker),
         max_parts: limit,
         is_truncated: page.is_truncated,
-        owner: &owner::of(&request.principal),
+        owner: &owner::from_principal(&request.principal),
         checksum: page.upload.checksum,
         storage_class: page.upload.options.storage_class,
         parts: page.parts.iter().map(entry).collect(),
     };
     let mut reply = reply::xml(document.to_xml());
-    lifecycle::write_of_upload(page.expiry.as_ref(), reply.headers_mut());
+    lifecycle::write_abort_headers(page.expiry.as_ref(), reply.headers_mut());
     Ok(reply)
 }
 

@@ -31,13 +31,13 @@ pub struct NewObject<'a> {
 }
 
 impl<'a> NewObject<'a> {
-    pub fn of_put(options: &'a PutOptions) -> Self {
+    pub fn for_put(options: &'a PutOptions) -> Self {
         let PutOptions { tags, lock, condition, encryption, headers, .. } = options;
         let redirect = headers.website_redirect_location.as_deref();
         Self { tags, lock: *lock, condition: Some(condition), encryption, redirect, facts: Facts::default() }
     }
 
-    pub fn of_upload(options: &'a CreateOptions) -> Self {
+    pub fn for_upload(options: &'a CreateOptions) -> Self {
         let CreateOptions { tags, lock, encryption, headers, .. } = options;
         let redirect = headers.website_redirect_location.as_deref();
         Self { tags, lock: *lock, condition: None, encryption, redirect, facts: Facts::default() }
@@ -53,7 +53,7 @@ impl<'a> NewObject<'a> {
         headers: &HeaderMap,
     ) -> Result<Option<Acl>> {
         let Some(restricted) = restricted else {
-            return acl::of_own_object(services, principal, bucket, headers).await;
+            return acl::for_own_object(services, principal, bucket, headers).await;
         };
         let asked = acl::from_headers(headers, &restricted.access)?;
         acl::add_facts(&mut self.facts, asked.as_ref());
@@ -73,12 +73,12 @@ impl<'a> NewObject<'a> {
             (self.lock.retention.is_some(), Action::PutObjectRetention),
             (self.lock.legal_hold.is_some(), Action::PutObjectLegalHold),
         ];
-        let write = authorize::resolved(restricted, &self.facts)?;
+        let write = authorize::resolved_access(restricted, &self.facts)?;
         // The additional actions apply to the new object, which has no existing tags.
         let of_new = write.clone().with_existing_tags(&Pairs::new());
-        let more = more.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, action)| of_new.with(action));
-        authorize::decide(services, restricted, write.clone(), more.collect())?;
-        authorize::decide_by_existing(
+        let more = more.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, action)| of_new.with_action(action));
+        authorize::authorize_resolved(services, restricted, write.clone(), more.collect())?;
+        authorize::authorize_against_existing(
             services,
             (principal, Some(restricted)),
             (&write, VersionSelector::Latest),
@@ -86,6 +86,6 @@ impl<'a> NewObject<'a> {
         )
         .await?;
         encryption::require_for_new(Some(restricted), self.encryption)?;
-        acl::of_restricted_callers_object(services, restricted, &of_new, asked).await
+        acl::for_restricted_callers_object(services, restricted, &of_new, asked).await
     }
 }

@@ -35,7 +35,7 @@ pub fn to_text(origin: Origin) -> String {
     }
 }
 
-pub fn of_request(request: &Request) -> Result<Option<Origin>> {
+pub fn from_request(request: &Request) -> Result<Option<Origin>> {
     let Some(text) = request.header(HEADER) else { return Ok(None) };
     let is_limited = |restricted: &RestrictedCaller| restricted.sender.limits().is_some() || !restricted.is_owner();
     if request.restricted.as_ref().is_some_and(is_limited) {
@@ -53,7 +53,7 @@ pub fn of_request(request: &Request) -> Result<Option<Origin>> {
     if origin.id == OriginId::Null {
         // Such an import replaces the null version even in a bucket where every other write adds a version.
         let deletion =
-            authorize::of_version([Action::DeleteObjectVersion; 2], &request.object()?.key, VersionSelector::Null);
+            authorize::version_access([Action::DeleteObjectVersion; 2], &request.object()?.key, VersionSelector::Null);
         authorize::require(request.restricted.as_ref(), &deletion)?;
     }
     match origin.modified_ms.max(origin.version.clock() >> 16) / 1000 > unix_seconds(SystemTime::now()) + AHEAD_S_MAX {

@@ -20,7 +20,7 @@ use onggi_services::{Body, BodyClaims, BodyPiece, BoxError, BucketName, ObjectKe
 
 use crate::api::authorize_and_count;
 use crate::auth::post_form::{self, FormFile, PostForm};
-use crate::auth::{Authenticator, claims_identity, secret_of};
+use crate::auth::{Authenticator, claims_identity, look_up_secret};
 use crate::bucket::{encryption, lifecycle, parse_tagging};
 use crate::checksum::request::{BodyChecksum, content_md5};
 use crate::condition_keys::Signature;
@@ -64,11 +64,11 @@ pub async fn post_object(
                 let token = form.get("x-amz-security-token");
                 let proven = authenticator
                     .authenticate_form(&form, request.bucket, now, |access_key| {
-                        secret_of(services, access_key, token, found)
+                        look_up_secret(services, access_key, token, found)
                     })
                     .await?;
                 let principal = principal.ok_or(ErrorCode::AccessDenied)?;
-                services.identity.rest_on(&principal);
+                services.identity.recheck_before_commit(&principal);
                 let made = form.get("x-amz-signature").and(form.get("x-amz-date"));
                 let signature =
                     Signature { place: "POST", made_s: made.and_then(parse_iso_8601_basic), is_payload_unsigned: true };
@@ -87,7 +87,7 @@ pub async fn post_object(
         condition: conditional::write_condition(&headers)?,
         acl: None,
         event: EventKind::Post,
-        encryption: encryption::asked(&headers, sender.origin)?,
+        encryption: encryption::from_headers(&headers, sender.origin)?,
         storage_class: storage_class(&headers),
         origin: origin::refuse(&headers)?,
     };
@@ -99,7 +99,7 @@ pub async fn post_object(
     let Admission { principal, restricted, .. } =
         authorize_and_count(services, sender, &route, &headers, request.request_id).await?;
     let actor = (&principal, restricted.as_ref());
-    options.acl = NewObject::of_put(&options).admit(services, actor, &target.bucket, &headers).await?;
+    options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &headers).await?;
     let body = upload(file, file_bytes, &headers)?;
     let written = services.objects.put(&principal, target.clone(), options, body).await?;
     let mut reply = success(&form, request.bucket_url, &target, &written.object)?;
@@ -131,10 +131,10 @@ fn upload(file: FormFile, allowed: RangeInclusive<u64>, headers: &HeaderMap) -> 
         let chunk = reader.file.chunk().await?;
         reader.bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if reader.bytes > *reader.allowed.end() {
-            return Err(outside(ErrorCode::EntityTooLarge, "MaxSizeAllowed", *reader.allowed.end(), reader.bytes));
+            return Err(size_error(ErrorCode::EntityTooLarge, "MaxSizeAllowed", *reader.allowed.end(), reader.bytes));
         }
         if chunk.is_none() && reader.bytes < *reader.allowed.start() {
-            return Err(outside(ErrorCode::EntityTooSmall, "MinSizeAllowed", *reader.allowed.start(), reader.bytes));
+            return Err(size_error(ErrorCode::EntityTooSmall, "MinSizeAllowed", *reader.allowed.start(), reader.bytes));
         }
         Ok(chunk.map(|chunk| (BodyPiece::Data(chunk), reader)))
     });
@@ -142,7 +142,7 @@ fn upload(file: FormFile, allowed: RangeInclusive<u64>, headers: &HeaderMap) -> 
     Ok(Body { pieces, bytes: None, claims })
 }
 
-fn outside(code: ErrorCode, bound_name: &'static str, bound: u64, bytes: u64) -> S3Error {
+fn size_error(code: ErrorCode, bound_name: &'static str, bound: u64, bytes: u64) -> S3Error {
     S3Error::new(code).field("ProposedSize", bytes.to_string()).field(bound_name, bound.to_string())
 }
 

@@ -42,13 +42,13 @@ pub struct ObjectRead {
     part: Option<u16>,
 }
 
-pub enum Decided {
+pub enum ReadOutcome {
     NotModified(Reply),
     Read(Box<ObjectRead>),
 }
 
 /// Finds the version, and decides whether and which part of it is returned.
-pub async fn decide(services: &Services, request: &Request) -> Result<Decided> {
+pub async fn decide(services: &Services, request: &Request) -> Result<ReadOutcome> {
     let part = request.part_number()?;
     let asked = request.header("range").and_then(ByteRange::parse);
     if part.is_some() && asked.is_some() {
@@ -58,9 +58,9 @@ pub async fn decide(services: &Services, request: &Request) -> Result<Decided> {
     let mut found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
     found.unlock(customer_key)?;
     encryption::require_key(request.restricted.as_ref(), Action::Decrypt, found.encryption().named_key())?;
-    match ReadConditions::of_read(&request.headers).decide(&found.object.etag, found.modified_ms) {
+    match ReadConditions::for_read(&request.headers).decide(&found.object.etag, found.modified_ms) {
         ReadDecision::Proceed => {}
-        ReadDecision::NotModified => return Ok(Decided::NotModified(not_modified(&found))),
+        ReadDecision::NotModified => return Ok(ReadOutcome::NotModified(not_modified(&found))),
         ReadDecision::Failed(condition) => return Err(S3Error::precondition_failed(condition)),
     }
     let asked = asked.filter(|_| if_range_holds(request, &found));
@@ -72,7 +72,7 @@ pub async fn decide(services: &Services, request: &Request) -> Result<Decided> {
     };
     // An empty range has no valid Content-Range.
     let is_partial = (part.is_some() || asked.is_some()) && !range.is_empty();
-    Ok(Decided::Read(Box::new(ObjectRead { found, range, is_partial, part })))
+    Ok(ReadOutcome::Read(Box::new(ObjectRead { found, range, is_partial, part })))
 }
 
 /// Returns whether the range applies: without If-Range, or if it has the tag or date of this object (RFC 9110 §13.1.5).
@@ -159,7 +159,7 @@ impl ObjectRead {
             restricted.is_none()
                 || authorize::may(
                     restricted,
-                    &authorize::of_version(actions, &found.key, version).with_existing_tags(tags),
+                    &authorize::version_access(actions, &found.key, version).with_existing_tags(tags),
                 )
         };
         if !tags.is_empty() && may(authorize::READ_TAGS) {
@@ -196,8 +196,8 @@ impl ObjectRead {
 pub async fn get_object(services: &Services, request: Request) -> Result<Reply> {
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let read = match decide(services, &request).await? {
-            Decided::NotModified(reply) => return Ok(reply),
-            Decided::Read(read) => read,
+            ReadOutcome::NotModified(reply) => return Ok(reply),
+            ReadOutcome::Read(read) => read,
         };
         let bytes = read.range.end - read.range.start;
         let opened = match services.objects.read(&read.found, read.range.clone()).await {
@@ -214,8 +214,8 @@ pub async fn get_object(services: &Services, request: Request) -> Result<Reply> 
 
 pub async fn head_object(services: &Services, request: Request) -> Result<Reply> {
     match decide(services, &request).await? {
-        Decided::NotModified(reply) => Ok(reply),
-        Decided::Read(read) => {
+        ReadOutcome::NotModified(reply) => Ok(reply),
+        ReadOutcome::Read(read) => {
             let mut reply = reply::empty(read.status());
             read.write_headers(services, &request, reply.headers_mut()).await?;
             services.read_events.report(OBJECT_HEAD, &request.principal, &read.found).await;

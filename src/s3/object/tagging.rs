@@ -9,7 +9,7 @@ use onggi_cluster::metadata::object::Pairs;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, Reply, write_version};
 use crate::request::Request;
-use crate::request_body::DocumentProof;
+use crate::request_body::DocumentChecksum;
 use crate::router::query::Query;
 use crate::{authorize, bucket, condition_keys};
 use onggi_services::Services;
@@ -85,12 +85,12 @@ pub async fn get_object_tagging(services: &Services, request: Request) -> Result
 
 pub async fn put_object_tagging(services: &Services, request: Request) -> Result<Reply> {
     let (target, version) = (request.object()?, request.version()?);
-    let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
+    let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let tags = bucket::parse_tagging(&document)?;
     check_object_tags(&tags)?;
     let mut written = Facts::default();
     condition_keys::add_new_tags(&mut written, &tags);
-    authorize::decide_again(services, request.restricted.as_ref(), &written, &[])?;
+    authorize::reauthorize(services, request.restricted.as_ref(), &written, &[])?;
     let found = services.objects.set_tags(&request.principal, &target, version, tags).await?;
     let mut reply = reply::empty(StatusCode::OK);
     let versioned = found.bucket.versioning != Versioning::Never;

@@ -14,7 +14,7 @@ use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::{authorize, condition_keys, conditional, headers, object_lock};
 use onggi_services::access::admission::RestrictedCaller;
-use onggi_services::access::policy::{Access, Action, AskTarget};
+use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::{PutOptions, RenameOptions};
 use onggi_services::{ObjectKey, Services};
 
@@ -27,12 +27,12 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
         condition: conditional::write_condition(&request.headers)?,
         acl: None,
         event: EventKind::Put,
-        encryption: encryption::asked(&request.headers, request.origin)?,
+        encryption: encryption::from_headers(&request.headers, request.origin)?,
         storage_class: headers::storage_class(&request.headers),
-        origin: origin::of_request(&request)?,
+        origin: origin::from_request(&request)?,
     };
     options.acl =
-        NewObject::of_put(&options).admit(services, request.actor(), &target.bucket, &request.headers).await?;
+        NewObject::for_put(&options).admit(services, request.actor(), &target.bucket, &request.headers).await?;
     let body = request.body.into_upload(&request.headers)?;
     let written = services.objects.put(&request.principal, target, options, body).await?;
     let mut reply = reply::written(&written.object);
@@ -54,17 +54,17 @@ pub async fn rename_object(services: &Services, request: Request) -> Result<Repl
         token: client_token(&request)?,
     };
     note_object(&target.bucket, options.source.as_str(), None);
-    let mut source = Access::new(Action::RenameObject, AskTarget::Object(options.source.clone()));
+    let mut source = Access::new(Action::RenameObject, AccessTarget::Object(options.source.clone()));
     condition_keys::add_condition(&mut source.facts, &options.source_condition);
     // A policy may protect the object by its tags, and under its new name the object might become readable.
-    if request.restricted.as_ref().is_some_and(RestrictedCaller::asks_for_tags) {
+    if request.restricted.as_ref().is_some_and(RestrictedCaller::needs_object_tags) {
         return Err(S3Error::access_denied("A policy compares the tags of objects: copy and delete instead"));
     }
     for action in [Action::RenameObject, Action::GetObject, Action::DeleteObject] {
-        authorize::require(request.restricted.as_ref(), &source.with(action))?;
+        authorize::require(request.restricted.as_ref(), &source.with_action(action))?;
     }
-    let write = Access::new(Action::PutObject, AskTarget::Object(target.key.clone()));
-    authorize::decide_by_existing(
+    let write = Access::new(Action::PutObject, AccessTarget::Object(target.key.clone()));
+    authorize::authorize_against_existing(
         services,
         request.actor(),
         (&write, VersionSelector::Latest),

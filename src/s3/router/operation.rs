@@ -328,8 +328,8 @@ impl Operation {
     }
 
     /// Returns whether policy conditions may compare the values that the operation writes. Its function then authorizes
-    /// it a second time, once those values are known (`authorize::decide_again`).
-    pub fn is_decided_again(self) -> bool {
+    /// it a second time, once those values are known (`authorize::reauthorize`).
+    pub fn is_reauthorized(self) -> bool {
         matches!(
             self,
             Self::CreateBucket
@@ -346,7 +346,7 @@ impl Operation {
     }
 
     /// Returns whether the operation belongs to S3 Control, which has a different error format.
-    pub fn is_of_control(self) -> bool {
+    pub fn is_s3_control(self) -> bool {
         self.row().marker == TagsByArn
     }
 }

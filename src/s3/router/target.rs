@@ -8,7 +8,7 @@ use http::{HeaderMap, Method, Uri};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::operation::Marker;
 use crate::router::query::decode;
-use crate::router::{Operation, Query, Route, verb_of};
+use crate::router::{Operation, Query, Route, parse_verb};
 use onggi_services::{BucketName, ObjectKey};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub fn check_key(key: &str) -> Result<()> {
 }
 
 /// Returns the host without its port.
-pub fn name_of_host(host: &str) -> &str {
+pub fn host_without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
@@ -73,7 +73,7 @@ pub fn name_of_host(host: &str) -> &str {
 
 /// Returns `bucket` of `bucket.<base domain>[:port]`.
 pub fn virtual_host_bucket<'a>(host: &'a str, base_domains: &[String]) -> Option<&'a str> {
-    let name = name_of_host(host);
+    let name = host_without_port(host);
     base_domains.iter().find_map(|domain| {
         let split = name.len().checked_sub(domain.len())?;
         let tail = name.get(split..)?;
@@ -95,7 +95,7 @@ const ACCOUNT: &str = "x-amz-account-id";
 /// Routes a request of S3 Control. Returns `None` for an ordinary S3 request.
 pub(crate) fn route(method: &Method, uri: &Uri, headers: &HeaderMap, query: &Query) -> Option<Result<Route>> {
     let path = uri.path().strip_prefix(PREFIX).filter(|_| headers.contains_key(ACCOUNT))?;
-    Some(route_path(method, path, query).map_err(S3Error::of_control))
+    Some(route_path(method, path, query).map_err(S3Error::for_s3_control))
 }
 
 fn route_path(method: &Method, path: &str, query: &Query) -> Result<Route> {
@@ -103,10 +103,10 @@ fn route_path(method: &Method, path: &str, query: &Query) -> Result<Route> {
         // Version 2 would not sign the names of the tags.
         return Err(S3Error::invalid_request("S3 Control requires Signature Version 4."));
     }
-    let verb = verb_of(method)?;
+    let verb = parse_verb(method)?;
     let row = Operation::TABLE.iter().find(|row| row.verb == verb && row.marker == Marker::TagsByArn);
     let arn = path.strip_prefix("tags/").map(decode).transpose()?;
-    let bucket = arn.as_deref().and_then(bucket_of_arn);
+    let bucket = arn.as_deref().and_then(parse_bucket_arn);
     // After this response, Terraform uses the S3 API instead.
     let (Some(row), Some(bucket)) = (row, bucket) else { return Err(ErrorCode::MethodNotAllowed.into()) };
     let (operation, target) = (row.operation, Target::Bucket { bucket: BucketName::parse(bucket)? });
@@ -114,7 +114,7 @@ fn route_path(method: &Method, path: &str, query: &Query) -> Result<Route> {
 }
 
 /// Parses `arn:PARTITION:s3:::BUCKET`. ARNs of access points and similar resources have more text between the colons.
-fn bucket_of_arn(arn: &str) -> Option<&str> {
+fn parse_bucket_arn(arn: &str) -> Option<&str> {
     let (_partition, bucket) = arn.strip_prefix("arn:")?.split_once(":s3:::")?;
     Some(bucket)
 }

@@ -52,7 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [western, korean] =
         [false, true].map(|is_korean| (0..VOCABULARY).map(|rank| random.word(rank, is_korean)).collect::<Vec<_>>());
     let limits = Limits { cache_bytes: 128 << 20, commit_bytes: 128 << 20, free_bytes_min: 0 };
-    let open = || Arc::new(Indexes::new(folder.path().join("search"), limits)).of(1, &[7; 32]);
+    let open = || Arc::new(Indexes::new(folder.path().join("search"), limits)).for_drive(1, &[7; 32]);
 
     let (index, begun) = (open(), Instant::now());
     let (mut changes, mut text_bytes, mut slowest) = (Changes::new(), 0, Duration::ZERO);

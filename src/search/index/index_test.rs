@@ -8,7 +8,7 @@ use crate::words::{Query, terms};
 /// Each call is like a new start of the process.
 fn open(folder: &Path, key: u8) -> Index {
     let limits = Limits { cache_bytes: 8 << 20, commit_bytes: 32 << 20, free_bytes_min: 0 };
-    Arc::new(Indexes::new(folder.join("search"), limits)).of(7, &[key; 32])
+    Arc::new(Indexes::new(folder.join("search"), limits)).for_drive(7, &[key; 32])
 }
 
 fn put(index: &Index, entry: u64, text: Option<&str>) {
@@ -43,7 +43,7 @@ fn documents_are_found_replaced_and_removed_across_merges() {
         assert_eq!(found(&index, "회 을 n4"), [4]);
         assert_eq!(found(&index, "glaze"), [2]);
         assert!(found(&index, "glaze kiln").is_empty() && found(&index, "ki").is_empty());
-        assert_eq!(index.of_entries(&[2, 3]), [Document { entry: 2, stamp: 5, modified_ms: 1 }]);
+        assert_eq!(index.documents_for_entries(&[2, 3]), [Document { entry: 2, stamp: 5, modified_ms: 1 }]);
         assert_eq!((index.all().len(), index.cursor().as_deref()), (7, Some("3")));
     }
 }

@@ -21,8 +21,10 @@ use onggi_storage_engine::format::Level;
 
 use crate::Services;
 use crate::access::key_limits::KeyLimits;
-use crate::access::policy::pins::{self, Pinned};
-use crate::access::policy::{Access, Action, AskTarget, Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester};
+use crate::access::policy::pins::{self, PinnedPolicy};
+use crate::access::policy::{
+    Access, AccessTarget, Action, Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester,
+};
 use crate::access::principal::Principal;
 use crate::access::standing;
 use crate::access::{BucketAccess, ObjectGrant, Verdict};
@@ -102,8 +104,10 @@ impl PolicyService {
     /// Returns the policy document as a client sees it. It is empty if there is none.
     pub async fn document(&self, principal: &Principal, bucket: &BucketName) -> Result<String> {
         let stored = self.access(principal, bucket).await?.document;
-        match Pinned::of_stored(&stored).has_pins() {
-            true => self.metadata.read_system(move |view| Pinned::of_stored(&stored).shown(view)).await,
+        match PinnedPolicy::from_stored(&stored).has_pins() {
+            true => {
+                self.metadata.read_system(move |view| PinnedPolicy::from_stored(&stored).to_client_document(view)).await
+            }
             false => Ok(stored),
         }
     }
@@ -122,7 +126,7 @@ impl PolicyService {
             })
             .await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
-            return Ok(BucketAccess::of_drive(host.user));
+            return Ok(BucketAccess::for_drive(host.user));
         }
         let record = in_bucket.found.unwrap_or_default();
         let mut access = BucketAccess::new(host.user, parse(&record, bucket)?, record);
@@ -134,7 +138,7 @@ impl PolicyService {
     }
 
     /// Returns whether all users exist.
-    pub async fn exist(&self, users: Vec<UserId>) -> Result<bool> {
+    pub async fn all_users_exist(&self, users: Vec<UserId>) -> Result<bool> {
         self.metadata
             .read_system(move |view| {
                 for user in &users {
@@ -149,19 +153,26 @@ impl PolicyService {
 
     /// Checks a policy before it is set, and returns its stored form. An empty document removes the policy, which is always
     /// allowed.
-    pub(crate) async fn check_new(&self, principal: &Principal, name: &BucketName, document: String) -> Result<String> {
+    pub(crate) async fn validate_new_policy(
+        &self,
+        principal: &Principal,
+        name: &BucketName,
+        document: String,
+    ) -> Result<String> {
         if document.is_empty() {
             return Ok(document);
         }
         let access = self.access(principal, name).await?;
         let stored = self.metadata.read_system(move |view| pins::pin(view, &document)).await??;
         let policy = Policy::parse_stored(&stored, name, Level::NEWEST)?;
-        if policy.gives_away_reserved(principal.user) {
+        if policy.grants_reserved_to_others(principal.user) {
             return Err(PolicyFault::not_enforced("An action of the owner for an identity of another account").into());
         }
         if Policy::parse_stored(&stored, name, Level(3)).is_err() {
             self.metadata.require_level(Level(4)).await?;
-        } else if Pinned::of_stored(&stored).has_pins() || Policy::parse_stored(&stored, name, Level(2)).is_err() {
+        } else if PinnedPolicy::from_stored(&stored).has_pins()
+            || Policy::parse_stored(&stored, name, Level(2)).is_err()
+        {
             self.metadata.require_level(Level(3)).await?;
         } else if policy.may_deny(principal.user) {
             // The first release does not evaluate the policy for the bucket's owner.
@@ -190,7 +201,7 @@ impl PolicyService {
     /// Decides in whose name a request is executed. Users act in their own name in their own buckets and in buckets
     /// that do not exist. Elsewhere they are restricted callers, who may do what `RestrictedCaller::verdict` allows.
     pub async fn admit(&self, sender: RequestSender, bucket: &BucketName) -> Result<Admission> {
-        let host = self.host(bucket).await?;
+        let host = self.bucket_owner(bucket).await?;
         let is_own = |host: &Arc<Principal>| sender.principal.as_ref().is_some_and(|asks| asks.user == host.user);
         if let Some(host) = host.as_ref().filter(|host| is_own(host)) {
             let access = self.access_of_owner(host, bucket).await?;
@@ -198,9 +209,9 @@ impl PolicyService {
             let admission = match access.filter(|access| sender.is_limited() || access.restricts_owner()) {
                 Some(access) => {
                     let teams = self.teams_of(&sender, &access).await?;
-                    sender.in_own_name_by(access, teams, bucket.as_str())
+                    sender.admit_as_restricted_owner(access, teams, bucket.as_str())
                 }
-                None => sender.in_own_name(bucket.as_str()),
+                None => sender.admit_as_self(bucket.as_str()),
             };
             return Ok(Admission { log, ..admission? });
         }
@@ -212,7 +223,7 @@ impl PolicyService {
             },
             None => None,
         };
-        if sender.principal.is_none() && host.is_none() && !Box::pin(self.is_taken(bucket)).await? {
+        if sender.principal.is_none() && host.is_none() && !Box::pin(self.bucket_name_exists(bucket)).await? {
             return Err(Error::Refused(Refusal::NoSuchBucket));
         }
         let teams = match &access {
@@ -222,7 +233,7 @@ impl PolicyService {
         match (host, access, sender) {
             (Some(host), Some(mut access), sender) => {
                 let mut principal = Principal::clone(&host);
-                if let Some(who) = sender.principal.as_ref().filter(|_| bucket.is_of_drive()) {
+                if let Some(who) = sender.principal.as_ref().filter(|_| bucket.is_drive()) {
                     let drive = (host.user, vec![bucket.as_str().to_owned()]);
                     let role = Box::pin(spaces::role_in(&self.metadata, drive, who.user)).await?;
                     access.member = role.map(|role| (who.user, role));
@@ -232,7 +243,7 @@ impl PolicyService {
                 let restricted = RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str());
                 Ok(Admission { principal, log, restricted: Some(restricted) })
             }
-            (_, _, sender) => sender.in_own_name(bucket.as_str()),
+            (_, _, sender) => sender.admit_as_self(bucket.as_str()),
         }
     }
 
@@ -240,7 +251,7 @@ impl PolicyService {
     async fn teams_of(&self, sender: &RequestSender, access: &BucketAccess) -> Result<Vec<UserId>> {
         let Some(principal) = sender.principal.as_ref().filter(|_| access.names_teams()) else { return Ok(Vec::new()) };
         let teams = TeamService::new(self.metadata.clone());
-        Box::pin(teams.recently_of_user(principal.user)).await
+        Box::pin(teams.cached_teams_of_user(principal.user)).await
     }
 
     /// Returns the settings of the bucket for a request of its owner.
@@ -260,26 +271,26 @@ impl PolicyService {
     }
 
     /// Clears the cached bucket settings, so that the next requests by owners see new settings.
-    pub(crate) fn forget_owners(&self) {
+    pub(crate) fn clear_owner_cache(&self) {
         self.of_owners.clear();
     }
 
-    async fn is_taken(&self, bucket: &BucketName) -> Result<bool> {
+    async fn bucket_name_exists(&self, bucket: &BucketName) -> Result<bool> {
         let name = bucket.as_str().to_owned();
         let existing = self.metadata.read_system(move |view| bucket::query::bucket_name(view, &name)).await?;
         Ok(existing.is_some())
     }
 
     /// Returns the owner of the bucket, or `None` if there is no owner or the owner is disabled.
-    async fn host(&self, bucket: &BucketName) -> Result<Option<Arc<Principal>>> {
+    async fn bucket_owner(&self, bucket: &BucketName) -> Result<Option<Arc<Principal>>> {
         let now = Instant::now();
         if let Some(host) = self.hosts.get(bucket.as_str(), now) {
             return Ok(Some(host));
         }
-        Box::pin(self.look_up_host(bucket, now)).await
+        Box::pin(self.look_up_bucket_owner(bucket, now)).await
     }
 
-    async fn look_up_host(&self, bucket: &BucketName, now: Instant) -> Result<Option<Arc<Principal>>> {
+    async fn look_up_bucket_owner(&self, bucket: &BucketName, now: Instant) -> Result<Option<Arc<Principal>>> {
         let name = bucket.as_str().to_owned();
         let owner = self
             .metadata
@@ -291,7 +302,7 @@ impl PolicyService {
             })
             .await?;
         let Some((owner, key)) = owner.filter(|(owner, _)| owner.enabled) else { return Ok(None) };
-        self.metadata.note_key(now, bucket.as_str().to_owned(), owner.id, key);
+        self.metadata.cache_owner_key(now, bucket.as_str().to_owned(), owner.id, key);
         let host = Arc::new(Principal {
             user: owner.id,
             // Hidden, because restricted callers would see it in listings, and the owner signs in with it.
@@ -328,19 +339,24 @@ fn parse(access: &BucketPolicyRecord, bucket: &BucketName) -> Result<Option<Poli
 impl RequestSender {
     /// Admits a request that no bucket policy decides, in the sender's own name. Services then allow access only to the
     /// sender's own buckets. `bucket` is empty if the request names no bucket.
-    pub fn in_own_name(self, bucket: &str) -> Result<Admission> {
+    pub fn admit_as_self(self, bucket: &str) -> Result<Admission> {
         match self.principal {
             None => Err(Error::AccessDenied),
             Some(principal) if principal.limits.is_none() => Ok(Admission { principal, restricted: None, log: None }),
             Some(ref principal) => {
-                let access = BucketAccess::of_new_bucket(principal.user, Ownership::Unset);
-                self.in_own_name_by(Arc::new(access), Vec::new(), bucket)
+                let access = BucketAccess::for_new_bucket(principal.user, Ownership::Unset);
+                self.admit_as_restricted_owner(Arc::new(access), Vec::new(), bucket)
             }
         }
     }
 
     /// Admits the bucket's owner as a restricted caller, so that `RestrictedCaller::verdict` decides each access.
-    fn in_own_name_by(self, access: Arc<BucketAccess>, teams: Vec<UserId>, bucket: &str) -> Result<Admission> {
+    fn admit_as_restricted_owner(
+        self,
+        access: Arc<BucketAccess>,
+        teams: Vec<UserId>,
+        bucket: &str,
+    ) -> Result<Admission> {
         let principal = self.principal.clone().ok_or(Error::AccessDenied)?;
         let restricted = RestrictedCaller::new(self, access, teams, bucket);
         Ok(Admission { principal: Principal { limits: None, ..principal }, restricted: Some(restricted), log: None })
@@ -403,18 +419,20 @@ impl RestrictedCaller {
 
     /// Registers a recheck before the commit, so that the request can write only while the accesses in `decided` are
     /// still allowed. `needed` is the permission that the object's ACL granted.
-    pub fn rest_on(&self, services: &Services, decided: Vec<Access>, needed: Option<ObjectGrant>) {
+    pub fn recheck_before_commit(&self, services: &Services, decided: Vec<Access>, needed: Option<ObjectGrant>) {
         let (policies, identity) = (services.policies.clone(), services.identity.clone());
         let admitted = Arc::new((policies, identity, self.sender.clone(), self.bucket.clone(), decided));
         let owner = self.access.owner();
-        standing::rests_on_since(self.since, move || {
+        standing::recheck_before_commit_since(self.since, move || {
             let admitted = admitted.clone();
             async move {
                 let (policies, identity, sender, bucket, decided) = &*admitted;
                 let mut sender = sender.clone();
-                if let Some(principal) = sender.principal.as_mut().filter(|principal| principal.visitor().is_none()) {
+                if let Some(principal) =
+                    sender.principal.as_mut().filter(|principal| principal.signed_in_user().is_none())
+                {
                     let token = principal.limits.as_ref().and_then(|limits| limits.session_token.clone());
-                    *principal = identity.as_of_now(&principal.access_key, token.as_ref()).await?;
+                    *principal = identity.current_principal(&principal.access_key, token.as_ref()).await?;
                 }
                 let Admission { principal, restricted, .. } =
                     policies.admit(sender, &BucketName::parse(bucket)?).await?;
@@ -441,42 +459,44 @@ impl RestrictedCaller {
 
     /// Returns whether the access key's limits allow the access, regardless of its user's rights.
     pub fn key_allows(&self, bucket: &str, ask: &Access) -> bool {
-        self.sender.limits().is_none_or(|limits| limits.allow(self.key_holder(bucket), ask))
+        self.sender.limits().is_none_or(|limits| limits.allow(self.requester_in_own_account(bucket), ask))
     }
 
     /// Returns whether the access key's limits allow the access in this bucket. Within one account, an Allow in either
     /// the identity's policy or the bucket's policy suffices.
     fn key_allows_here(&self, ask: &Access) -> bool {
-        let lets_pass = |limits: &KeyLimits| limits.let_pass(self.key_holder(&self.bucket), ask);
+        let lets_pass =
+            |limits: &KeyLimits| limits.allow_given_resource_policy(self.requester_in_own_account(&self.bucket), ask);
         self.key_allows(&self.bucket, ask)
             || (self.access.allows_own_identity(self.requester(), ask) && self.sender.limits().is_some_and(lets_pass))
     }
 
     /// Returns the sender as the policies of its own account see it.
-    fn key_holder<'a>(&'a self, bucket: &'a str) -> Requester<'a> {
+    fn requester_in_own_account<'a>(&'a self, bucket: &'a str) -> Requester<'a> {
         Requester { bucket, account_name: None, ..self.requester() }
     }
 
     /// Returns whether the sender may read or write under a named key, where the bucket admits them. As on AWS, the default
     /// key needs no permission, and anonymous requests get none.
     pub fn may_use_key(&self, action: Action, name: &str) -> bool {
-        let ask = Access::new(action, AskTarget::NamedKey(name.to_owned()));
+        let ask = Access::new(action, AccessTarget::NamedKey(name.to_owned()));
         self.user().is_some() && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &ask))
     }
 
     /// Returns whether the decision depends on the tags that an object has.
-    pub fn asks_for_tags(&self) -> bool {
-        self.access.asks_for_tags() || self.sender.limits().is_some_and(KeyLimits::asks_for_tags)
+    pub fn needs_object_tags(&self) -> bool {
+        self.access.needs_object_tags() || self.sender.limits().is_some_and(KeyLimits::needs_object_tags)
     }
 
     /// Returns whether the sender may give others access to the object that they write.
-    pub fn may_open(&self, write: &Access) -> bool {
-        self.key_allows_here(&write.with(Action::PutObjectAcl)) && self.access.may_open(self.requester(), write)
+    pub fn may_set_acl_on_write(&self, write: &Access) -> bool {
+        self.key_allows_here(&write.with_action(Action::PutObjectAcl))
+            && self.access.may_set_acl_on_write(self.requester(), write)
     }
 
     /// Returns whether a Deny applies, of the bucket or of the access key.
     pub fn has_deny(&self, ask: &Access) -> bool {
-        let of_key = |limits: &KeyLimits| limits.deny(self.key_holder(&self.bucket), ask);
+        let of_key = |limits: &KeyLimits| limits.deny(self.requester_in_own_account(&self.bucket), ask);
         self.sender.limits().is_some_and(of_key) || self.access.denies(self.requester(), ask)
     }
 

@@ -38,21 +38,21 @@ pub struct IamIdentity {
 }
 
 impl KeyLimits {
-    pub fn of_key(document: &str) -> Result<Self, PolicyFault> {
-        Self::default().and(document)
+    pub fn from_key_policy(document: &str) -> Result<Self, PolicyFault> {
+        Self::default().restrict_to(document)
     }
 
-    pub fn of_iam_user(user: IamUserRecord) -> Result<Self, PolicyFault> {
+    pub fn for_iam_user(user: IamUserRecord) -> Result<Self, PolicyFault> {
         let name = user.shown_name().to_owned();
         let identity = IamIdentity { name, path: user.path, id: user.id, session: None };
-        let mut limits = Self::of_identity(&user.policies, identity)?;
+        let mut limits = Self::for_identity(&user.policies, identity)?;
         limits.facts.add_named(PRINCIPAL_TAG, &user.tags);
         Ok(limits)
     }
 
-    pub fn of_identity(policies: &[IamPolicy], identity: IamIdentity) -> Result<Self, PolicyFault> {
+    pub fn for_identity(policies: &[IamPolicy], identity: IamIdentity) -> Result<Self, PolicyFault> {
         let budget = Budget::default();
-        let policies = policies.iter().map(|policy| Policy::parse_within(&policy.document, &budget));
+        let policies = policies.iter().map(|policy| Policy::parse_with_budget(&policy.document, &budget));
         Ok(Self {
             layers: vec![policies.collect::<Result<_, PolicyFault>>()?],
             identity: Some(identity),
@@ -60,8 +60,8 @@ impl KeyLimits {
         })
     }
 
-    pub fn of_role(role: IamUserRecord, session: String) -> Result<Self, PolicyFault> {
-        let mut limits = Self::of_iam_user(role)?;
+    pub fn for_role(role: IamUserRecord, session: String) -> Result<Self, PolicyFault> {
+        let mut limits = Self::for_iam_user(role)?;
         if let Some(identity) = &mut limits.identity {
             identity.session = Some(session);
         }
@@ -69,20 +69,20 @@ impl KeyLimits {
     }
 
     /// Adds a policy that limits the key further.
-    pub fn and(self, document: &str) -> Result<Self, PolicyFault> {
-        self.and_any([document])
+    pub fn restrict_to(self, document: &str) -> Result<Self, PolicyFault> {
+        self.restrict_to_any([document])
     }
 
     /// Limits the key further, to what at least one of the policies allows. With no policies, the key may do nothing.
-    pub fn and_any<'a>(mut self, documents: impl IntoIterator<Item = &'a str>) -> Result<Self, PolicyFault> {
+    pub fn restrict_to_any<'a>(mut self, documents: impl IntoIterator<Item = &'a str>) -> Result<Self, PolicyFault> {
         let budget = Budget::default();
-        let policies = documents.into_iter().map(|document| Policy::parse_within(document, &budget));
+        let policies = documents.into_iter().map(|document| Policy::parse_with_budget(document, &budget));
         self.layers.push(policies.collect::<Result<_, _>>()?);
         Ok(self)
     }
 
-    pub fn asks_for_tags(&self) -> bool {
-        self.layers.iter().flatten().any(Policy::asks_for_tags)
+    pub fn needs_object_tags(&self) -> bool {
+        self.layers.iter().flatten().any(Policy::needs_object_tags)
     }
 
     pub fn deny_everything(&self) -> bool {
@@ -90,16 +90,16 @@ impl KeyLimits {
     }
 
     pub fn allow(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        self.allow_from(0, asker, ask)
+        self.allow_from_layer(0, asker, ask)
     }
 
     /// Like `allow`, for an access that the policy of a bucket or role has already allowed to the identity. The
     /// identity then needs no Allow of its own, but a session policy still limits it.
-    pub fn let_pass(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        self.allow_from(usize::from(self.identity.is_some()), asker, ask)
+    pub fn allow_given_resource_policy(&self, asker: Requester<'_>, ask: &Access) -> bool {
+        self.allow_from_layer(usize::from(self.identity.is_some()), asker, ask)
     }
 
-    fn allow_from(&self, first: usize, asker: Requester<'_>, ask: &Access) -> bool {
+    fn allow_from_layer(&self, first: usize, asker: Requester<'_>, ask: &Access) -> bool {
         let allows = |policies: &Vec<Policy>| policies.iter().any(|policy| policy.allows(asker, ask));
         !self.deny(asker, ask) && self.layers.iter().skip(first).all(allows)
     }
@@ -115,7 +115,7 @@ impl KeyLimits {
 
 /// The buckets and the key prefix to which a user limits an access key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
+pub struct AccessKeyScope {
     /// An empty list means all buckets.
     pub buckets: Vec<BucketName>,
     /// Only object keys with this prefix are accessible.
@@ -123,7 +123,7 @@ pub struct Reach {
     pub is_read_only: bool,
 }
 
-impl Reach {
+impl AccessKeyScope {
     pub fn new(buckets: &[String], prefix: String, is_read_only: bool) -> Result<Self> {
         let buckets = buckets.iter().map(|name| BucketName::parse(name)).collect::<Result<_>>()?;
         Ok(Self { buckets, prefix, is_read_only })
@@ -180,21 +180,21 @@ mod tests {
     use onggi_cluster::id::UserId;
 
     use super::*;
-    use crate::access::policy::{Action, AskTarget};
+    use crate::access::policy::{AccessTarget, Action};
     use crate::name::ObjectKey;
 
     fn may(limits: &KeyLimits, action: Action, bucket: &str, key: &str) -> bool {
         let target = match ObjectKey::parse(key) {
-            Ok(key) if !key.as_str().ends_with('^') => AskTarget::Object(key),
-            _ => AskTarget::Bucket { prefix: key.strip_suffix('^').map(str::to_owned), delimiter: None },
+            Ok(key) if !key.as_str().ends_with('^') => AccessTarget::Object(key),
+            _ => AccessTarget::Bucket { prefix: key.strip_suffix('^').map(str::to_owned), delimiter: None },
         };
-        limits.allow(Requester { bucket, ..Requester::of(Some(UserId(3))) }, &Access::new(action, target))
+        limits.allow(Requester { bucket, ..Requester::for_user(Some(UserId(3))) }, &Access::new(action, target))
     }
 
     fn reach(prefix: &str, is_read_only: bool) -> KeyLimits {
         let buckets = vec![BucketName::parse("jars").unwrap()];
-        let reach = Reach { buckets, prefix: prefix.to_owned(), is_read_only };
-        KeyLimits::of_key(&reach.to_policy()).unwrap()
+        let reach = AccessKeyScope { buckets, prefix: prefix.to_owned(), is_read_only };
+        KeyLimits::from_key_policy(&reach.to_policy()).unwrap()
     }
 
     #[test]
@@ -222,7 +222,7 @@ mod tests {
         let with = |more: Value| {
             let mut statement = json!({"Effect": "Deny", "Action": "*", "Resource": "*"});
             statement.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            KeyLimits::of_key(&json!({"Statement": statement}).to_string()).unwrap().deny_everything()
+            KeyLimits::from_key_policy(&json!({"Statement": statement}).to_string()).unwrap().deny_everything()
         };
         assert!(with(json!({})));
         for less in [
@@ -265,12 +265,12 @@ mod tests {
             links: Vec::new(),
             session_s: None,
         };
-        assert!(!may(&KeyLimits::of_iam_user(user(vec![])).unwrap(), Action::GetObject, "jars", "a"));
+        assert!(!may(&KeyLimits::for_iam_user(user(vec![])).unwrap(), Action::GetObject, "jars", "a"));
         let policies = vec![
             policy("all", "Allow", "s3:*", "*"),
             policy("not-logs", "Deny", "s3:Delete*", "arn:aws:s3:::*/logs/*"),
         ];
-        let limits = KeyLimits::of_iam_user(user(policies)).unwrap();
+        let limits = KeyLimits::for_iam_user(user(policies)).unwrap();
         assert!(may(&limits, Action::DeleteObject, "jars", "a"));
         assert!(!may(&limits, Action::DeleteObject, "jars", "logs/a"));
         assert!(may(&limits, Action::ListAllMyBuckets, "", "") && may(&limits, Action::PutBucketPolicy, "jars", ""));
@@ -282,7 +282,7 @@ mod tests {
             let mut statement = json!({"Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::*/Privé/*"});
             statement.as_object_mut().unwrap().extend(deny.as_object().unwrap().clone());
             let all = json!({"Effect": "Allow", "Action": "*", "Resource": "*"});
-            KeyLimits::of_key(&json!({"Statement": [all, statement]}).to_string()).unwrap()
+            KeyLimits::from_key_policy(&json!({"Statement": [all, statement]}).to_string()).unwrap()
         };
         for key in ["Privé/a", "PRIVÉ/a", "prive\u{301}/a"] {
             assert!(!may(&limits(json!({})), Action::GetObject, "ana--drive", key), "{key}");
@@ -299,7 +299,7 @@ mod tests {
         let parse = |changes: Value| {
             let mut statement = json!({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::jars*"});
             statement.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-            KeyLimits::of_key(&json!({"Version": "2012-10-17", "Statement": statement}).to_string())
+            KeyLimits::from_key_policy(&json!({"Version": "2012-10-17", "Statement": statement}).to_string())
         };
         assert!(may(&parse(json!({})).unwrap(), Action::GetObject, "jars-2", "a"));
         let mixed =

@@ -20,7 +20,7 @@ pub use action::Action;
 pub use budget::Budget;
 pub use condition::{CLAIM, TrustConditions};
 pub use document::PolicyFault;
-pub use facts::{Facts, NO_FACTS, OF_WRITES};
+pub use facts::{Facts, NO_FACTS, WRITE_KEY_PREFIXES};
 pub use translation::translate;
 
 use std::net::IpAddr;
@@ -33,7 +33,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::{limits, named_key};
 use onggi_storage_engine::format::Level;
 use pattern::{Match, Pattern};
-use pins::Pinned;
+use pins::PinnedPolicy;
 
 use super::key_limits::IamIdentity;
 use crate::name::{BucketName, ObjectKey};
@@ -133,7 +133,7 @@ pub struct Requester<'a> {
     pub bucket: &'a str,
     /// Replaces `aws:username` in buckets of other accounts, because an account names its IAM users as it likes.
     pub account_name: Option<&'a str>,
-    /// `None` only when no real request is being decided (`Requester::of`).
+    /// `None` only when no real request is being decided (`Requester::for_user`).
     pub budget: Option<&'a Budget>,
 }
 
@@ -152,7 +152,7 @@ pub struct RequestOrigin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
     pub action: Action,
-    pub target: AskTarget,
+    pub target: AccessTarget,
     /// The condition key values of the operation, taken from the parameters that it runs with.
     pub facts: Facts,
     /// Prefixes of condition keys whose conditions are deferred to another decision about the same operation.
@@ -161,20 +161,20 @@ pub struct Access {
 }
 
 impl Access {
-    pub fn new(action: Action, target: AskTarget) -> Self {
+    pub fn new(action: Action, target: AccessTarget) -> Self {
         let mut facts = Facts::default();
-        if matches!(target, AskTarget::Prefix(_)) {
+        if matches!(target, AccessTarget::Prefix(_)) {
             ["s3:versionid", "s3:requestobjecttag", "s3:object-lock-", "s3:objectcreationoperation"]
                 .into_iter()
                 .for_each(|key| facts.add_unknown(key));
         }
         // Only objects have tags.
-        let knows_tags = !matches!(target, AskTarget::Object(_) | AskTarget::Prefix(_));
+        let knows_tags = !matches!(target, AccessTarget::Object(_) | AccessTarget::Prefix(_));
         Self { action, target, facts, open: &[], knows_tags }
     }
 
     /// Returns another access of the same operation to the same target.
-    pub fn with(&self, action: Action) -> Self {
+    pub fn with_action(&self, action: Action) -> Self {
         Self { action, ..self.clone() }
     }
 
@@ -186,7 +186,7 @@ impl Access {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AskTarget {
+pub enum AccessTarget {
     /// The filters of a listing, as sent by the client.
     Bucket {
         prefix: Option<String>,
@@ -200,13 +200,13 @@ pub enum AskTarget {
     Role(String),
 }
 
-impl AskTarget {
+impl AccessTarget {
     pub const BUCKET: Self = Self::Bucket { prefix: None, delimiter: None };
 }
 
 impl Requester<'static> {
     /// Returns a requester of which only the user is known.
-    pub fn of(user: Option<UserId>) -> Self {
+    pub fn for_user(user: Option<UserId>) -> Self {
         Self {
             user,
             identity: None,
@@ -222,7 +222,7 @@ impl Requester<'static> {
 }
 
 impl<T> AnyOf<T> {
-    fn has(&self, is_one: impl Fn(&T) -> bool) -> bool {
+    fn matches_by(&self, is_one: impl Fn(&T) -> bool) -> bool {
         self.items.iter().any(is_one) != self.is_except
     }
 }
@@ -232,43 +232,46 @@ impl Policy {
     /// set.
     pub fn parse_stored(stored: &str, bucket: &BucketName, level: Level) -> Result<Self, PolicyFault> {
         check_size(stored)?;
-        document::parse(&Pinned::of_stored(stored), Some(bucket), level, &Budget::default())
+        document::parse(&PinnedPolicy::from_stored(stored), Some(bucket), level, &Budget::default())
     }
 
     /// Parses the policy of a limited access key or an IAM user, which names no principal, but may name any bucket. It can
     /// allow everything that the account's owner may do.
-    pub fn parse_of_identity(document: &str) -> Result<Self, PolicyFault> {
-        Self::parse_within(document, &Budget::default())
+    pub fn parse_identity_policy(document: &str) -> Result<Self, PolicyFault> {
+        Self::parse_with_budget(document, &Budget::default())
     }
 
-    /// Like `parse_of_identity`, for one of several policies that share a budget.
-    pub fn parse_within(document: &str, budget: &Budget) -> Result<Self, PolicyFault> {
+    /// Like `parse_identity_policy`, for one of several policies that share a budget.
+    pub fn parse_with_budget(document: &str, budget: &Budget) -> Result<Self, PolicyFault> {
         check_size(document)?;
-        document::parse(&Pinned::none(document), None, Level::NEWEST, budget)
+        document::parse(&PinnedPolicy::without_pins(document), None, Level::NEWEST, budget)
     }
 
     /// Checks a new policy of an identity, and returns the format level from which all nodes understand it.
-    pub fn level_of_identity(document: &str) -> Result<Level, PolicyFault> {
-        Self::parse_of_identity(document)?;
-        let understands =
-            |level: &Level| document::parse(&Pinned::none(document), None, *level, &Budget::default()).is_ok();
+    pub fn identity_policy_level(document: &str) -> Result<Level, PolicyFault> {
+        Self::parse_identity_policy(document)?;
+        let understands = |level: &Level| {
+            document::parse(&PinnedPolicy::without_pins(document), None, *level, &Budget::default()).is_ok()
+        };
         Ok([Level(2), Level(3)].into_iter().find(understands).unwrap_or(Level(4)))
     }
 
     pub fn allows(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        !self.denies(asker, ask) && self.says(Effect::Allow, asker, ask).next().is_some()
+        !self.denies(asker, ask) && self.matching_statements(Effect::Allow, asker, ask).next().is_some()
     }
 
     /// Returns whether an Allow is for the IAM user or role itself, and not only for its account.
     pub fn allows_identity(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        let names_it = |said: &Statement| said.whom.has(|whom| whom.is_itself(asker));
-        self.knows_identities && asker.identity.is_some() && self.says(Effect::Allow, asker, ask).any(names_it)
+        let names_it = |said: &Statement| said.whom.matches_by(|whom| whom.matches_identity(asker));
+        self.knows_identities
+            && asker.identity.is_some()
+            && self.matching_statements(Effect::Allow, asker, ask).any(names_it)
     }
 
     /// Returns whether a Deny applies, which overrides every Allow, or may apply because the budget is spent.
     pub fn denies(&self, asker: Requester<'_>, ask: &Access) -> bool {
         asker.spend(STATEMENT_STEPS * self.statements.len()).is_none()
-            || self.says(Effect::Deny, asker, ask).next().is_some()
+            || self.matching_statements(Effect::Deny, asker, ask).next().is_some()
     }
 
     /// Returns whether the request comes from a federated user, and a Deny applies to the caller of GetFederationToken.
@@ -286,15 +289,20 @@ impl Policy {
         })
     }
 
-    fn says(&self, effect: Effect, asker: Requester<'_>, ask: &Access) -> impl Iterator<Item = &Statement> {
+    fn matching_statements(
+        &self,
+        effect: Effect,
+        asker: Requester<'_>,
+        ask: &Access,
+    ) -> impl Iterator<Item = &Statement> {
         self.statements.iter().filter(move |said| {
             // As on AWS, `NotPrincipal` exempts an IAM user or role only if it names that identity. Naming its account
             // is not enough.
             let needs_name = self.knows_identities && said.whom.is_except && asker.identity.is_some();
             let is_named = |whom: &PolicyPrincipal| {
-                whom.is_itself(asker) || (!needs_name && whom.is_account(asker.user, asker.teams))
+                whom.matches_identity(asker) || (!needs_name && whom.matches_account(asker.user, asker.teams))
             };
-            said.effect == effect && said.whom.has(is_named) && said.is_about(asker, ask)
+            said.effect == effect && said.whom.matches_by(is_named) && said.applies_to(asker, ask)
         })
     }
 
@@ -303,25 +311,25 @@ impl Policy {
         let is_named = |said: &Statement| said.actions.iter().any(|action| actions.contains(action));
         self.statements
             .iter()
-            .any(|said| said.effect == Effect::Allow && is_named(said) && said.may_hold_for(user, Some(teams)))
+            .any(|said| said.effect == Effect::Allow && is_named(said) && said.may_apply_to(user, Some(teams)))
     }
 
     /// Returns whether the policy is public by the definition of Amazon S3: it admits everybody, or everybody with an
     /// account.
     pub fn is_public(&self) -> bool {
         let names_everybody =
-            |said: &Statement| said.names_everybody() && !said.conditions.iter().any(Condition::names_askers);
+            |said: &Statement| said.names_everybody() && !said.conditions.iter().any(Condition::restricts_requesters);
         self.statements.iter().any(|said| said.effect == Effect::Allow && names_everybody(said))
     }
 
     /// Returns whether a Deny may apply to some request of this user.
     pub fn may_deny(&self, user: UserId) -> bool {
-        self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_hold_for(Some(user), None))
+        self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_apply_to(Some(user), None))
     }
 
     /// Returns whether an Allow names a reserved action for an identity of another account. Such a grant would have no
     /// effect.
-    pub fn gives_away_reserved(&self, owner: UserId) -> bool {
+    pub fn grants_reserved_to_others(&self, owner: UserId) -> bool {
         let is_other =
             |whom: &PolicyPrincipal| !matches!(whom, PolicyPrincipal::Identity { account, .. } if *account == owner);
         let mut allows = self.statements.iter().filter(|said| said.effect == Effect::Allow && said.names_reserved);
@@ -329,10 +337,10 @@ impl Policy {
     }
 
     /// Returns whether a condition compares the tags that an object has.
-    pub fn asks_for_tags(&self) -> bool {
+    pub fn needs_object_tags(&self) -> bool {
         let of_conditions = self.statements.iter().flat_map(|said| &said.conditions).flat_map(Condition::keys);
         let of_patterns = self.statements.iter().flat_map(Statement::patterns).flat_map(Pattern::variables);
-        of_conditions.chain(of_patterns).any(|key| key.is_of_existing_tags())
+        of_conditions.chain(of_patterns).any(|key| key.is_existing_tag_key())
     }
 
     pub fn names_teams(&self) -> bool {
@@ -356,7 +364,7 @@ fn check_size(document: &str) -> Result<(), PolicyFault> {
 }
 
 impl PolicyPrincipal {
-    fn is_itself(&self, asker: Requester<'_>) -> bool {
+    fn matches_identity(&self, asker: Requester<'_>) -> bool {
         match self {
             Self::Everybody => true,
             Self::Identity { account, id } => {
@@ -366,7 +374,7 @@ impl PolicyPrincipal {
         }
     }
 
-    fn is_account(&self, user: Option<UserId>, teams: &[UserId]) -> bool {
+    fn matches_account(&self, user: Option<UserId>, teams: &[UserId]) -> bool {
         match self {
             Self::User(named) => Some(named.user) == user,
             Self::Team(team) => teams.contains(team),
@@ -376,21 +384,21 @@ impl PolicyPrincipal {
 }
 
 impl Statement {
-    fn is_about(&self, asker: Requester<'_>, ask: &Access) -> bool {
+    fn applies_to(&self, asker: Requester<'_>, ask: &Access) -> bool {
         // An unknown value never grants access. A deferred condition does not refuse it.
         let is_deny = self.effect == Effect::Deny;
         let must_be_sure = is_deny == self.resources.is_except;
-        let is_met = |condition: &Condition| match condition.is_open(ask) {
+        let is_met = |condition: &Condition| match condition.is_deferred(ask) {
             true => !is_deny,
             false => condition.holds(asker, ask).unwrap_or(is_deny),
         };
         self.actions.contains(&ask.action)
-            && self.resources.has(|resource| resource.covers(asker, ask, must_be_sure))
+            && self.resources.matches_by(|resource| resource.covers(asker, ask, must_be_sure))
             && self.conditions.iter().all(is_met)
     }
 
     fn names_everybody(&self) -> bool {
-        self.whom.has(|whom| *whom == PolicyPrincipal::Everybody)
+        self.whom.matches_by(|whom| *whom == PolicyPrincipal::Everybody)
     }
 
     /// Returns all patterns that are compared with strings of requests.
@@ -400,13 +408,13 @@ impl Statement {
     }
 
     /// Returns whether the statement can apply to some request of this user. `teams` is `None` if they are unknown.
-    fn may_hold_for(&self, user: Option<UserId>, teams: Option<&[UserId]>) -> bool {
+    fn may_apply_to(&self, user: Option<UserId>, teams: Option<&[UserId]>) -> bool {
         let may_be_named = |whom: &PolicyPrincipal| match whom {
             PolicyPrincipal::Identity { account, .. } => !self.whom.is_except && Some(*account) == user,
             PolicyPrincipal::Team(_) if teams.is_none() => !self.whom.is_except,
-            whom => *whom == PolicyPrincipal::Everybody || whom.is_account(user, teams.unwrap_or_default()),
+            whom => *whom == PolicyPrincipal::Everybody || whom.matches_account(user, teams.unwrap_or_default()),
         };
-        self.whom.has(may_be_named) && self.conditions.iter().all(|condition| condition.may_hold_for(user))
+        self.whom.matches_by(may_be_named) && self.conditions.iter().all(|condition| condition.may_hold_for(user))
     }
 }
 
@@ -425,26 +433,26 @@ impl Resource {
     fn covers(&self, asker: Requester<'_>, ask: &Access, must_be_sure: bool) -> bool {
         let bucket = asker.bucket;
         let (how, key) = match &ask.target {
-            AskTarget::Object(key) => (Match::Like, Some(key.as_str())),
-            AskTarget::Prefix(prefix) if must_be_sure => (Match::AllWithPrefix, Some(prefix.as_str())),
-            AskTarget::Prefix(prefix) => (Match::SomeWithPrefix, Some(prefix.as_str())),
+            AccessTarget::Object(key) => (Match::Like, Some(key.as_str())),
+            AccessTarget::Prefix(prefix) if must_be_sure => (Match::AllWithPrefix, Some(prefix.as_str())),
+            AccessTarget::Prefix(prefix) => (Match::SomeWithPrefix, Some(prefix.as_str())),
             _ => (Match::Like, None),
         };
         let name = match (self, &ask.target, key) {
-            (Self::Bucket, AskTarget::Bucket { .. }, _) | (Self::Everything, ..) => return true,
+            (Self::Bucket, AccessTarget::Bucket { .. }, _) | (Self::Everything, ..) => return true,
             (Self::Objects(_), _, Some(key)) => key.to_owned(),
             (Self::Named(_), _, Some(key)) => format!("{bucket}/{key}"),
             (Self::Arn(_), _, Some(key)) => format!("{BUCKET_ARN}{bucket}/{key}"),
-            (Self::Named(_), AskTarget::Bucket { .. }, _) => bucket.to_owned(),
-            (Self::Arn(_), AskTarget::Bucket { .. }, _) => format!("{BUCKET_ARN}{bucket}"),
-            (Self::NamedKeys(_), AskTarget::NamedKey(name), _) | (Self::Arn(_), AskTarget::Role(name), _) => {
+            (Self::Named(_), AccessTarget::Bucket { .. }, _) => bucket.to_owned(),
+            (Self::Arn(_), AccessTarget::Bucket { .. }, _) => format!("{BUCKET_ARN}{bucket}"),
+            (Self::NamedKeys(_), AccessTarget::NamedKey(name), _) | (Self::Arn(_), AccessTarget::Role(name), _) => {
                 name.clone()
             }
-            (Self::Arn(_), AskTarget::NamedKey(name), _) => named_key::arn_of(name),
+            (Self::Arn(_), AccessTarget::NamedKey(name), _) => named_key::arn_of(name),
             _ => return false,
         };
         let folds = key.is_some() && bucket.ends_with(DRIVE_SUFFIX);
-        self.pattern().is_some_and(|pattern| match pattern.variables().any(|key| key.is_open(ask)) {
+        self.pattern().is_some_and(|pattern| match pattern.variables().any(|key| key.is_deferred(ask)) {
             true => must_be_sure,
             false => pattern.compare(how, &name, folds, asker, ask).unwrap_or(!must_be_sure),
         })

@@ -49,7 +49,7 @@ pub fn parse_account_id(text: &str) -> Option<UserId> {
 }
 
 /// Returns the ARN of an IAM user, or of the owner of an account, whose path is `/`.
-fn arn_of(account: UserId, path: &str, name: &str) -> String {
+fn user_arn(account: UserId, path: &str, name: &str) -> String {
     iam_arn(account, "user", path, name)
 }
 
@@ -97,7 +97,7 @@ impl Principal {
 
     /// Returns the user if they authenticated with a password, or with a session or token obtained by a password.
     /// Returns `None` for an access key.
-    pub fn visitor(&self) -> Option<UserId> {
+    pub fn signed_in_user(&self) -> Option<UserId> {
         self.access_key.is_empty().then_some(self.user)
     }
 
@@ -126,8 +126,8 @@ impl Principal {
             Some(IamIdentity { name, session: Some(session), .. }) => {
                 format!("arn:aws:sts::{}:assumed-role/{name}/{session}", account_id(self.user))
             }
-            Some(user) => arn_of(self.user, &user.path, &user.name),
-            None => arn_of(self.user, "/", &self.name),
+            Some(user) => user_arn(self.user, &user.path, &user.name),
+            None => user_arn(self.user, "/", &self.name),
         }
     }
 

@@ -19,34 +19,37 @@ use crate::error::Result;
 /// within a second.
 const FRESH_FOR: Duration = Duration::from_millis(500);
 
-type Run = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
+type CheckFn = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
 task_local! {
     /// The checks of the current request, each with the time at which it last passed.
-    static CHECKS: Arc<Mutex<Vec<(Instant, Run)>>>;
+    static CHECKS: Arc<Mutex<Vec<(Instant, CheckFn)>>>;
 }
 
 /// Runs a request in a new scope, with no checks registered yet.
-pub fn of_request<F: Future>(request: F) -> impl Future<Output = F::Output> {
+pub fn scope_request<F: Future>(request: F) -> impl Future<Output = F::Output> {
     CHECKS.scope(Arc::default(), request)
 }
 
 /// Wraps a part of the request that runs in its own task, or while the response is sent, so that it keeps the request's
 /// checks, access log notes and admission ticket.
-pub fn carried<F: Future>(part: F) -> impl Future<Output = F::Output> {
-    CHECKS.scope(CHECKS.try_with(Arc::clone).unwrap_or_default(), access::still_noting(ticket::still_holding(part)))
+pub fn in_request_scope<F: Future>(part: F) -> impl Future<Output = F::Output> {
+    CHECKS.scope(
+        CHECKS.try_with(Arc::clone).unwrap_or_default(),
+        access::with_current_note(ticket::with_current_ticket(part)),
+    )
 }
 
 /// Registers a check that the request has just passed, to be repeated before a commit.
-pub fn rests_on<F>(check: impl Fn() -> F + Send + Sync + 'static)
+pub fn recheck_before_commit<F>(check: impl Fn() -> F + Send + Sync + 'static)
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {
-    rests_on_since(Instant::now(), check);
+    recheck_before_commit_since(Instant::now(), check);
 }
 
-/// Like `rests_on`, for a check that passed on data that was current at `since`.
-pub fn rests_on_since<F>(since: Instant, check: impl Fn() -> F + Send + Sync + 'static)
+/// Like `recheck_before_commit`, for a check that passed on data that was current at `since`.
+pub fn recheck_before_commit_since<F>(since: Instant, check: impl Fn() -> F + Send + Sync + 'static)
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {
@@ -54,7 +57,7 @@ where
 }
 
 /// Repeats each registered check that last passed at least `FRESH_FOR` ago.
-pub(crate) async fn confirm() -> Result<()> {
+pub(crate) async fn repeat_stale_checks() -> Result<()> {
     let Ok(checks) = CHECKS.try_with(Arc::clone) else { return Ok(()) };
     let count = checks.lock().len();
     for at in 0..count {
@@ -62,7 +65,7 @@ pub(crate) async fn confirm() -> Result<()> {
         if passed.elapsed() >= FRESH_FOR {
             let now = Instant::now();
             // The check runs in its own scope, so that any check that it registers again is dropped.
-            of_request(check()).await?;
+            scope_request(check()).await?;
             checks.lock()[at].0 = now;
         }
     }

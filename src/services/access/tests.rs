@@ -6,8 +6,8 @@ use onggi_cluster::metadata::bucket::{BucketPolicyRecord, Ownership, PublicAcces
 use onggi_storage_engine::format::Level;
 use serde_json::{Value, json};
 
-use crate::access::policy::{Access, Action, AskTarget, Policy, Requester};
-use crate::access::{AclFault, AskedAcl, BucketAccess, CannedAcl, Verdict};
+use crate::access::policy::{Access, AccessTarget, Action, Policy, Requester};
+use crate::access::{AclFault, BucketAccess, CannedAcl, RequestedAcl, Verdict};
 use crate::{BucketName, ObjectKey};
 
 const OWNER: UserId = UserId(2);
@@ -19,8 +19,8 @@ fn grant(grantee: Grantee, permission: Permission) -> Grant {
     Grant { grantee, permission }
 }
 
-fn canned(name: &str) -> AskedAcl {
-    AskedAcl::Canned(CannedAcl::parse(name).unwrap())
+fn canned(name: &str) -> RequestedAcl {
+    RequestedAcl::Canned(CannedAcl::parse(name).unwrap())
 }
 
 fn record(ownership: Ownership) -> BucketPolicyRecord {
@@ -45,13 +45,13 @@ fn key() -> ObjectKey {
 /// `object` is the ACL of the requested object.
 fn may(access: &BucketAccess, user: Option<UserId>, action: Action, object: Option<&Acl>) -> bool {
     let target = match format!("{action:?}").contains("Object") {
-        true => AskTarget::Object(key()),
-        false => AskTarget::Bucket { prefix: None, delimiter: None },
+        true => AccessTarget::Object(key()),
+        false => AccessTarget::Bucket { prefix: None, delimiter: None },
     };
-    match access.decide(Requester::of(user), &Access::new(action, target)) {
+    match access.decide(Requester::for_user(user), &Access::new(action, target)) {
         Verdict::Allowed => true,
         Verdict::Refused => false,
-        Verdict::IfObjectAllows(needed) => needed.is_in(object),
+        Verdict::IfObjectAllows(needed) => needed.is_granted_by(object),
     }
 }
 
@@ -211,19 +211,19 @@ fn acls_that_a_bucket_refuses() {
     for name in ["public-read", "authenticated-read", "log-delivery-write"] {
         assert_eq!(enforced.acl_of_new_object(None, &canned(name)), Err(AclFault::Disabled), "{name}");
     }
-    assert_eq!(enforced.acl_of_bucket(&AskedAcl::Grants(Acl::private(OWNER).grants)), Ok(None));
-    let to_ana = AskedAcl::Grants(vec![grant(Grantee::User(ANA), Permission::Read)]);
+    assert_eq!(enforced.acl_of_bucket(&RequestedAcl::Grants(Acl::private(OWNER).grants)), Ok(None));
+    let to_ana = RequestedAcl::Grants(vec![grant(Grantee::User(ANA), Permission::Read)]);
     assert_eq!(enforced.acl_of_bucket(&to_ana), Err(AclFault::Disabled));
 
     let block = PublicAccessBlock { block_public_acls: true, ..PublicAccessBlock::default() };
     let blocked =
         access(&Value::Null, BucketPolicyRecord { public_access_block: Some(block), ..record(Ownership::Unset) });
     for group in [Grantee::AllUsers, Grantee::AuthenticatedUsers] {
-        let asked = AskedAcl::Grants(vec![grant(group, Permission::ReadAcp)]);
+        let asked = RequestedAcl::Grants(vec![grant(group, Permission::ReadAcp)]);
         assert_eq!(blocked.acl_of_object(None, &asked), Err(AclFault::Public));
     }
     assert!(blocked.acl_of_object(None, &to_ana).is_ok());
-    let long = |count| AskedAcl::Grants(vec![grant(Grantee::User(ANA), Permission::Read); count]);
+    let long = |count| RequestedAcl::Grants(vec![grant(Grantee::User(ANA), Permission::Read); count]);
     assert!(with_acl(None).acl_of_bucket(&long(GRANTS_MAX)).is_ok());
     assert_eq!(with_acl(None).acl_of_bucket(&long(GRANTS_MAX + 1)), Err(AclFault::TooLong));
 }
@@ -232,7 +232,10 @@ fn acls_that_a_bucket_refuses() {
 #[test]
 fn another_account_opens_objects_only_where_the_owner_lets_it() {
     let opens = |access: &BucketAccess, user| {
-        access.may_open(Requester::of(user), &Access::new(Action::PutObject, AskTarget::Object(key())))
+        access.may_set_acl_on_write(
+            Requester::for_user(user),
+            &Access::new(Action::PutObject, AccessTarget::Object(key())),
+        )
     };
     let allow = |actions: Value| {
         let allow = json!({"Effect": "Allow", "Principal": {"AWS": "000000000003"}, "Action": actions,
@@ -248,7 +251,7 @@ fn another_account_opens_objects_only_where_the_owner_lets_it() {
 #[test]
 fn what_has_no_effect_is_not_shown() {
     let acl = with_acl(None).acl_of_new_object(Some(ANA), &canned("public-read")).unwrap();
-    let shown = |access: BucketAccess| access.shown(acl.as_ref());
+    let shown = |access: BucketAccess| access.effective_acl(acl.as_ref());
     assert_eq!(shown(with_acl(None)).grants.len(), 2);
     assert_eq!(shown(access(&Value::Null, record(Ownership::BucketOwnerEnforced))), Acl::private(OWNER));
     let block = PublicAccessBlock { ignore_public_acls: true, ..PublicAccessBlock::default() };

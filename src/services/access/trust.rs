@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::principal::{Principal, parse_account_id};
 use crate::access::admission::RequestSender;
-use crate::access::policy::pins::{Pinned, TEAM_ARN};
+use crate::access::policy::pins::{PinnedPolicy, TEAM_ARN};
 use crate::access::policy::spelling::hint;
 use crate::access::policy::{Access, Action, Budget, PolicyFault, Requester, TrustConditions};
 
@@ -99,13 +99,13 @@ pub struct Trust(Vec<Rule>);
 #[derive(Clone, Debug, PartialEq)]
 struct Rule {
     is_deny: bool,
-    whom: Trusted,
+    whom: TrustedPrincipal,
     actions: Vec<Action>,
     conditions: TrustConditions,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Trusted {
+enum TrustedPrincipal {
     /// Anybody who has an access key.
     Everybody,
     Account(UserId),
@@ -124,7 +124,7 @@ impl Trust {
     pub fn parse(stored: &str) -> Result<Self, PolicyFault> {
         let malformed =
             |error| PolicyFault::malformed(format!("The trust policy is malformed or not supported: {error}"));
-        let pinned = Pinned::of_stored(stored);
+        let pinned = PinnedPolicy::from_stored(stored);
         let document: Document = serde_json::from_str(pinned.document).map_err(malformed)?;
         let mut rules = Vec::new();
         for statement in document.statement.into_vec() {
@@ -158,38 +158,45 @@ impl Trust {
         let Some(caller) = &sender.principal else { return false };
         let (facts, budget) = (sender.all_facts(), Budget::default());
         let asker = sender.requester(&facts, &budget, owner, "");
-        let Some(allowing) = self.allowing(asker, ask, |whom| whom.includes(caller)) else { return false };
+        let Some(allowing) = self.allowed_principals(asker, ask, |whom| whom.includes(caller)) else { return false };
         let Some(limits) = sender.limits() else { return !allowing.is_empty() };
-        let suffices = |whom: &&Trusted| match whom {
-            Trusted::Everybody | Trusted::Identity(_) => caller.user == owner,
+        let suffices = |whom: &&TrustedPrincipal| match whom {
+            TrustedPrincipal::Everybody | TrustedPrincipal::Identity(_) => caller.user == owner,
             // Older releases could not store such an Allow in the caller's own policy.
-            Trusted::Named(_) => true,
-            Trusted::Account(_) | Trusted::Bearer(_) | Trusted::Service => false,
+            TrustedPrincipal::Named(_) => true,
+            TrustedPrincipal::Account(_) | TrustedPrincipal::Bearer(_) | TrustedPrincipal::Service => false,
         };
         let asker = Requester { account_name: None, ..asker };
         match allowing.iter().any(suffices) {
-            true => limits.let_pass(asker, ask),
+            true => limits.allow_given_resource_policy(asker, ask),
             false => !allowing.is_empty() && limits.allow(asker, ask),
         }
     }
 
     /// Returns whether the bearer of a token from this issuer may assume the role. `ask` contains the token's claims.
     pub fn admits_bearer(&self, issuer: &str, asker: Requester<'_>, ask: &Access) -> bool {
-        let is_it = |whom: &Trusted| matches!(whom, Trusted::Bearer(provider) if provider == provider_name(issuer));
-        let allowing = self.allowing(asker, ask, |whom| is_it(whom) || *whom == Trusted::Everybody);
+        let is_it = |whom: &TrustedPrincipal| matches!(whom, TrustedPrincipal::Bearer(provider) if provider == provider_name(issuer));
+        let allowing = self.allowed_principals(asker, ask, |whom| is_it(whom) || *whom == TrustedPrincipal::Everybody);
         allowing.is_some_and(|allowing| allowing.into_iter().any(is_it))
     }
 
     /// Returns the principals whose Allow applies, or `None` if a Deny does.
-    fn allowing(&self, asker: Requester<'_>, ask: &Access, names: impl Fn(&Trusted) -> bool) -> Option<Vec<&Trusted>> {
+    fn allowed_principals(
+        &self,
+        asker: Requester<'_>,
+        ask: &Access,
+        names: impl Fn(&TrustedPrincipal) -> bool,
+    ) -> Option<Vec<&TrustedPrincipal>> {
         let applies = |rule: &&Rule| {
-            names(&rule.whom) && rule.actions.contains(&ask.action) && rule.conditions.hold(asker, ask, rule.is_deny)
+            names(&rule.whom)
+                && rule.actions.contains(&ask.action)
+                && rule.conditions.all_hold(asker, ask, rule.is_deny)
         };
         self.0.iter().filter(applies).map(|rule| (!rule.is_deny).then_some(&rule.whom)).collect()
     }
 }
 
-impl Trusted {
+impl TrustedPrincipal {
     fn includes(&self, caller: &Principal) -> bool {
         match self {
             Self::Everybody => true,
@@ -217,9 +224,9 @@ fn parse_actions(patterns: &[String]) -> Result<Vec<Action>, PolicyFault> {
     }
 }
 
-fn parse_principals(principal: PrincipalJson, pinned: &Pinned<'_>) -> Result<Vec<Trusted>, PolicyFault> {
+fn parse_principals(principal: PrincipalJson, pinned: &PinnedPolicy<'_>) -> Result<Vec<TrustedPrincipal>, PolicyFault> {
     let kinds = match principal {
-        PrincipalJson::Everybody(text) if text == "*" => return Ok(vec![Trusted::Everybody]),
+        PrincipalJson::Everybody(text) if text == "*" => return Ok(vec![TrustedPrincipal::Everybody]),
         PrincipalJson::Everybody(_) => return Err(invalid_principal()),
         PrincipalJson::Named(kinds) => kinds.0,
     };
@@ -227,9 +234,9 @@ fn parse_principals(principal: PrincipalJson, pinned: &Pinned<'_>) -> Result<Vec
         "AWS" => parse_trusted(&text, pinned),
         "Federated" => {
             let (_, provider) = text.strip_prefix("arn:aws:iam::")?.split_once(":oidc-provider/")?;
-            Some(Trusted::Bearer(provider_name(provider).to_owned()))
+            Some(TrustedPrincipal::Bearer(provider_name(provider).to_owned()))
         }
-        "Service" => Some(Trusted::Service),
+        "Service" => Some(TrustedPrincipal::Service),
         _ => None,
     };
     let all =
@@ -243,12 +250,16 @@ fn provider_name(issuer: &str) -> &str {
 }
 
 /// Parses the conditions of a statement. For the bearer of a token, `PROVIDER:CLAIM` is also a valid key.
-fn parse_conditions(whom: &Trusted, all: &Entries<Entries<OneOrMore<String>>>) -> Result<TrustConditions, PolicyFault> {
+fn parse_conditions(
+    whom: &TrustedPrincipal,
+    all: &Entries<Entries<OneOrMore<String>>>,
+) -> Result<TrustConditions, PolicyFault> {
     let mut parsed = TrustConditions::default();
     for (operator, keys) in &all.0 {
         for (key, values) in &keys.0 {
             let values = values.clone().into_vec();
-            let of_provider = if let Trusted::Bearer(provider) = whom { key.strip_prefix(provider) } else { None };
+            let of_provider =
+                if let TrustedPrincipal::Bearer(provider) = whom { key.strip_prefix(provider) } else { None };
             match of_provider.and_then(|rest| rest.trim_start_matches('/').strip_prefix(':')) {
                 Some(claim) => parsed.add_on_claim(operator, claim, &values)?,
                 None => parsed.add(operator, key, &values)?,
@@ -259,19 +270,23 @@ fn parse_conditions(whom: &Trusted, all: &Entries<Entries<OneOrMore<String>>>) -
 }
 
 /// Parses `*`, `NUMBER`, `arn:aws:iam::NUMBER:root`, or the ARN of a user or role.
-fn parse_trusted(text: &str, pinned: &Pinned<'_>) -> Option<Trusted> {
+fn parse_trusted(text: &str, pinned: &PinnedPolicy<'_>) -> Option<TrustedPrincipal> {
     if text == "*" {
-        return Some(Trusted::Everybody);
+        return Some(TrustedPrincipal::Everybody);
     }
     if let Some(id) = pinned.id_of(text).filter(|_| !text.starts_with(TEAM_ARN)) {
-        return Some(Trusted::Identity(id.to_owned()));
+        return Some(TrustedPrincipal::Identity(id.to_owned()));
     }
-    let Some(arn) = text.strip_prefix("arn:aws:iam::") else { return parse_account_id(text).map(Trusted::Account) };
+    let Some(arn) = text.strip_prefix("arn:aws:iam::") else {
+        return parse_account_id(text).map(TrustedPrincipal::Account);
+    };
     let (account, who) = arn.split_once(':')?;
     let account = parse_account_id(account)?;
     match who {
-        "root" => Some(Trusted::Account(account)),
-        who => who.strip_prefix("user/").filter(|name| !name.is_empty()).map(|_| Trusted::Named(text.to_owned())),
+        "root" => Some(TrustedPrincipal::Account(account)),
+        who => {
+            who.strip_prefix("user/").filter(|name| !name.is_empty()).map(|_| TrustedPrincipal::Named(text.to_owned()))
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_storage_engine::env::spawn;
 
 use crate::access::standing;
-use crate::accounts::token::{Token, TokenKind, same};
+use crate::accounts::token::{Token, TokenKind, hashes_equal};
 use crate::accounts::{
     ACCESS_TOKEN_LIFE, Account, AccountError, AccountService, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, Result,
     SHOWN_CODE_LIFE, ms, user_name,
@@ -45,26 +45,26 @@ impl AccountService {
             Proof::Console { cookie, .. } => (TokenKind::Console, cookie),
         };
         let found = match Token::parse(text).filter(|token| token.kind == kind) {
-            Some(token) => self.holder(&token).await.map(|caller| (token, caller)),
+            Some(token) => self.caller_for_token(&token).await.map(|caller| (token, caller)),
             None => Err(AccountError::InvalidToken),
         };
-        let (token, caller) = self.counted(found, address)?;
+        let (token, caller) = self.count_invalid_token(found, address)?;
         match proof {
             Proof::Bearer(_) => {}
             Proof::Basic { user, .. } if user_name::is_same(user, &caller.principal.name) => {}
-            Proof::Basic { .. } => return self.counted(Err(AccountError::InvalidToken), address),
+            Proof::Basic { .. } => return self.count_invalid_token(Err(AccountError::InvalidToken), address),
             Proof::Console { csrf, .. } => check_csrf(&token, csrf)?,
         }
-        self.rest_on(caller.principal.user, caller.grant);
+        self.recheck_before_commit(caller.principal.user, caller.grant);
         Ok(caller)
     }
 
     /// Returns the CSRF token that a page of the console must send with every request that changes something.
-    pub fn csrf_of(&self, cookie: &str) -> Result<String> {
+    pub fn csrf_token(&self, cookie: &str) -> Result<String> {
         Token::parse(cookie).map(|token| token.csrf()).ok_or(AccountError::InvalidToken)
     }
 
-    async fn holder(&self, token: &Token) -> Result<Caller> {
+    async fn caller_for_token(&self, token: &Token) -> Result<Caller> {
         let read_at = Instant::now();
         let hash = token.hash();
         if let Some(caller) = self.recent.get(&hash, read_at) {
@@ -73,11 +73,11 @@ impl AccountService {
         let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
         let (grant, account) = grant.zip(account).ok_or(AccountError::InvalidToken)?;
         let now = self.latest_time();
-        let proof = holds(&grant, token, now)?;
-        if !account.admits(&grant, now) {
+        let proof = check_token(&grant, token, now)?;
+        if !account.is_grant_valid(&grant, now) {
             return Err(AccountError::InvalidToken);
         }
-        self.note_use(token, &grant, now);
+        self.record_use(token, &grant, now);
         let caller = Caller {
             principal: Principal::new(account.user, String::new()),
             device: grant.name,
@@ -97,20 +97,20 @@ impl AccountService {
 
     /// Returns the user's principal if `grant`, a sign-in or app password, is still valid. This authenticates
     /// credentials that were issued under that grant.
-    pub async fn principal_under(&self, user: UserId, grant: GrantId) -> Result<Principal> {
-        let principal = self.user_under(user, grant).await?;
-        self.rest_on(user, grant);
+    pub async fn principal_for_grant(&self, user: UserId, grant: GrantId) -> Result<Principal> {
+        let principal = self.check_grant(user, grant).await?;
+        self.recheck_before_commit(user, grant);
         Ok(principal)
     }
 
     /// Registers a recheck before the commit, so that the request can write only while the grant is valid. The access
     /// token may expire in the meantime.
-    fn rest_on(&self, user: UserId, grant: GrantId) {
+    fn recheck_before_commit(&self, user: UserId, grant: GrantId) {
         let accounts = self.clone();
-        standing::rests_on(move || {
+        standing::recheck_before_commit(move || {
             let accounts = accounts.clone();
             async move {
-                accounts.user_under(user, grant).await.map(drop).map_err(|error| match error {
+                accounts.check_grant(user, grant).await.map(drop).map_err(|error| match error {
                     AccountError::Service(error) => error,
                     _ => Error::AccessDenied,
                 })
@@ -118,15 +118,15 @@ impl AccountService {
         });
     }
 
-    async fn user_under(&self, user: UserId, grant: GrantId) -> Result<Principal> {
+    async fn check_grant(&self, user: UserId, grant: GrantId) -> Result<Principal> {
         let (grant, account) = futures::try_join!(self.grant(user, grant), self.account(user))?;
-        let valid = grant.zip(account).filter(|(grant, account)| account.admits(grant, self.latest_time()));
+        let valid = grant.zip(account).filter(|(grant, account)| account.is_grant_valid(grant, self.latest_time()));
         let (_, account) = valid.ok_or(AccountError::InvalidToken)?;
         Ok(Principal::new(account.user, String::new()))
     }
 
     /// Records the last use in the background, so that the request does not wait.
-    fn note_use(&self, token: &Token, grant: &GrantRecord, now: LatestTime) {
+    fn record_use(&self, token: &Token, grant: &GrantRecord, now: LatestTime) {
         if now.unix_ms.saturating_sub(grant.used_ms) < ms(TOUCH_INTERVAL) {
             return;
         }
@@ -144,19 +144,21 @@ impl AccountService {
 }
 
 /// Checks that the token belongs to the grant and has not expired.
-fn holds(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<ProofKind> {
+fn check_token(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<ProofKind> {
     let hash = token.hash();
     match (token.kind, &grant.kind) {
         (TokenKind::Access, GrantKind::SignIn { .. }) => {
-            let access = grant.access.iter().find(|access| same(&access.token, &hash));
+            let access = grant.access.iter().find(|access| hashes_equal(&access.token, &hash));
             // A token that is not in the list was displaced by a newer one or never existed. A refresh shows which.
             match access.is_some_and(|access| now.is_within(access.expires_ms, ACCESS_TOKEN_LIFE)) {
                 true => Ok(ProofKind::AccessToken),
                 false => Err(AccountError::ExpiredToken),
             }
         }
-        (TokenKind::AppPassword, GrantKind::AppPassword) if same(&grant.token, &hash) => Ok(ProofKind::AppPassword),
-        (TokenKind::Console, GrantKind::Console) if same(&grant.token, &hash) => Ok(ProofKind::Console),
+        (TokenKind::AppPassword, GrantKind::AppPassword) if hashes_equal(&grant.token, &hash) => {
+            Ok(ProofKind::AppPassword)
+        }
+        (TokenKind::Console, GrantKind::Console) if hashes_equal(&grant.token, &hash) => Ok(ProofKind::Console),
         _ => Err(AccountError::InvalidToken),
     }
 }
@@ -169,7 +171,7 @@ fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
 
 impl Account {
     /// Returns whether a grant of this user is still valid.
-    pub(super) fn admits(&self, grant: &GrantRecord, now: LatestTime) -> bool {
+    pub(super) fn is_grant_valid(&self, grant: &GrantRecord, now: LatestTime) -> bool {
         let stands_under = self.password.as_ref().map(|password| match grant.kind {
             GrantKind::AppPassword => password.app_passwords,
             GrantKind::SignIn { .. } | GrantKind::Console | GrantKind::Code(_) => password.sign_ins,
@@ -225,7 +227,7 @@ mod tests {
         AccessToken, GrantKind, GrantRecord, PasswordHash, PasswordRecord, UserRecord,
     };
 
-    use crate::accounts::access::{LatestTime, check_csrf, holds};
+    use crate::accounts::access::{LatestTime, check_csrf, check_token};
     use crate::accounts::token::{Token, TokenKind};
     use crate::accounts::{Account, AccountError};
 
@@ -267,15 +269,15 @@ mod tests {
     fn a_grant_holds_for_an_enabled_user_under_the_same_password_until_it_expires() {
         let sign_in = grant(GrantKind::SignIn { rotates: true }, &token(TokenKind::Access));
         let app_password = grant(GrantKind::AppPassword, &token(TokenKind::AppPassword));
-        assert!(account(true, 3, 9).admits(&sign_in, at(NOW_MS)));
-        assert!(!account(false, 3, 9).admits(&sign_in, at(NOW_MS)), "disabled");
-        assert!(!account(true, 4, 3).admits(&sign_in, at(NOW_MS)), "the password was changed");
-        assert!(account(true, 4, 3).admits(&app_password, at(NOW_MS)), "app passwords stay valid");
-        assert!(!account(true, 3, 4).admits(&app_password, at(NOW_MS)), "unless an operator set it");
-        assert!(!Account { password: None, ..account(true, 3, 3) }.admits(&sign_in, at(NOW_MS)));
+        assert!(account(true, 3, 9).is_grant_valid(&sign_in, at(NOW_MS)));
+        assert!(!account(false, 3, 9).is_grant_valid(&sign_in, at(NOW_MS)), "disabled");
+        assert!(!account(true, 4, 3).is_grant_valid(&sign_in, at(NOW_MS)), "the password was changed");
+        assert!(account(true, 4, 3).is_grant_valid(&app_password, at(NOW_MS)), "app passwords stay valid");
+        assert!(!account(true, 3, 4).is_grant_valid(&app_password, at(NOW_MS)), "unless an operator set it");
+        assert!(!Account { password: None, ..account(true, 3, 3) }.is_grant_valid(&sign_in, at(NOW_MS)));
         let expiring = GrantRecord { expires_ms: Some(NOW_MS), ..sign_in };
-        assert!(account(true, 3, 9).admits(&expiring, at(NOW_MS - 1)));
-        assert!(!account(true, 3, 9).admits(&expiring, at(NOW_MS)));
+        assert!(account(true, 3, 9).is_grant_valid(&expiring, at(NOW_MS - 1)));
+        assert!(!account(true, 3, 9).is_grant_valid(&expiring, at(NOW_MS)));
     }
 
     #[test]
@@ -285,7 +287,7 @@ mod tests {
         let opens = |kind: GrantKind| {
             let of = |token_kind| {
                 let token = token(token_kind);
-                holds(&grant(kind.clone(), &token), &token, at(NOW_MS - 1)).is_ok()
+                check_token(&grant(kind.clone(), &token), &token, at(NOW_MS - 1)).is_ok()
             };
             kinds.map(of)
         };
@@ -298,8 +300,8 @@ mod tests {
     fn an_access_token_expires_before_its_sign_in() {
         let access = token(TokenKind::Access);
         let sign_in = grant(GrantKind::SignIn { rotates: true }, &access);
-        assert!(matches!(holds(&sign_in, &access, at(NOW_MS)), Err(AccountError::ExpiredToken)));
-        assert!(matches!(holds(&sign_in, &token(TokenKind::Access), at(1)), Err(AccountError::ExpiredToken)));
+        assert!(matches!(check_token(&sign_in, &access, at(NOW_MS)), Err(AccountError::ExpiredToken)));
+        assert!(matches!(check_token(&sign_in, &token(TokenKind::Access), at(1)), Err(AccountError::ExpiredToken)));
     }
 
     #[test]

@@ -7,12 +7,12 @@ use onggi_cluster::id::UserId;
 
 use crate::Secret;
 use crate::accounts::factors::SecondStep;
-use crate::accounts::grants::manage;
+use crate::accounts::grants::require_account_manager;
 use crate::accounts::{AccountError, AccountService, Caller, Result};
 
 /// Returns the caller's user, if the caller may manage the account.
-pub(crate) fn manager(caller: &Caller) -> Result<UserId> {
-    Ok(manage(caller)?.principal.user)
+pub(crate) fn managing_user(caller: &Caller) -> Result<UserId> {
+    Ok(require_account_manager(caller)?.principal.user)
 }
 
 impl AccountService {
@@ -23,11 +23,11 @@ impl AccountService {
         second: SecondStep,
         address: IpAddr,
     ) -> Result<()> {
-        self.prove_again(caller.principal.user, &caller.principal.name, password, second, address).await.map(drop)
+        self.reauthenticate(caller.principal.user, &caller.principal.name, password, second, address).await.map(drop)
     }
 
     /// Counts an unauthenticated request against the failure budget of its address, like an invalid token.
-    pub(crate) fn count_stranger(&self, address: IpAddr) -> Result<()> {
+    pub(crate) fn count_unauthenticated(&self, address: IpAddr) -> Result<()> {
         let counted = self.failures.token_failed(address, Instant::now());
         counted.map_err(|retry_after| AccountError::TooManyAttempts { retry_after })
     }

@@ -47,19 +47,19 @@ impl AccountService {
         let redeemed = async {
             let code = Token::parse(redeem.code).filter(|code| code.kind == TokenKind::Code);
             let code = code.ok_or(AccountError::InvalidToken)?;
-            let grant = self.grant_of(&code).await?;
+            let grant = self.valid_grant(&code).await?;
             let GrantKind::Code(terms) = &grant.kind else {
                 // The code already became a sign-in. `apply` detects the second use and ends the sign-in.
-                return self.exchange(&code, Terms::of_sign_in(&code, true, self.latest_time())).await;
+                return self.exchange(&code, Terms::for_refresh(&code, true, self.latest_time())).await;
             };
             let CodeTerms { challenge, redirect_uri, offline, .. } = terms;
             let is_met = Challenge(*challenge).is_met_by(redeem.verifier);
             if !is_met || redirect_uri.as_deref() != redeem.redirect_uri || grant.client != redeem.client {
                 return Err(AccountError::InvalidToken);
             }
-            self.exchange(&code, Terms::of_code(&code, *offline, self.latest_time())).await
+            self.exchange(&code, Terms::for_code(&code, *offline, self.latest_time())).await
         };
-        self.counted(redeemed.await, address)
+        self.count_invalid_token(redeemed.await, address)
     }
 
     /// Exchanges a refresh token for new tokens. `client`, if the request names one, must be the client that the token
@@ -68,22 +68,22 @@ impl AccountService {
         let refreshed = async {
             let token = Token::parse(token).filter(|token| token.kind == TokenKind::Refresh);
             let token = token.ok_or(AccountError::InvalidToken)?;
-            let grant = self.grant_of(&token).await?;
+            let grant = self.valid_grant(&token).await?;
             let GrantKind::SignIn { rotates } = grant.kind else { return Err(AccountError::InvalidToken) };
             if client.is_some_and(|client| client != grant.client) {
                 return Err(AccountError::InvalidToken);
             }
-            self.exchange(&token, Terms::of_sign_in(&token, rotates, self.latest_time())).await
+            self.exchange(&token, Terms::for_refresh(&token, rotates, self.latest_time())).await
         };
-        self.counted(refreshed.await, address)
+        self.count_invalid_token(refreshed.await, address)
     }
 
     /// Returns the grant of a code or refresh token, if the grant and its user are still valid. `apply` decides whether
     /// the token belongs to the grant.
-    async fn grant_of(&self, token: &Token) -> Result<GrantRecord> {
+    async fn valid_grant(&self, token: &Token) -> Result<GrantRecord> {
         let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
         let (grant, account) = grant.zip(account).ok_or(AccountError::InvalidToken)?;
-        if account.admits(&grant, self.latest_time()) { Ok(grant) } else { Err(AccountError::InvalidToken) }
+        if account.is_grant_valid(&grant, self.latest_time()) { Ok(grant) } else { Err(AccountError::InvalidToken) }
     }
 
     async fn exchange(&self, presented: &Token, terms: Terms) -> Result<Tokens> {
@@ -117,7 +117,7 @@ impl AccountService {
     }
 
     /// Counts an invalid token as a failure of its address.
-    pub(super) fn counted<T>(&self, result: Result<T>, address: IpAddr) -> Result<T> {
+    pub(super) fn count_invalid_token<T>(&self, result: Result<T>, address: IpAddr) -> Result<T> {
         if matches!(result, Err(AccountError::InvalidToken)) {
             self.failures
                 .token_failed(address, Instant::now())
@@ -128,14 +128,14 @@ impl AccountService {
 }
 
 impl Terms {
-    fn of_sign_in(token: &Token, rotates: bool, now: LatestTime) -> Self {
+    fn for_refresh(token: &Token, rotates: bool, now: LatestTime) -> Self {
         let refresh = rotates.then(|| token.successor());
         Self { refresh, expires_ms: now.after(REFRESH_TOKEN_LIFE), shows_refresh: true }
     }
 
     /// Returns the terms for redeeming a code. Without `offline`, the client gets no refresh token and the sign-in ends
     /// with its access token.
-    fn of_code(code: &Token, offline: bool, now: LatestTime) -> Self {
+    fn for_code(code: &Token, offline: bool, now: LatestTime) -> Self {
         let refresh = Some(code.successor());
         let life = if offline { REFRESH_TOKEN_LIFE } else { ACCESS_TOKEN_LIFE };
         Self { refresh, expires_ms: now.after(life), shows_refresh: offline }

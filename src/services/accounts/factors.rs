@@ -21,15 +21,15 @@ use onggi_factors::totp;
 use onggi_storage_engine::format::Level;
 use sha2::{Digest, Sha256};
 
-use crate::accounts::grants::manage;
+use crate::accounts::grants::require_account_manager;
 use crate::accounts::{AccountError, AccountService, Caller, Result};
 use crate::{Error, Secret, fresh};
 
-pub use changes::{BegunChange, ChangedFactors, FactorAction, FactorRequest};
+pub use changes::{ChangedFactors, FactorAction, FactorChangeTicket, FactorRequest};
 pub(super) use seals::Seals;
 
 /// How far apart the clocks of two machines that serve clients can be.
-const CLOCKS_DIFFER_MS: u64 = 2 * FAR_OFF_MS;
+const CLOCK_SKEW_MAX_MS: u64 = 2 * FAR_OFF_MS;
 
 /// What a client sends beside the password.
 #[derive(Clone, Debug, Default)]
@@ -38,13 +38,13 @@ pub struct SecondStep {
     pub origin: String,
     /// A code of the authenticator app, or a recovery code.
     pub otp: Option<Secret>,
-    /// The browser's answer to `Offer::passkey_options`, in JSON.
+    /// The browser's answer to `FactorOffer::passkey_options`, in JSON.
     pub passkey: Option<String>,
 }
 
 /// The second factors that a user can present after a correct password, besides a recovery code.
 #[derive(Clone, Debug)]
-pub struct Offer {
+pub struct FactorOffer {
     pub has_authenticator: bool,
     /// The options for `navigator.credentials.get`, in JSON. `None` if the user has no passkey for this origin.
     pub passkey_options: Option<String>,
@@ -82,7 +82,7 @@ pub(super) enum Purpose {
 impl AccountService {
     /// Returns whether the user has a second factor or must have one. If so, the password alone must give no access.
     pub async fn needs_second_factor(&self, user: UserId) -> Result<bool> {
-        self.require_whole_accounts().await?;
+        self.require_accounts_restored().await?;
         Ok(self.metadata.read_system(move |view| factor::needs_second_factor(view, user)).await?)
     }
 
@@ -94,7 +94,7 @@ impl AccountService {
     }
 
     pub async fn own_factors(&self, caller: &Caller) -> Result<Factors> {
-        self.factors(manage(caller)?.principal.user).await
+        self.factors(require_account_manager(caller)?.principal.user).await
     }
 
     pub async fn password_source(&self, user: UserId) -> Result<PasswordSource> {
@@ -137,8 +137,13 @@ impl AccountService {
 
     /// Checks the second factor. Call this only after the password was correct. If a factor is added afterwards, the
     /// user's `sign_ins` counter passes the value that was read with the password, which voids the sign-in.
-    pub(super) async fn check_second(&self, user: &UserRecord, given: &SecondStep, purpose: Purpose) -> Result<()> {
-        self.require_whole_accounts().await?;
+    pub(super) async fn check_second_factor(
+        &self,
+        user: &UserRecord,
+        given: &SecondStep,
+        purpose: Purpose,
+    ) -> Result<()> {
+        self.require_accounts_restored().await?;
         let factors = self.factors(user.id).await?;
         let record = &factors.record;
         if !record.has_factor() {
@@ -146,16 +151,18 @@ impl AccountService {
             return if is_barred { Err(AccountError::EnrolmentNeeded) } else { Ok(()) };
         }
         let used = match (&given.passkey, &given.otp) {
-            (Some(answer), _) => self.use_of_passkey(user, record, answer),
-            (None, Some(otp)) => self.use_of_code(user.id, record, otp)?,
-            (None, None) => return Err(AccountError::FactorNeeded(self.offer(user.id, record, &given.origin)?)),
+            (Some(answer), _) => self.verify_passkey(user, record, answer),
+            (None, Some(otp)) => self.verify_code(user.id, record, otp)?,
+            (None, None) => {
+                return Err(AccountError::FactorNeeded(self.factor_offer(user.id, record, &given.origin)?));
+            }
         };
         let Some(change) = used else {
-            return Err(AccountError::WrongFactor(self.offer(user.id, record, &given.origin)?));
+            return Err(AccountError::WrongFactor(self.factor_offer(user.id, record, &given.origin)?));
         };
         let is_recovery = matches!(change, FactorChange::UseRecoveryCode { .. });
         if self.commit_factors(change).await? != Outcome::Done {
-            return Err(AccountError::WrongFactor(self.offer(user.id, record, &given.origin)?));
+            return Err(AccountError::WrongFactor(self.factor_offer(user.id, record, &given.origin)?));
         }
         if is_recovery {
             tracing::info!(target: "onggi::audit", user = %user.name, action = "use recovery code", "account changed");
@@ -165,16 +172,16 @@ impl AccountService {
 
     /// Fails while a restore of accounts is unfinished. A restore writes passwords before factors, and may be
     /// interrupted in between.
-    async fn require_whole_accounts(&self) -> Result<()> {
+    async fn require_accounts_restored(&self) -> Result<()> {
         match self.metadata.read_system(backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
             true => Err(AccountError::Denied("nobody can sign in until the restore of the backup is finished")),
             false => Ok(()),
         }
     }
 
-    fn offer(&self, user: UserId, record: &FactorsRecord, origin: &str) -> Result<Offer> {
-        let mut offer = Offer { has_authenticator: record.authenticator.is_some(), passkey_options: None };
-        let Some(site) = Site::of(origin) else { return Ok(offer) };
+    fn factor_offer(&self, user: UserId, record: &FactorsRecord, origin: &str) -> Result<FactorOffer> {
+        let mut offer = FactorOffer { has_authenticator: record.authenticator.is_some(), passkey_options: None };
+        let Some(site) = Site::from_origin(origin) else { return Ok(offer) };
         let known = passkeys_at(record, &site);
         if !known.is_empty() {
             let challenge = self.seals.issue(&challenge_name(user, record), &[])?;
@@ -185,11 +192,11 @@ impl AccountService {
 
     /// Verifies a passkey assertion, and returns the change that records its use. It is verified against the passkey's
     /// stored origin, because whoever relays an assertion can choose the origin of the request.
-    fn use_of_passkey(&self, user: &UserRecord, record: &FactorsRecord, answer: &str) -> Option<FactorChange> {
+    fn verify_passkey(&self, user: &UserRecord, record: &FactorsRecord, answer: &str) -> Option<FactorChange> {
         let assertion = Assertion::parse(answer).ok()?;
         self.seals.redeem(&challenge_name(user.id, record), &assertion.challenge)?;
         let stored = record.passkeys.iter().find(|passkey| passkey.id == assertion.id)?;
-        let verified = Site::of(&stored.origin)?.verify(&handle(user), &passkey(stored), &assertion);
+        let verified = Site::from_origin(&stored.origin)?.verify(&user_handle(user), &passkey(stored), &assertion);
         let counter = verified.inspect_err(|problem| tracing::info!(?problem, "a passkey was refused")).ok()?;
         Some(FactorChange::UsePasskey { user: user.id, assertions: record.assertions, id: assertion.id, counter })
     }
@@ -197,8 +204,8 @@ impl AccountService {
     /// Returns the change that uses an app code or a recovery code, or `None` if the user has no such app or recovery
     /// code. Recovery codes cannot be guessed and are not rate-limited, so that somebody else's wrong codes cannot lock
     /// a user out.
-    fn use_of_code(&self, user: UserId, record: &FactorsRecord, otp: &Secret) -> Result<Option<FactorChange>> {
-        let code = plain(otp.expose());
+    fn verify_code(&self, user: UserId, record: &FactorsRecord, otp: &Secret) -> Result<Option<FactorChange>> {
+        let code = normalize_code(otp.expose());
         if code.len() != totp::DIGITS {
             let hash = recovery_hash(user, &code);
             return Ok(record.recovery_codes.contains(&hash).then_some(FactorChange::UseRecoveryCode { user, hash }));
@@ -215,9 +222,9 @@ impl AccountService {
                 "the secret of your app was lost with the master key: use a recovery code or a passkey",
             )
         })?;
-        let step = totp::step_of(&secret, &code, now_ms);
+        let step = totp::matching_step(&secret, &code, now_ms);
         // The latest time does not follow a clock that jumps back, so such a jump cannot make a code work twice.
-        let step_max = (self.latest_time().unix_ms.max(now_ms) + CLOCKS_DIFFER_MS) / totp::STEP_MS;
+        let step_max = (self.latest_time().unix_ms.max(now_ms) + CLOCK_SKEW_MAX_MS) / totp::STEP_MS;
         Ok(Some(FactorChange::UseCode { user, revision: record.revision, step, step_max }))
     }
 
@@ -228,13 +235,13 @@ impl AccountService {
 }
 
 /// Converts a code to lower case, and removes the spaces and dashes with which codes are shown.
-fn plain(code: &str) -> String {
+fn normalize_code(code: &str) -> String {
     code.chars().filter(|c| !c.is_whitespace() && *c != '-').map(|c| c.to_ascii_lowercase()).collect()
 }
 
 /// Hashes a recovery code. A code has 80 random bits, so it needs no slow hash.
 fn recovery_hash(user: UserId, code: &str) -> TokenHash {
-    Sha256::digest(format!("onggi recovery code {} {}", user.0, plain(code))).into()
+    Sha256::digest(format!("onggi recovery code {} {}", user.0, normalize_code(code))).into()
 }
 
 /// Returns the name under which the secret of a user's authenticator app is sealed. The name contains a space, so it
@@ -249,7 +256,7 @@ fn challenge_name(user: UserId, record: &FactorsRecord) -> String {
 
 /// Returns the WebAuthn user handle. An authenticator keeps one passkey per handle, so two clusters under the same host
 /// name must not share a handle.
-fn handle(user: &UserRecord) -> Vec<u8> {
+fn user_handle(user: &UserRecord) -> Vec<u8> {
     Sha256::digest(format!("onggi user {} {}", user.id.0, user.created_ms)).to_vec()
 }
 

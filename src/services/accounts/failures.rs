@@ -15,9 +15,9 @@ use crate::accounts::user_name;
 const CELLS: usize = 1 << 15;
 
 /// Wrong passwords per user name: 10, then one in 30 seconds.
-const OF_USER: Budget = Budget { burst: 10, refill: Duration::from_secs(30) };
+const USER_BUDGET: Budget = Budget { burst: 10, refill: Duration::from_secs(30) };
 /// Failures per address: 100, then one per second. Many people may share an address, and all do behind a proxy.
-const OF_ADDRESS: Budget = Budget { burst: 100, refill: Duration::from_secs(1) };
+const ADDRESS_BUDGET: Budget = Budget { burst: 100, refill: Duration::from_secs(1) };
 
 #[derive(Clone, Copy)]
 struct Budget {
@@ -25,25 +25,25 @@ struct Budget {
     refill: Duration,
 }
 
-pub(super) struct Failures {
+pub(super) struct FailureLimiter {
     seed: RandomState,
     start: Instant,
     users: Mutex<Vec<Cell>>,
     addresses: Mutex<Vec<Cell>>,
 }
 
-/// The time at which the budget is full again, in milliseconds since `Failures::start`.
+/// The time at which the budget is full again, in milliseconds since `FailureLimiter::start`.
 type Cell = u64;
 
 /// An attempt counts as a failure until it succeeds, so that concurrent attempts cannot exceed the budget.
 #[must_use]
 pub(super) struct Attempt<'a> {
-    failures: &'a Failures,
+    failures: &'a FailureLimiter,
     user: usize,
     address: usize,
 }
 
-impl Failures {
+impl FailureLimiter {
     pub fn new(now: Instant) -> Self {
         let cells = || Mutex::new(vec![0; CELLS]);
         Self { seed: RandomState::new(), start: now, users: cells(), addresses: cells() }
@@ -53,9 +53,9 @@ impl Failures {
     /// time to wait.
     pub fn begin(&self, user: &str, address: IpAddr, now: Instant) -> Result<Attempt<'_>, Duration> {
         let (user, address) = (self.cell_of(&user_name::key(user)), self.cell_of(&network(address)));
-        take(&self.addresses, address, OF_ADDRESS, self.elapsed_ms(now))?;
-        if let Err(wait) = take(&self.users, user, OF_USER, self.elapsed_ms(now)) {
-            give_back(&self.addresses, address, OF_ADDRESS);
+        charge(&self.addresses, address, ADDRESS_BUDGET, self.elapsed_ms(now))?;
+        if let Err(wait) = charge(&self.users, user, USER_BUDGET, self.elapsed_ms(now)) {
+            refund(&self.addresses, address, ADDRESS_BUDGET);
             return Err(wait);
         }
         Ok(Attempt { failures: self, user, address })
@@ -63,7 +63,7 @@ impl Failures {
 
     /// Counts a wrong token. Valid tokens are never delayed: nobody can guess 256 bits, so this only limits the work.
     pub fn token_failed(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
-        take(&self.addresses, self.cell_of(&network(address)), OF_ADDRESS, self.elapsed_ms(now))
+        charge(&self.addresses, self.cell_of(&network(address)), ADDRESS_BUDGET, self.elapsed_ms(now))
     }
 
     fn cell_of(&self, key: &(impl Hash + ?Sized)) -> usize {
@@ -77,12 +77,12 @@ impl Failures {
 
 impl Attempt<'_> {
     pub fn succeeded(self) {
-        give_back(&self.failures.users, self.user, OF_USER);
-        give_back(&self.failures.addresses, self.address, OF_ADDRESS);
+        refund(&self.failures.users, self.user, USER_BUDGET);
+        refund(&self.failures.addresses, self.address, ADDRESS_BUDGET);
     }
 }
 
-fn take(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget, now_ms: u64) -> Result<(), Duration> {
+fn charge(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget, now_ms: u64) -> Result<(), Duration> {
     let mut cells = cells.lock();
     let refill_ms = budget.refill.as_millis() as u64;
     let full_at_ms = cells[at].max(now_ms) + refill_ms;
@@ -94,7 +94,7 @@ fn take(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget, now_ms: u64) -> Res
     Ok(())
 }
 
-fn give_back(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget) {
+fn refund(cells: &Mutex<Vec<Cell>>, at: usize, budget: Budget) {
     let mut cells = cells.lock();
     cells[at] = cells[at].saturating_sub(budget.refill.as_millis() as u64);
 }
@@ -115,14 +115,14 @@ mod tests {
         IpAddr::from([192, 0, 2, last])
     }
 
-    fn fail(failures: &Failures, user: &str, last: u8, now: Instant) -> Option<Duration> {
+    fn fail(failures: &FailureLimiter, user: &str, last: u8, now: Instant) -> Option<Duration> {
         failures.begin(user, address(last), now).err()
     }
 
     #[test]
     fn a_user_name_has_a_budget_that_fills_up_again() {
         let now = Instant::now();
-        let failures = Failures::new(now);
+        let failures = FailureLimiter::new(now);
         for attempt in 0..10 {
             assert_eq!(fail(&failures, "ann", attempt, now), None);
         }
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn success_costs_nothing() {
         let now = Instant::now();
-        let failures = Failures::new(now);
+        let failures = FailureLimiter::new(now);
         for _ in 0..1000 {
             failures.begin("ann", address(1), now).unwrap().succeeded();
         }
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn an_address_has_a_budget_over_all_user_names() {
         let now = Instant::now();
-        let failures = Failures::new(now);
+        let failures = FailureLimiter::new(now);
         for attempt in 0..100 {
             // Names may share a cell, but none has ten names.
             let _ = fail(&failures, &format!("user {attempt}"), 1, now);

@@ -5,8 +5,8 @@ use onggi_cluster::metadata::account::{self, GrantKind, GrantRecord};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 
 use super::AccountService;
-use super::sign_in::shown;
-use super::token::{Token, TokenKind, same};
+use super::sign_in::sanitize_name;
+use super::token::{Token, TokenKind, hashes_equal};
 use crate::accounts::access::Caller;
 use crate::accounts::{AccountError, Result};
 use crate::{Secret, fresh};
@@ -54,11 +54,11 @@ impl AccountService {
     }
 
     pub async fn create_app_password(&self, caller: &Caller, name: &str) -> Result<NewAppPassword> {
-        let name = shown(name);
+        let name = sanitize_name(name);
         if name.is_empty() {
             return Err(AccountError::Invalid("an app password needs a name, by which you can find it to revoke it"));
         }
-        let user = manage(caller)?.principal.user;
+        let user = require_account_manager(caller)?.principal.user;
         let account = self.account(user).await?.ok_or(AccountError::InvalidToken)?;
         let under = account.password.ok_or(AccountError::InvalidToken)?.app_passwords;
         let token = Token::generate(TokenKind::AppPassword, user, GrantId(fresh::random()));
@@ -122,8 +122,8 @@ impl AccountService {
         let Some(grant) = self.grant(token.user, token.grant).await? else { return Ok(()) };
         let hash = token.hash();
         let is_its = match token.kind {
-            TokenKind::Access => grant.access.iter().any(|access| same(&access.token, &hash)),
-            TokenKind::Refresh | TokenKind::Code => same(&grant.token, &hash),
+            TokenKind::Access => grant.access.iter().any(|access| hashes_equal(&access.token, &hash)),
+            TokenKind::Refresh | TokenKind::Code => hashes_equal(&grant.token, &hash),
             TokenKind::AppPassword | TokenKind::Console => false,
         };
         if !is_its {
@@ -140,27 +140,27 @@ impl AccountService {
     }
 
     async fn revoke_if(&self, caller: &Caller, id: GrantId, is_it: fn(&GrantRecord) -> bool) -> Result<()> {
-        let user = manage(caller)?.principal.user;
+        let user = require_account_manager(caller)?.principal.user;
         let grant = self.grant(user, id).await?.filter(is_it).ok_or(AccountError::NotFound)?;
         self.commit(user, OwnerChange::RevokeGrant { grant: grant.grant }).await.map(drop)
     }
 
     /// Returns the grants that are still valid.
     async fn current_grants(&self, caller: &Caller) -> Result<Vec<GrantRecord>> {
-        let user = manage(caller)?.principal.user;
+        let user = require_account_manager(caller)?.principal.user;
         let owner = user.owner_key();
         let grants =
             async { Ok(self.metadata.read_owner(owner, move |view| account::query::grants(view, owner)).await?) };
         let (grants, account) = futures::try_join!(grants, self.account(user))?;
         let account = account.ok_or(AccountError::InvalidToken)?;
         let now = self.latest_time();
-        Ok(grants.into_iter().filter(|grant| account.admits(grant, now)).collect())
+        Ok(grants.into_iter().filter(|grant| account.is_grant_valid(grant, now)).collect())
     }
 }
 
 /// Checks that the caller may manage the account. An app password may not: somebody who finds one in a program's
 /// settings must not be able to create others.
-pub(super) fn manage(caller: &Caller) -> Result<&Caller> {
+pub(super) fn require_account_manager(caller: &Caller) -> Result<&Caller> {
     if caller.may_manage_account() {
         return Ok(caller);
     }

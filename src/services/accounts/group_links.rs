@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// The prefix of a link that gives only the Deny statements of the stored name that follows. Older releases ignore such
 /// a link.
-pub(crate) const DENIALS_OF: &str = "deny:";
+pub(crate) const DENY_ONLY_PREFIX: &str = "deny:";
 
 /// Returns the stored names of the account's IAM groups that have one of these names, in any case.
 pub(crate) fn groups_named(view: &dyn MetadataView, account: UserId, names: &[String]) -> Result<Vec<String>> {
@@ -29,8 +29,8 @@ pub(crate) fn groups_named(view: &dyn MetadataView, account: UserId, names: &[St
 
 /// Returns the policies that the links of a session give.
 pub(crate) fn policies(view: &dyn MetadataView, account: UserId, links: &[String]) -> Result<Vec<IamPolicy>> {
-    let whole = links.iter().filter(|link| !link.starts_with(DENIALS_OF)).cloned().collect();
-    let denying = links.iter().filter_map(|link| link.strip_prefix(DENIALS_OF)).map(String::from).collect();
+    let whole = links.iter().filter(|link| !link.starts_with(DENY_ONLY_PREFIX)).cloned().collect();
+    let denying = links.iter().filter_map(|link| link.strip_prefix(DENY_ONLY_PREFIX)).map(String::from).collect();
     let mut policies = iam::linked_policies(view, account, whole)?;
     policies.extend(iam::linked_policies(view, account, denying)?.into_iter().filter_map(denials));
     Ok(policies)

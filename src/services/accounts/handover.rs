@@ -34,7 +34,7 @@ use crate::error::{Error, Result};
 use crate::name::BucketName;
 
 /// Maximum number of concurrent handovers on a node. Each reads and writes as fast as it can.
-const AT_ONCE_MAX: usize = 4;
+const CONCURRENT_HANDOVERS_MAX: usize = 4;
 /// The number of files that are copied concurrently, so that small files share a disk sync.
 const FILES_AT_ONCE: usize = 16;
 const PAGE: usize = 1_000;
@@ -43,7 +43,7 @@ const DEVICE: &str = "handover";
 /// The most handovers that a node remembers, including finished ones whose result may still be requested.
 const KNOWN_MAX: usize = 100;
 /// How long a request waits for the end of a handover before it returns the progress.
-const ANSWER_TIME: Duration = Duration::from_secs(5);
+const PROGRESS_WAIT: Duration = Duration::from_secs(5);
 
 /// The service that hands a user's files over to another user. It is cheap to clone.
 #[derive(Clone)]
@@ -70,11 +70,11 @@ pub struct Handover {
     pub files_done: u64,
     pub bytes: u64,
     pub bytes_done: u64,
-    pub end: Option<Ended>,
+    pub end: Option<HandoverEnd>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum HandoverEnd {
     /// The user was deleted.
     Done,
     /// The user is disabled, but still has all files.
@@ -97,24 +97,24 @@ impl HandoverService {
     /// Begins or continues a handover, and returns its progress after a few seconds at most.
     pub async fn hand_over(&self, name: &str, to: &str) -> Result<Handover> {
         let mut progress = match self.identity.user_by_exact_name(name).await {
-            Ok(user) => match self.known(name, Some(user.id)) {
+            Ok(user) => match self.known_progress(name, Some(user.id)) {
                 Some(progress) => progress,
                 None => self.begin(user, to).await?,
             },
-            Err(error) => self.known(name, None).ok_or(error)?,
+            Err(error) => self.known_progress(name, None).ok_or(error)?,
         };
         // If the task panicked, the sender is dropped without a result. The last known progress is returned then.
         let ended = progress.wait_for(|progress| progress.end.is_some());
-        let _ = tokio::time::timeout(ANSWER_TIME, ended).await;
+        let _ = tokio::time::timeout(PROGRESS_WAIT, ended).await;
         let now = progress.borrow().clone();
-        if matches!(now.end, Some(Ended::Failed { .. })) {
+        if matches!(now.end, Some(HandoverEnd::Failed { .. })) {
             self.running.lock().remove(name);
         }
         Ok(now)
     }
 
     /// Returns the progress of a remembered handover. `user` is the user who has this name now, if any.
-    fn known(&self, name: &str, user: Option<UserId>) -> Option<watch::Receiver<Handover>> {
+    fn known_progress(&self, name: &str, user: Option<UserId>) -> Option<watch::Receiver<Handover>> {
         let running = self.running.lock();
         let known = running.get(name).filter(|known| user.is_none_or(|user| user == known.user))?;
         Some(known.progress.clone())
@@ -143,7 +143,7 @@ impl HandoverService {
         {
             let mut running = self.running.lock();
             let is_running = |running: &Running| running.progress.borrow().end.is_none();
-            if running.values().filter(|running| is_running(running)).count() >= AT_ONCE_MAX {
+            if running.values().filter(|running| is_running(running)).count() >= CONCURRENT_HANDOVERS_MAX {
                 return Err(Error::Busy("other handovers are running on this node: try again when one is done"));
             }
             if running.len() >= KNOWN_MAX {
@@ -154,10 +154,10 @@ impl HandoverService {
         let service = self.clone();
         spawn(async move {
             let end = match service.run(&user, &way, &sender).await {
-                Ok(()) => Ended::Done,
+                Ok(()) => HandoverEnd::Done,
                 Err(error) => {
                     tracing::warn!(%error, user = user.name, "cannot hand over the files of a user");
-                    Ended::Failed { why: error.to_string() }
+                    HandoverEnd::Failed { why: error.to_string() }
                 }
             };
             sender.send_modify(|progress| progress.end = Some(end));
@@ -180,7 +180,7 @@ impl HandoverService {
         loop {
             let page = self.buckets.list(user, "", after.take(), PAGE).await?;
             for bucket in &page.buckets {
-                if !BucketName::parse(&bucket.name)?.is_of_drive() {
+                if !BucketName::parse(&bucket.name)?.is_drive() {
                     return Err(Error::BucketInTheWay(bucket.name.clone()));
                 }
             }
@@ -217,7 +217,7 @@ impl HandoverService {
             if !page.has_more {
                 return Ok(());
             }
-            page = self.drive.go_on(&way.from, page.next, PAGE).await?;
+            page = self.drive.next_page(&way.from, page.next, PAGE).await?;
         }
     }
 
@@ -231,7 +231,7 @@ impl HandoverService {
 
     async fn copy_file(&self, way: &HandoverRoute, path: &str, file: &FileRecord, entry: Entry) -> Result<()> {
         let (head, path) = (&file.head, tree_path(&format!("{}{path}", way.folder))?);
-        if self.stands(way, At::Path(path.clone()), file).await? {
+        if self.is_copied(way, At::Path(path.clone()), file).await? {
             return Ok(());
         }
         let source = self.drive.file(&way.from, At::Entry(entry.record.id), Some(head.rev)).await?;
@@ -245,14 +245,14 @@ impl HandoverService {
             client_modified_ms: Some(head.client_modified_ms.unwrap_or(head.modified_ms)),
             // An older release accepted longer media types.
             media_type: head.headers.content_type.clone().filter(|text| text.len() <= MEDIA_TYPE_BYTES),
-            attributes: Attributes::of(head),
+            attributes: Attributes::from_revision(head),
         };
         let claims = FileClaims { bytes: Some(head.bytes), content_hash: head.content_hash, md5: None };
         self.drive.put_file(&way.to, target, claims, pieces).await.map(drop)
     }
 
     /// Returns whether an earlier attempt copied the file.
-    async fn stands(&self, way: &HandoverRoute, at: At, file: &FileRecord) -> Result<bool> {
+    async fn is_copied(&self, way: &HandoverRoute, at: At, file: &FileRecord) -> Result<bool> {
         match self.drive.entry(&way.to, at).await {
             Ok(there) => Ok(there.record.file().is_some_and(|there| {
                 there.head.bytes == file.head.bytes

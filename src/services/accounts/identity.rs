@@ -86,23 +86,23 @@ impl IdentityService {
             return self.look_up_drive_key(user).await;
         }
         let wanted = access_key.to_owned();
-        self.opened(self.metadata.read_system(move |view| FoundKey::read(view, &wanted)).await?)
+        self.decrypt_credentials(self.metadata.read_system(move |view| FoundKey::read(view, &wanted)).await?)
     }
 
     /// Like `credentials`, but reads this node's own copy of the records, which may be stale. An administrator must be
     /// able to diagnose a node that cannot reach a majority.
-    pub async fn credentials_as_known_here(&self, access_key: &str) -> Result<Credentials> {
+    pub async fn credentials_from_local_copy(&self, access_key: &str) -> Result<Credentials> {
         let wanted = access_key.to_owned();
-        self.opened(self.metadata.read_system_as_known_here(move |view| FoundKey::read(view, &wanted)).await?)
+        self.decrypt_credentials(self.metadata.read_system_local_copy(move |view| FoundKey::read(view, &wanted)).await?)
     }
 
-    fn opened(&self, found: Option<FoundKey>) -> Result<Credentials> {
+    fn decrypt_credentials(&self, found: Option<FoundKey>) -> Result<Credentials> {
         let FoundKey { key, user, limits } = found.ok_or(Error::UnknownAccessKey)?;
         if !key.enabled || !user.enabled {
             return Err(Error::Disabled);
         }
         let limits = limits.map(|limits| limits.into_limits(self.metadata.latest_time())).transpose()?.map(Arc::new);
-        let secret = self.unsealed(&key)?;
+        let secret = self.unseal_secret(&key)?;
         Ok(Credentials { principal: Principal { limits, ..Principal::new(user, key.access_key) }, secret })
     }
 
@@ -124,7 +124,7 @@ impl IdentityService {
     /// Creates the root user with this key in a new cluster. If this was done before, changes nothing and returns
     /// `Before`.
     pub async fn initialize(&self, cluster_name: &str, root_key: &KeyPair) -> Result<Initialized> {
-        let root_key = self.sealed(UserId::ROOT, root_key, ROOT_KEY)?;
+        let root_key = self.seal_key(UserId::ROOT, root_key, ROOT_KEY)?;
         let change = SystemChange::InitializeCluster { cluster_name: cluster_name.to_owned(), root_key };
         match self.commit(change).await {
             Ok(_) => Ok(Initialized::Now),
@@ -141,7 +141,7 @@ impl IdentityService {
 
     pub async fn create_user(&self, user: NewUser) -> Result<UserId> {
         let NewUser { name, admin, quota_bytes } = user;
-        if self.is_respelling(&name).await? {
+        if self.name_exists_in_other_case(&name).await? {
             return Err(Error::Refused(Refusal::UserExists));
         }
         match self.commit(SystemChange::CreateUser { name, admin, quota_bytes }).await? {
@@ -152,9 +152,9 @@ impl IdentityService {
 
     /// Returns whether another user has the same name in a different case. Two such users who are created concurrently
     /// are not detected.
-    pub(super) async fn is_respelling(&self, name: &str) -> Result<bool> {
+    pub(super) async fn name_exists_in_other_case(&self, name: &str) -> Result<bool> {
         let name = name.to_owned();
-        self.metadata.read_system(move |view| user_name::is_respelling(view, &name)).await
+        self.metadata.read_system(move |view| user_name::exists_in_other_spelling(view, &name)).await
     }
 
     pub async fn people(&self) -> Result<Vec<UserRecord>> {
@@ -209,7 +209,7 @@ impl IdentityService {
     /// are any buckets.
     pub async fn delete_user(&self, user: UserId, with_files: bool) -> Result<()> {
         let removed = self.metadata.remove_user(user, with_files).await;
-        self.forget();
+        self.clear_caches();
         removed
     }
 
@@ -242,7 +242,7 @@ impl IdentityService {
     /// password.
     pub async fn set_access_key_enabled(&self, access_key: &str, enabled: bool, visitor: Option<UserId>) -> Result<()> {
         if !enabled {
-            self.end_password_of(access_key, visitor).await?;
+            self.invalidate_matching_password(access_key, visitor).await?;
         }
         let change = SystemChange::UpdateAccessKey { access_key: access_key.to_owned(), enabled };
         self.commit(change).await.map(drop)
@@ -250,7 +250,7 @@ impl IdentityService {
 
     /// Deletes an access key. `visitor` is the user who requests this on the web page, signed in with a password.
     pub async fn delete_access_key(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
-        self.end_password_of(access_key, visitor).await?;
+        self.invalidate_matching_password(access_key, visitor).await?;
         let change = SystemChange::DeleteAccessKey { access_key: access_key.to_owned() };
         self.commit(change).await.map(drop)
     }
@@ -258,11 +258,11 @@ impl IdentityService {
     /// Invalidates the user's password if it is the secret of this key, as root's first password is. Removing or
     /// disabling a key must end all access with its secret, including on the web port. Callers do this before they
     /// change the key, so that repeating an interrupted request completes it.
-    async fn end_password_of(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
+    async fn invalidate_matching_password(&self, access_key: &str, visitor: Option<UserId>) -> Result<()> {
         let key = self.access_key(access_key).await?.key;
         // A key whose secret cannot be decrypted, because the master key was lost, can still be deleted.
-        let Ok(secret) = self.unsealed(&key) else { return Ok(()) };
-        if !self.accounts.is_password_of(key.user, secret).await.map_err(of_account)? {
+        let Ok(secret) = self.unseal_secret(&key) else { return Ok(()) };
+        if !self.accounts.is_password_of(key.user, secret).await.map_err(map_account_error)? {
             return Ok(());
         }
         if visitor == Some(key.user) {
@@ -273,50 +273,50 @@ impl IdentityService {
             "the secret of this key was also its user's password, which is not valid any more: set another one with \
              `onggi admin user set-password`"
         );
-        self.accounts.end_password(key.user).await.map_err(of_account)
+        self.accounts.invalidate_password(key.user).await.map_err(map_account_error)
     }
 
     /// Gives the root user an access key whose secret is also its password, for an operator who has the disk but no key
     /// (`onggi recover root`), and removes its second factors. Can be repeated.
     pub async fn recover_root(&self, key: &KeyPair) -> Result<()> {
-        let sealed = self.sealed(UserId::ROOT, key, "recovered")?;
+        let sealed = self.seal_key(UserId::ROOT, key, "recovered")?;
         match self.commit(SystemChange::CreateAccessKey { key: sealed }).await {
             Ok(_) | Err(Error::Refused(Refusal::AccessKeyExists)) => {}
             Err(error) => return Err(error),
         }
         let root = self.metadata.read_system(|view| account::query::user(view, UserId::ROOT)).await?;
         let name = root.ok_or(Error::Refused(Refusal::NoSuchUser))?.name;
-        self.accounts.set_password(UserId::ROOT, &name, key.secret.clone()).await.map_err(of_account)?;
+        self.accounts.set_password(UserId::ROOT, &name, key.secret.clone()).await.map_err(map_account_error)?;
         // The factors are removed last, so that the old password alone is never enough.
-        self.accounts.reset_factors(UserId::ROOT).await.map_err(of_account)
+        self.accounts.reset_factors(UserId::ROOT).await.map_err(map_account_error)
     }
 
     /// Clears the cached access keys and tokens, so that a change takes effect on this node at once.
-    fn forget(&self) {
+    fn clear_caches(&self) {
         self.cache.clear();
-        self.accounts.forget_callers();
+        self.accounts.clear_caller_cache();
     }
 
     /// Commits a change, and clears what was cached before it.
     pub(crate) async fn commit(&self, change: SystemChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_system(change).await;
-        self.forget();
+        self.clear_caches();
         outcome
     }
 
     /// Returns whether `secret` is the key's secret. Returns false if the stored secret cannot be decrypted.
     pub fn has_secret(&self, key: &AccessKeyRecord, secret: &Secret) -> bool {
-        self.unsealed(key).is_ok_and(|known| known == *secret)
+        self.unseal_secret(key).is_ok_and(|known| known == *secret)
     }
 
-    fn unsealed(&self, key: &AccessKeyRecord) -> Result<Secret> {
+    fn unseal_secret(&self, key: &AccessKeyRecord) -> Result<Secret> {
         let opened =
             self.secret_box.open(&key.access_key, &key.sealed_secret).map_err(|error| Error::Secret(error.into()))?;
         let text = String::from_utf8(opened).map_err(|error| Error::Secret(error.utf8_error().into()))?;
         Ok(Secret::new(text))
     }
 
-    fn sealed(&self, user: UserId, pair: &KeyPair, description: &str) -> Result<AccessKeyRecord> {
+    fn seal_key(&self, user: UserId, pair: &KeyPair, description: &str) -> Result<AccessKeyRecord> {
         let sealed_secret = self
             .secret_box
             .seal(&pair.access_key, pair.secret.expose().as_bytes())
@@ -332,7 +332,7 @@ impl IdentityService {
     }
 }
 
-fn of_account(error: AccountError) -> Error {
+fn map_account_error(error: AccountError) -> Error {
     match error {
         AccountError::Service(error) => error,
         AccountError::Busy => {

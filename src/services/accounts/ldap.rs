@@ -24,12 +24,12 @@ use crate::accounts::teams::TeamService;
 use crate::metadata_access::MetadataAccess;
 use crate::{Result, mail};
 
-pub(super) use sign_in::Compared;
+pub(super) use sign_in::DirectoryPasswordCheck;
 pub use sign_in::LdapIdentity;
 
 /// The most sign-ins that query the directory concurrently; `WAITING_MAX` more may wait. Periodic checks do not count,
 /// so sign-ins cannot delay them.
-const AT_ONCE_MAX: usize = 8;
+const CONCURRENT_SIGN_INS_MAX: usize = 8;
 const WAITING_MAX: usize = 64;
 
 /// The directory to use. By default, there is none.
@@ -91,8 +91,8 @@ impl LdapService {
             directory: options.0?,
             teams: TeamService::new(metadata.clone()),
             metadata,
-            running: Arc::new(Semaphore::new(AT_ONCE_MAX)),
-            admitted: Arc::new(Semaphore::new(AT_ONCE_MAX + WAITING_MAX)),
+            running: Arc::new(Semaphore::new(CONCURRENT_SIGN_INS_MAX)),
+            admitted: Arc::new(Semaphore::new(CONCURRENT_SIGN_INS_MAX + WAITING_MAX)),
             hidden_groups: Arc::default(),
         })
     }
@@ -170,9 +170,10 @@ impl LdapService {
         }
         profile.verdict = hidden_groups::verdict(&found, last_seen.is_out, config);
         profile.is_admitted_by_hidden_group =
-            profile.verdict != Verdict::NotAllowed && verdict_of(&found.shown, config) == Verdict::NotAllowed;
+            profile.verdict != Verdict::NotAllowed && verdict_for_groups(&found.shown, config) == Verdict::NotAllowed;
         profile.groups = [found.shown.as_slice(), &found.hidden].concat();
-        profile.teams = profile.groups.iter().filter(|group| is_named(group, &config.team_groups)).cloned().collect();
+        profile.teams =
+            profile.groups.iter().filter(|group| matches_any_name(group, &config.team_groups)).cloned().collect();
         profile.hidden_groups = found.hidden;
         if found.groups != last_seen.groups {
             profile.changed_groups = Some(found.groups);
@@ -182,15 +183,15 @@ impl LdapService {
 
     /// Updates the teams and the mail address of an admitted person from the directory. This runs at each sign-in and
     /// each check, so the next run retries what fails.
-    async fn follow(&self, user: UserId, profile: &Profile) {
+    async fn sync_user(&self, user: UserId, profile: &Profile) {
         self.remember_groups(user, profile).await;
         if !profile.are_groups_hidden
             && let Err(error) =
-                self.teams.follow_directory_groups(user, profile.teams.clone(), profile.hidden_groups.clone()).await
+                self.teams.sync_directory_teams(user, profile.teams.clone(), profile.hidden_groups.clone()).await
         {
             tracing::warn!(user = user.0, %error, "cannot make a person's teams follow the directory");
         }
-        if let Err(error) = mail::follow_addresses(&self.metadata, user, &profile.person.mail_addresses).await {
+        if let Err(error) = mail::sync_addresses(&self.metadata, user, &profile.person.mail_addresses).await {
             tracing::warn!(user = user.0, %error, "cannot store the mail address of a person");
         }
     }
@@ -215,8 +216,8 @@ fn is_current(record: &PersonRecord, user: &UserRecord, admin: Option<bool>) -> 
     !record.is_out && admin.is_none_or(|admin| admin == user.admin)
 }
 
-fn verdict_of(groups: &[String], config: &LdapConfig) -> Verdict {
-    let is_in = |names: &[String]| groups.iter().any(|group| is_named(group, names));
+fn verdict_for_groups(groups: &[String], config: &LdapConfig) -> Verdict {
+    let is_in = |names: &[String]| groups.iter().any(|group| matches_any_name(group, names));
     if !admits_everybody(config) && !is_in(&config.allowed_groups) {
         return Verdict::NotAllowed;
     }
@@ -233,7 +234,7 @@ fn groups_give_rights(config: &LdapConfig) -> bool {
 
 /// Returns whether the group matches one of the names, ignoring case as the directory does. A name that ends in `*` is
 /// a prefix.
-fn is_named(group: &str, names: &[String]) -> bool {
+fn matches_any_name(group: &str, names: &[String]) -> bool {
     let group = group.to_lowercase();
     names.iter().map(|name| name.to_lowercase()).any(|name| match name.strip_suffix('*') {
         Some(beginning) => group.starts_with(beginning),
@@ -250,7 +251,7 @@ mod tests {
         let list = |names: &str| names.split_whitespace().map(String::from).collect::<Vec<_>>();
         let verdict = |groups: &str, allowed: &str, admins: &str| {
             let config = LdapConfig { allowed_groups: list(allowed), admin_groups: list(admins), ..Default::default() };
-            verdict_of(&list(groups), &config)
+            verdict_for_groups(&list(groups), &config)
         };
         assert_eq!(verdict("", "*", ""), Verdict::In { admin: None });
         assert_eq!(verdict("STAFF ops2", "Staff", "ops"), Verdict::In { admin: Some(false) });

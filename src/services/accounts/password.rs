@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::accounts::access::Caller;
 use crate::accounts::factors::SecondStep;
-use crate::accounts::grants::manage;
+use crate::accounts::grants::require_account_manager;
 use crate::accounts::{Account, AccountError, AccountService, Result};
 use crate::{Error, KeyPair, Secret};
 
@@ -32,7 +32,7 @@ const CHARS_MIN: usize = 8;
 const BYTES_MAX: usize = 1024;
 
 /// The most hashes that are computed concurrently. Each takes 19 MiB and a core.
-const AT_ONCE_MAX: usize = 4;
+const CONCURRENT_HASHES_MAX: usize = 4;
 
 /// Number of callers that may wait. Further ones get an error and should retry.
 const WAITING_MAX: usize = 64;
@@ -62,14 +62,14 @@ pub(super) struct PasswordHasher {
 
 impl PasswordHasher {
     pub fn new() -> Self {
-        let at_once = available_parallelism().map_or(1, NonZeroUsize::get).min(AT_ONCE_MAX);
+        let at_once = available_parallelism().map_or(1, NonZeroUsize::get).min(CONCURRENT_HASHES_MAX);
         let running = Arc::new(Semaphore::new(at_once));
         Self { running, admitted: Arc::new(Semaphore::new(at_once + WAITING_MAX)) }
     }
 
     pub async fn hash(&self, password: Secret) -> Result<PasswordHash> {
         self.run(move || {
-            let phc = Argon2::default().hash_password(password.expose().as_bytes()).map_err(failed)?;
+            let phc = Argon2::default().hash_password(password.expose().as_bytes()).map_err(hashing_error)?;
             Ok(PasswordHash { phc: phc.to_string() })
         })
         .await
@@ -82,14 +82,14 @@ impl PasswordHasher {
         }
         self.run(move || {
             let Some(hash) = hash else {
-                Argon2::default().hash_password(password.expose().as_bytes()).map_err(failed)?;
+                Argon2::default().hash_password(password.expose().as_bytes()).map_err(hashing_error)?;
                 return Ok(false);
             };
             let phc = Phc::new(&hash.phc).map_err(|error| AccountError::Hashing(error.to_string()))?;
             match Argon2::default().verify_password(password.expose().as_bytes(), &phc) {
                 Ok(()) => Ok(true),
                 Err(HashError::PasswordInvalid) => Ok(false),
-                Err(error) => Err(failed(error)),
+                Err(error) => Err(hashing_error(error)),
             }
         })
         .await
@@ -110,7 +110,7 @@ impl PasswordHasher {
     }
 }
 
-fn failed(error: HashError) -> AccountError {
+fn hashing_error(error: HashError) -> AccountError {
     AccountError::Hashing(error.to_string())
 }
 
@@ -131,10 +131,10 @@ impl AccountService {
         new: Secret,
         address: IpAddr,
     ) -> Result<()> {
-        let principal = &manage(caller)?.principal;
+        let principal = &require_account_manager(caller)?.principal;
         self.require_local_password(principal.user).await?;
         check_password(&principal.name, &new)?;
-        let existing = self.prove_again(principal.user, &principal.name, old, second, address).await?;
+        let existing = self.reauthenticate(principal.user, &principal.name, old, second, address).await?;
         let hash = self.hasher.hash(new).await?;
         let change =
             SetPassword { user: principal.user, hash, ends_app_passwords: false, expected: Some(existing.sign_ins) };
@@ -174,7 +174,7 @@ impl AccountService {
     }
 
     /// Replaces the password by a random one. The user can sign in again once an operator has set a new password.
-    pub async fn end_password(&self, user: UserId) -> Result<()> {
+    pub async fn invalidate_password(&self, user: UserId) -> Result<()> {
         let Some(account) = self.account(user).await? else { return Ok(()) };
         self.set_password(user, &account.user.name, KeyPair::generate().secret).await
     }
@@ -194,7 +194,7 @@ impl AccountService {
 
     /// Checks a password that protects something other than a user. `of` identifies that thing, which has a budget of
     /// wrong passwords like a user.
-    pub(crate) async fn check_guess(
+    pub(crate) async fn check_resource_password(
         &self,
         of: &str,
         address: IpAddr,

@@ -15,7 +15,7 @@ use super::factors::{Purpose, SecondStep};
 use super::token::{Token, TokenKind};
 use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, SHOWN_CODE_LIFE};
 use crate::accounts::exchange::Challenge;
-use crate::accounts::ldap::Compared;
+use crate::accounts::ldap::DirectoryPasswordCheck;
 use crate::accounts::{AccountError, Result};
 use crate::drive::name::DEVICE;
 use crate::{KeyPair, Secret, fresh};
@@ -57,7 +57,7 @@ struct VerifiedUser {
 impl AccountService {
     /// Signs in with the password of the resource owner, for first-party clients.
     pub async fn sign_in(&self, sign_in: SignIn) -> Result<Tokens> {
-        let proven = self.prove(&sign_in).await?;
+        let proven = self.authenticate(&sign_in).await?;
         let user = proven.user.id;
         let grant = GrantId(fresh::random());
         let refresh = Token::generate(TokenKind::Refresh, user, grant);
@@ -66,7 +66,7 @@ impl AccountService {
         let record = GrantRecord {
             expires_ms: Some(now.after(REFRESH_TOKEN_LIFE)),
             access: vec![AccessToken { token: access.hash(), expires_ms: now.after(ACCESS_TOKEN_LIFE) }],
-            ..proven.grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now.unix_ms)
+            ..proven.new_grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now.unix_ms)
         };
         self.commit(user, OwnerChange::CreateGrant { grant: record }).await?;
         self.audit_sign_in(&proven, &sign_in, "password");
@@ -74,7 +74,7 @@ impl AccountService {
     }
 
     pub async fn open_console(&self, sign_in: SignIn) -> Result<ConsoleSession> {
-        self.open_console_of(self.prove(&sign_in).await?, &sign_in).await
+        self.create_console_session(self.authenticate(&sign_in).await?, &sign_in).await
     }
 
     /// Like `open_console`, for a user for whom the identity provider has vouched.
@@ -84,8 +84,8 @@ impl AccountService {
         device: String,
         address: IpAddr,
     ) -> Result<ConsoleSession> {
-        let sign_in = SignIn::vouched(&user, device, String::new(), address);
-        self.open_console_of(self.vouched(user).await?, &sign_in).await
+        let sign_in = SignIn::without_password(&user, device, String::new(), address);
+        self.create_console_session(self.verified_by_provider(user).await?, &sign_in).await
     }
 
     /// Like `authorize_client`, for a user for whom the identity provider has vouched.
@@ -96,25 +96,25 @@ impl AccountService {
         address: IpAddr,
         request: CodeRequest,
     ) -> Result<Secret> {
-        let sign_in = SignIn::vouched(&user, client.to_owned(), client.to_owned(), address);
-        self.code_of(self.vouched(user).await?, &sign_in, request).await
+        let sign_in = SignIn::without_password(&user, client.to_owned(), client.to_owned(), address);
+        self.issue_code(self.verified_by_provider(user).await?, &sign_in, request).await
     }
 
     /// Treats a user whom the provider or directory has authenticated as verified. Grants are tied to a password
     /// record, so a user without a password gets a random one.
-    async fn vouched(&self, user: UserRecord) -> Result<VerifiedUser> {
+    async fn verified_by_provider(&self, user: UserRecord) -> Result<VerifiedUser> {
         self.set_first_password(user.id, KeyPair::generate().secret).await?;
         let account = self.account(user.id).await?.filter(|account| account.user.enabled);
         let proven = account.and_then(|account| Some(VerifiedUser { user: account.user, password: account.password? }));
         proven.ok_or(AccountError::Disabled)
     }
 
-    async fn open_console_of(&self, proven: VerifiedUser, sign_in: &SignIn) -> Result<ConsoleSession> {
+    async fn create_console_session(&self, proven: VerifiedUser, sign_in: &SignIn) -> Result<ConsoleSession> {
         let cookie = Token::generate(TokenKind::Console, proven.user.id, GrantId(fresh::random()));
         let now = self.latest_time();
         let record = GrantRecord {
             expires_ms: Some(now.after(CONSOLE_LIFE)),
-            ..proven.grant(&cookie, GrantKind::Console, sign_in, now.unix_ms)
+            ..proven.new_grant(&cookie, GrantKind::Console, sign_in, now.unix_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
         self.audit_sign_in(&proven, sign_in, "console");
@@ -123,10 +123,10 @@ impl AccountService {
 
     /// Returns a code for an OAuth client. The user consents by signing in.
     pub async fn authorize_client(&self, sign_in: SignIn, request: CodeRequest) -> Result<Secret> {
-        self.code_of(self.prove(&sign_in).await?, &sign_in, request).await
+        self.issue_code(self.authenticate(&sign_in).await?, &sign_in, request).await
     }
 
-    async fn code_of(&self, proven: VerifiedUser, sign_in: &SignIn, request: CodeRequest) -> Result<Secret> {
+    async fn issue_code(&self, proven: VerifiedUser, sign_in: &SignIn, request: CodeRequest) -> Result<Secret> {
         let CodeRequest { challenge, redirect_uri, offline, rotates } = request;
         let life = if redirect_uri.is_some() { CODE_LIFE } else { SHOWN_CODE_LIFE };
         let code = Token::generate(TokenKind::Code, proven.user.id, GrantId(fresh::random()));
@@ -134,7 +134,7 @@ impl AccountService {
         let now = self.latest_time();
         let record = GrantRecord {
             expires_ms: Some(now.after(life)),
-            ..proven.grant(&code, GrantKind::Code(terms), sign_in, now.unix_ms)
+            ..proven.new_grant(&code, GrantKind::Code(terms), sign_in, now.unix_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
         self.audit_sign_in(&proven, sign_in, "authorize client");
@@ -142,7 +142,7 @@ impl AccountService {
     }
 
     /// Checks the password and the second factor of a user who is signed in already.
-    pub(super) async fn prove_again(
+    pub(super) async fn reauthenticate(
         &self,
         user: UserId,
         name: &str,
@@ -152,21 +152,21 @@ impl AccountService {
     ) -> Result<PasswordRecord> {
         let (device, client) = (String::new(), String::new());
         let sign_in = SignIn { user: name.to_owned(), password, second, device, client, address };
-        let proven = self.prove(&sign_in).await?;
+        let proven = self.authenticate(&sign_in).await?;
         // Another user may have this name in the meantime.
         if proven.user.id == user { Ok(proven.password) } else { Err(AccountError::WrongPassword) }
     }
 
     /// Authenticates a user who wants to change their second factors. Returns the user, and the value of `sign_ins` for
     /// which the proof is valid.
-    pub(super) async fn prove_for_factors(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
-        let proven = self.prove_for(sign_in, Purpose::Factors).await?;
+    pub(super) async fn authenticate_for_factor_change(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
+        let proven = self.authenticate_for(sign_in, Purpose::Factors).await?;
         Ok((proven.user, proven.password.sign_ins))
     }
 
     /// Like `open_console`, for a user who has just added their first second factor. It fails unless the user's counter
     /// still equals `sign_ins`.
-    pub(super) async fn open_console_under(
+    pub(super) async fn open_console_after_enrolment(
         &self,
         user: UserId,
         sign_ins: u64,
@@ -175,19 +175,19 @@ impl AccountService {
     ) -> Result<ConsoleSession> {
         let account = self.account(user).await?.ok_or(AccountError::Stale)?;
         let password = account.password.filter(|password| password.sign_ins == sign_ins).ok_or(AccountError::Stale)?;
-        let sign_in = SignIn::vouched(&account.user, device, String::new(), address);
-        self.open_console_of(VerifiedUser { user: account.user, password }, &sign_in).await
+        let sign_in = SignIn::without_password(&account.user, device, String::new(), address);
+        self.create_console_session(VerifiedUser { user: account.user, password }, &sign_in).await
     }
 
-    async fn prove(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
-        self.prove_for(sign_in, Purpose::Access).await
+    async fn authenticate(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
+        self.authenticate_for(sign_in, Purpose::Access).await
     }
 
     /// Checks the password and the second factor. Every API that accepts a user's password calls this function.
-    async fn prove_for(&self, sign_in: &SignIn, purpose: Purpose) -> Result<VerifiedUser> {
-        let proven = match self.check(sign_in).await {
+    async fn authenticate_for(&self, sign_in: &SignIn, purpose: Purpose) -> Result<VerifiedUser> {
+        let proven = match self.check_first_factor(sign_in).await {
             Ok(proven) => {
-                let checked = Box::pin(self.check_second(&proven.user, &sign_in.second, purpose)).await;
+                let checked = Box::pin(self.check_second_factor(&proven.user, &sign_in.second, purpose)).await;
                 checked.map(|()| proven)
             }
             Err(error) => Err(error),
@@ -204,12 +204,12 @@ impl AccountService {
         proven
     }
 
-    async fn check(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
+    async fn check_first_factor(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
         let attempt = self
             .failures
             .begin(&sign_in.user, sign_in.address, Instant::now())
             .map_err(|retry_after| AccountError::TooManyAttempts { retry_after })?;
-        let checked = self.compare(sign_in).await;
+        let checked = self.verify_password(sign_in).await;
         // An error is not a wrong password.
         if !matches!(checked, Ok(None)) {
             attempt.succeeded();
@@ -219,16 +219,18 @@ impl AccountService {
     }
 
     /// Verifies the password, locally or in the directory. Returns `None` if the user name or the password is wrong.
-    async fn compare(&self, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
+    async fn verify_password(&self, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
         let account = self.account_by_name(&sign_in.user).await?;
         let named = account.as_ref().map(|account| account.user.id);
         let known = account.and_then(|account| Some((account.user, account.password?)));
         let hash = known.as_ref().map(|(_, password)| password.hash.clone());
         let is_right = self.hasher.verify(sign_in.password.clone(), hash).await?;
-        match Box::pin(self.compare_in_directory(sign_in, named, is_right)).await? {
-            Compared::Local => Ok(known.filter(|_| is_right).map(|(user, password)| VerifiedUser { user, password })),
-            Compared::Wrong => Ok(None),
-            Compared::Right(user) => self.vouched(user).await.map(Some),
+        match Box::pin(self.check_directory_password(sign_in, named, is_right)).await? {
+            DirectoryPasswordCheck::Local => {
+                Ok(known.filter(|_| is_right).map(|(user, password)| VerifiedUser { user, password }))
+            }
+            DirectoryPasswordCheck::Wrong => Ok(None),
+            DirectoryPasswordCheck::Right(user) => self.verified_by_provider(user).await.map(Some),
         }
     }
 
@@ -239,7 +241,7 @@ impl AccountService {
 }
 
 impl SignIn {
-    fn vouched(user: &UserRecord, device: String, client: String, address: IpAddr) -> Self {
+    fn without_password(user: &UserRecord, device: String, client: String, address: IpAddr) -> Self {
         Self {
             user: user.name.clone(),
             password: Secret::new(""),
@@ -252,12 +254,12 @@ impl SignIn {
 }
 
 impl VerifiedUser {
-    fn grant(&self, token: &Token, kind: GrantKind, sign_in: &SignIn, now_ms: u64) -> GrantRecord {
+    fn new_grant(&self, token: &Token, kind: GrantKind, sign_in: &SignIn, now_ms: u64) -> GrantRecord {
         GrantRecord {
             grant: token.grant,
             kind,
-            name: shown(&sign_in.device),
-            client: shown(&sign_in.client),
+            name: sanitize_name(&sign_in.device),
+            client: sanitize_name(&sign_in.client),
             created_ms: now_ms,
             used_ms: now_ms,
             expires_ms: None,
@@ -271,6 +273,6 @@ impl VerifiedUser {
 }
 
 /// Shortens a name so that it fits in a list, and removes control characters.
-pub(super) fn shown(name: &str) -> String {
+pub(super) fn sanitize_name(name: &str) -> String {
     name.trim().chars().filter(|c| !c.is_control()).take(DEVICE.max).collect()
 }

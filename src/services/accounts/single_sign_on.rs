@@ -32,11 +32,11 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::group_links::{DENIALS_OF, groups_named};
+use crate::accounts::group_links::{DENY_ONLY_PREFIX, groups_named};
 use crate::accounts::identity::IdentityService;
-use crate::accounts::single_sign_on::provider::{Client, Issued, Provider};
+use crate::accounts::single_sign_on::provider::{Client, IssuedTokens, Provider};
 use crate::accounts::single_sign_on::token::Token;
-use crate::accounts::teams::{TeamService, chosen_groups};
+use crate::accounts::teams::{TeamService, matching_groups};
 use crate::metadata_access::MetadataAccess;
 use crate::{Error, KeyPair, Secret, fresh};
 
@@ -46,22 +46,22 @@ pub use token::Claims;
 pub const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The time between two scans for people who are due for a check. Each scan checks at most `CHECKS_MAX` people.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const SCAN_INTERVAL: Duration = Duration::from_secs(10);
 const CHECKS_MAX: usize = 200;
 const CHECKS_AT_ONCE: usize = 4;
 /// For this long after a start, failed checks lock nobody out: the cluster may have been down, and the provider may
 /// still be.
-const AFTER_START: Duration = Duration::from_secs(60 * 60);
+const STARTUP_GRACE: Duration = Duration::from_secs(60 * 60);
 
-/// The name under which a `Pending` is sealed. It cannot collide with a refresh token's name, which is a subject and
+/// The name under which a `PendingSignIn` is sealed. It cannot collide with a refresh token's name, which is a subject and
 /// contains a space.
 const SIGN_IN: &str = "sign-in";
 
-const OF_OTHER_CLIENT: &str = "it was issued to another application, which `oidc.audiences` does not name";
+const ISSUED_TO_OTHER_CLIENT: &str = "it was issued to another application, which `oidc.audiences` does not name";
 
 /// Why a sign-in or a token is refused.
 #[derive(Debug, thiserror::Error)]
-pub enum Refused {
+pub enum SignOnError {
     #[error("the token is not valid: {0}")]
     Invalid(&'static str),
     #[error("the token has expired")]
@@ -114,7 +114,7 @@ pub struct SingleSignOn {
 /// The state of a sign-in while the browser is at the provider. Only the browser holds it, encrypted, so any node can
 /// finish the sign-in.
 #[derive(Serialize, Deserialize)]
-struct Pending {
+struct PendingSignIn {
     state: String,
     nonce: String,
     verifier: String,
@@ -149,8 +149,8 @@ impl SingleSignOn {
         self.options.main.as_ref().filter(|_| config.own_users).map(|_| config.name.as_str())
     }
 
-    fn main(&self) -> Result<&Provider, Refused> {
-        self.options.main.as_deref().ok_or_else(|| Refused::NotAdmitted("this server has no single sign-on".into()))
+    fn main_provider(&self) -> Result<&Provider, SignOnError> {
+        self.options.main.as_deref().ok_or_else(|| SignOnError::NotAdmitted("this server has no single sign-on".into()))
     }
 
     fn client(&self) -> Client<'_> {
@@ -159,13 +159,13 @@ impl SingleSignOn {
 
     /// Begins a sign-in. Returns the provider's URL to redirect to, and the cookie that the browser must send when it
     /// returns to `path` on `host`. `finish` returns `next`.
-    pub async fn begin(&self, host: &str, path: &str, next: String) -> Result<(String, String), Refused> {
-        let (description, config) = (self.main()?.description().await?, &self.options.config);
+    pub async fn begin(&self, host: &str, path: &str, next: String) -> Result<(String, String), SignOnError> {
+        let (description, config) = (self.main_provider()?.description().await?, &self.options.config);
         let endpoint = description.authorization_endpoint.as_ref();
-        let endpoint = endpoint.ok_or_else(|| Refused::Unreachable("it has no page to sign in".into()))?;
+        let endpoint = endpoint.ok_or_else(|| SignOnError::Unreachable("it has no page to sign in".into()))?;
         let origin = config.web_origin.as_ref().map_or_else(|| format!("https://{host}"), |origin| origin.0.clone());
         let random = || KeyPair::generate().secret.expose().to_owned();
-        let pending = Pending {
+        let pending = PendingSignIn {
             state: random(),
             nonce: random(),
             verifier: random() + &random(),
@@ -193,52 +193,53 @@ impl SingleSignOn {
 
     /// Finishes a sign-in with the values that the browser brings back. Returns the user, and the `next` that was
     /// passed to `begin`.
-    pub async fn finish(&self, cookie: &str, state: &str, code: &str) -> Result<(UserRecord, String), Refused> {
+    pub async fn finish(&self, cookie: &str, state: &str, code: &str) -> Result<(UserRecord, String), SignOnError> {
         let opened = URL_SAFE_NO_PAD.decode(cookie).ok().and_then(|sealed| self.secrets.open(SIGN_IN, &sealed).ok());
-        let is_its = |pending: &Pending| {
+        let is_its = |pending: &PendingSignIn| {
             bool::from(pending.state.as_bytes().ct_eq(state.as_bytes()))
                 && self.metadata.latest_time().is_within(pending.expires_ms, SIGN_IN_TIME_MAX)
         };
         let pending =
-            opened.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_its).ok_or(Refused::Ended)?;
+            opened.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_its).ok_or(SignOnError::Ended)?;
         let grant = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", &pending.redirect_uri),
             ("code_verifier", &pending.verifier),
         ];
-        let issued = self.main()?.exchange(self.client(), &grant).await?;
-        let mut claims = self.id_claims(&issued).await?.ok_or(Refused::Invalid("the provider sent no ID token"))?;
+        let issued = self.main_provider()?.exchange(self.client(), &grant).await?;
+        let mut claims = self.id_claims(&issued).await?.ok_or(SignOnError::Invalid("the provider sent no ID token"))?;
         if claims.text("nonce") != Some(&pending.nonce) {
-            return Err(Refused::Invalid("it belongs to another sign-in"));
+            return Err(SignOnError::Invalid("it belongs to another sign-in"));
         }
         let config = &self.options.config;
         if self.wants_groups(&claims) || claims.get(&config.user_claim).is_null() {
             claims = self.with_user_info(claims, &issued).await?;
         }
         let said_ms = self.metadata.latest_time().unix_ms;
-        let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh.clone(), said_ms).await?;
-        self.follow_groups(user.id, &claims).await?;
-        self.follow_address(user.id, claims, &issued).await;
+        let user = self.commit_person(&claims, self.admit(&claims)?, issued.refresh.clone(), said_ms).await?;
+        self.sync_teams(user.id, &claims).await?;
+        self.sync_mail_address(user.id, claims, &issued).await;
         Ok((user, pending.next))
     }
 
-    async fn id_claims(&self, issued: &Issued) -> Result<Option<Claims>, Refused> {
+    async fn id_claims(&self, issued: &IssuedTokens) -> Result<Option<Claims>, SignOnError> {
         let Some(token) = &issued.id_token else { return Ok(None) };
         // The token was issued just now, so the wall clock is used. With the latest time, nobody could sign in for a
         // day after a clock is corrected.
-        let (claims, _) = self.main()?.verify(Token::parse(token)?, &[self.client().id], fresh::unix_ms()).await?;
+        let (claims, _) =
+            self.main_provider()?.verify(Token::parse(token)?, &[self.client().id], fresh::unix_ms()).await?;
         // The provider sent the token directly to this client, so additional audiences do no harm.
         match claims.text("azp").is_none_or(|client| client == self.client().id) {
             true => Ok(Some(claims)),
-            false => Err(Refused::Invalid(OF_OTHER_CLIENT)),
+            false => Err(SignOnError::Invalid(ISSUED_TO_OTHER_CLIENT)),
         }
     }
 
     /// Adds the claims from the user info endpoint. Some providers give names and groups only there.
-    async fn with_user_info(&self, claims: Claims, issued: &Issued) -> Result<Claims, Refused> {
-        Ok(match self.main()?.user_info(issued.access.as_ref(), claims.subject()).await? {
-            Some(more) => more.with(claims),
+    async fn with_user_info(&self, claims: Claims, issued: &IssuedTokens) -> Result<Claims, SignOnError> {
+        Ok(match self.main_provider()?.user_info(issued.access.as_ref(), claims.subject()).await? {
+            Some(more) => more.merge(claims),
             None => claims,
         })
     }
@@ -257,17 +258,17 @@ impl SingleSignOn {
 
     /// Updates the user's teams from the groups claim. A missing claim means no groups, because providers omit an empty
     /// claim.
-    async fn follow_groups(&self, user: UserId, claims: &Claims) -> Result<(), Error> {
+    async fn sync_teams(&self, user: UserId, claims: &Claims) -> Result<(), Error> {
         let config = &self.options.config;
         if config.team_groups.is_empty() {
             return Ok(());
         }
-        let groups = chosen_groups(&config.team_groups, &claims.texts(&config.groups_claim));
-        TeamService::new(self.metadata.clone()).follow_groups(user, groups).await
+        let groups = matching_groups(&config.team_groups, &claims.texts(&config.groups_claim));
+        TeamService::new(self.metadata.clone()).sync_group_teams(user, groups).await
     }
 
     /// Returns whether the groups admit the person, and whether as an admin.
-    fn word_of(&self, claims: &Claims) -> Word {
+    fn verdict_for_claims(&self, claims: &Claims) -> Word {
         let config = &self.options.config;
         let groups = claims.texts(&config.groups_claim);
         // Keycloak writes the path of a group.
@@ -281,44 +282,44 @@ impl SingleSignOn {
 
     /// Fails unless the claims admit the person. Returns whether the person is an admin, or `None` if the provider does
     /// not decide that.
-    fn admit(&self, claims: &Claims) -> Result<Option<bool>, Refused> {
-        match self.word_of(claims) {
+    fn admit(&self, claims: &Claims) -> Result<Option<bool>, SignOnError> {
+        match self.verdict_for_claims(claims) {
             Word::In { admin } => Ok(admin),
-            Word::Out | Word::Unknown => Err(Refused::NotAdmitted(format!(
+            Word::Out | Word::Unknown => Err(SignOnError::NotAdmitted(format!(
                 "the claim `{}` names no group that may use this server",
                 self.options.config.groups_claim
             ))),
         }
     }
 
-    fn subject_of(&self, claims: &Claims) -> Result<String, Refused> {
-        Ok(format!("{} {}", self.main()?.issuer, claims.subject()))
+    fn subject_of(&self, claims: &Claims) -> Result<String, SignOnError> {
+        Ok(format!("{} {}", self.main_provider()?.issuer, claims.subject()))
     }
 
-    async fn person_of(&self, claims: &Claims) -> Result<Option<PersonRecord>, Refused> {
+    async fn person_of(&self, claims: &Claims) -> Result<Option<PersonRecord>, SignOnError> {
         let subject = self.subject_of(claims)?;
         Ok(self.metadata.read_system(move |view| person::person_of(view, &subject)).await?)
     }
 
     /// Records that the provider has authenticated a person, and returns their user. The user is created at the first
     /// sign-in.
-    async fn vouch(
+    async fn commit_person(
         &self,
         claims: &Claims,
         admin: Option<bool>,
         refresh: Option<Secret>,
         issued_ms: u64,
-    ) -> Result<UserRecord, Refused> {
+    ) -> Result<UserRecord, SignOnError> {
         let (config, subject) = (&self.options.config, self.subject_of(claims)?);
         if !config.own_users {
-            return Err(Refused::NotAdmitted("people have no users of their own here (`oidc.own_users`)".into()));
+            return Err(SignOnError::NotAdmitted("people have no users of their own here (`oidc.own_users`)".into()));
         }
         let name = match self.person_of(claims).await? {
             Some(person) => self.identity.user(person.user).await?.name,
             None => {
                 let name = new_name(claims, &config.user_claim)?;
                 // To the provider, another spelling may be another person, who must not adopt the user.
-                if self.identity.is_respelling(&name).await? {
+                if self.identity.name_exists_in_other_case(&name).await? {
                     return Err(name_taken(&name));
                 }
                 name
@@ -326,7 +327,7 @@ impl SingleSignOn {
         };
         self.metadata.require_level(Level(2)).await?;
         let change = PersonChange::Vouched {
-            sealed_token: self.sealed(&subject, refresh)?,
+            sealed_token: self.seal_refresh_token(&subject, refresh)?,
             subject,
             name: name.clone(),
             quota_bytes: config.quota.map(|quota| quota.0),
@@ -335,19 +336,19 @@ impl SingleSignOn {
             issued_ms,
         };
         match self.commit(change).await {
-            Ok(Outcome::UserCreated { user }) => self.enabled(user).await,
+            Ok(Outcome::UserCreated { user }) => self.enabled_user(user).await,
             Ok(outcome) => Err(Error::unexpected(outcome).into()),
             Err(Error::Refused(Refusal::UserExists)) => Err(name_taken(&name)),
             Err(error) => Err(error.into()),
         }
     }
 
-    async fn enabled(&self, user: UserId) -> Result<UserRecord, Refused> {
+    async fn enabled_user(&self, user: UserId) -> Result<UserRecord, SignOnError> {
         let user = Some(self.identity.user(user).await?).filter(|user| user.enabled);
-        user.ok_or_else(|| Refused::NotAdmitted("the user is disabled".into()))
+        user.ok_or_else(|| SignOnError::NotAdmitted("the user is disabled".into()))
     }
 
-    fn sealed(&self, subject: &str, refresh: Option<Secret>) -> Result<Option<Bytes>, Error> {
+    fn seal_refresh_token(&self, subject: &str, refresh: Option<Secret>) -> Result<Option<Bytes>, Error> {
         Ok(refresh.map(|token| self.secrets.seal(subject, token.expose().as_bytes())).transpose()?)
     }
 
@@ -356,33 +357,33 @@ impl SingleSignOn {
     }
 }
 
-fn name_taken(name: &str) -> Refused {
-    Refused::NotAdmitted(format!("somebody else has the name {name} here: ask an operator"))
+fn name_taken(name: &str) -> SignOnError {
+    SignOnError::NotAdmitted(format!("somebody else has the name {name} here: ask an operator"))
 }
 
-fn new_name(claims: &Claims, claim: &str) -> Result<String, Refused> {
-    let is_doubtful = claim == "email" && claims.has_doubtful_email();
+fn new_name(claims: &Claims, claim: &str) -> Result<String, SignOnError> {
+    let is_doubtful = claim == "email" && claims.has_unverified_email();
     let name = claims.text(claim).filter(|_| !is_doubtful);
-    let missing = || Refused::NotAdmitted(format!("the provider sent no (verified) `{claim}` to name the user"));
+    let missing = || SignOnError::NotAdmitted(format!("the provider sent no (verified) `{claim}` to name the user"));
     let name = name.ok_or_else(missing)?;
-    check_user_name(name).map(|()| name.to_owned()).map_err(Refused::NotAdmitted)
+    check_user_name(name).map(|()| name.to_owned()).map_err(SignOnError::NotAdmitted)
 }
 
 // Tokens that programs bring to STS.
 
 impl SingleSignOn {
-    pub async fn web_identity(&self, token: &str) -> Result<WebIdentity, Refused> {
+    pub async fn web_identity(&self, token: &str) -> Result<WebIdentity, SignOnError> {
         let (token, config) = (Token::parse(token.trim())?, &self.options.config);
         let mut providers = self.options.main.iter().chain(&self.options.for_roles);
         let provider = providers.find(|provider| provider.issuer == token.issuer());
-        let provider = provider.ok_or(Refused::Invalid("no operator has named its issuer"))?;
-        let is_person = self.main().is_ok_and(|main| main.issuer == provider.issuer);
+        let provider = provider.ok_or(SignOnError::Invalid("no operator has named its issuer"))?;
+        let is_person = self.main_provider().is_ok_and(|main| main.issuer == provider.issuer);
         let audiences = config.audiences.iter().chain(is_person.then_some(&config.client_id));
         let audiences: Vec<&str> = audiences.map(String::as_str).collect();
         let (claims, audience) = provider.verify(token, &audiences, self.metadata.latest_time().unix_ms).await?;
         if is_person {
             if !claims.is_issued_to(&audiences) {
-                return Err(Refused::Invalid(OF_OTHER_CLIENT));
+                return Err(SignOnError::Invalid(ISSUED_TO_OTHER_CLIENT));
             }
             self.admit(&claims)?;
         }
@@ -390,27 +391,27 @@ impl SingleSignOn {
     }
 
     /// Returns the user of the token's bearer, and creates it if necessary.
-    pub async fn user_of(&self, bearer: &WebIdentity) -> Result<UserRecord, Refused> {
+    pub async fn user_of(&self, bearer: &WebIdentity) -> Result<UserRecord, SignOnError> {
         let issued_ms = bearer.claims.time_ms("iat").unwrap_or(0).min(fresh::unix_ms());
-        let claims = bearer.of_person()?;
+        let claims = bearer.person_claims()?;
         // The groups may be only in the user info, for which there is no access token here.
         let admin = self.admit(claims)?.filter(|_| !self.lacks_groups(claims));
         // A token that was issued before the provider's last answer must not bring anybody back into a team.
         let tells_teams = !self.options.config.team_groups.is_empty()
             && !self.wants_groups(claims)
             && self.person_of(claims).await?.is_none_or(|person| issued_ms > person.heard_ms);
-        let user = self.vouch(claims, admin, None, issued_ms).await?;
+        let user = self.commit_person(claims, admin, None, issued_ms).await?;
         if tells_teams {
-            self.follow_groups(user.id, claims).await?;
+            self.sync_teams(user.id, claims).await?;
         }
         Ok(user)
     }
 
     /// Returns the bearer's user, if they have one. Fails if it is disabled.
-    pub async fn known_user_of(&self, bearer: &WebIdentity) -> Result<Option<UserId>, Refused> {
-        let Ok(claims) = bearer.of_person() else { return Ok(None) };
+    pub async fn known_user_of(&self, bearer: &WebIdentity) -> Result<Option<UserId>, SignOnError> {
+        let Ok(claims) = bearer.person_claims() else { return Ok(None) };
         match self.person_of(claims).await? {
-            Some(person) if !self.options.config.own_users => Ok(Some(self.enabled(person.user).await?.id)),
+            Some(person) if !self.options.config.own_users => Ok(Some(self.enabled_user(person.user).await?.id)),
             Some(_) => Ok(Some(self.user_of(bearer).await?.id)),
             None => Ok(None),
         }
@@ -428,10 +429,10 @@ impl SingleSignOn {
 
     /// Returns the account of `oidc.account`, and the stored names of the groups and policies that the bearer gets in
     /// it.
-    pub async fn links_of(&self, bearer: &WebIdentity) -> Result<(UserId, Vec<String>), Refused> {
-        let (claims, config) = (bearer.of_person()?, &self.options.config);
+    pub async fn links_of(&self, bearer: &WebIdentity) -> Result<(UserId, Vec<String>), SignOnError> {
+        let (claims, config) = (bearer.person_claims()?, &self.options.config);
         let account = match self.identity.user_by_name(&config.account).await {
-            Err(Error::Refused(_)) => return Err(Refused::NotAdmitted("`oidc.account` names no user".into())),
+            Err(Error::Refused(_)) => return Err(SignOnError::NotAdmitted("`oidc.account` names no user".into())),
             account => account?.id,
         };
         // Keycloak writes the path of a group.
@@ -441,7 +442,7 @@ impl SingleSignOn {
         // To a provider, another spelling may be another group, so it gets the Deny statements but no rights.
         let mut respelled = self.metadata.read_system(move |view| groups_named(view, account, &names)).await?;
         respelled.retain(|group| !links.contains(group));
-        links.extend(respelled.iter().map(|group| format!("{DENIALS_OF}{group}")));
+        links.extend(respelled.iter().map(|group| format!("{DENY_ONLY_PREFIX}{group}")));
         let policies = [claims.texts(&config.policy_claim).join(","), config.policies.join(",")].join(",");
         // With a slash, it would name a built-in policy.
         let policies = policies
@@ -450,16 +451,17 @@ impl SingleSignOn {
             .map(|policy| format!("{MANAGED_POLICY}{}", policy.trim()));
         links.extend(policies);
         let links = self.identity.links_with_policies(account, links).await?;
-        if links.iter().all(|link| link.starts_with(DENIALS_OF)) {
-            return Err(Refused::NotAdmitted("the claims name no IAM group or policy".into()));
+        if links.iter().all(|link| link.starts_with(DENY_ONLY_PREFIX)) {
+            return Err(SignOnError::NotAdmitted("the claims name no IAM group or policy".into()));
         }
         Ok((account, links))
     }
 }
 
 impl WebIdentity {
-    fn of_person(&self) -> Result<&Claims, Refused> {
-        let refused = || Refused::NotAdmitted("tokens of this issuer can only assume a role that trusts them".into());
+    fn person_claims(&self) -> Result<&Claims, SignOnError> {
+        let refused =
+            || SignOnError::NotAdmitted("tokens of this issuer can only assume a role that trusts them".into());
         self.is_person.then_some(&self.claims).ok_or_else(refused)
     }
 }
@@ -473,7 +475,7 @@ impl SingleSignOn {
     pub async fn run(self, stop: CancellationToken) {
         let interval = self.options.config.check_interval;
         while self.options.main.is_some() {
-            if stop.run_until_cancelled(tokio::time::sleep(LOOK_INTERVAL.min(interval))).await.is_none() {
+            if stop.run_until_cancelled(tokio::time::sleep(SCAN_INTERVAL.min(interval))).await.is_none() {
                 return;
             }
             let since_ms = self.metadata.earliest_ms().saturating_sub(interval.as_millis() as u64);
@@ -493,8 +495,8 @@ impl SingleSignOn {
     async fn check(&self, person: PersonRecord) -> Result<(), Error> {
         let PersonRecord { user, step, .. } = person;
         self.commit(PersonChange::BeginCheck { user, step }).await?;
-        let (word, refresh) = self.ask_about(&person).await;
-        let sealed_token = self.sealed(&person.subject, refresh)?;
+        let (word, refresh) = self.query_provider(&person).await;
+        let sealed_token = self.seal_refresh_token(&person.subject, refresh)?;
         self.commit(PersonChange::EndCheck { user, step: step + 1, sealed_token, word }).await?;
         if word == Word::Out {
             tracing::info!(target: "onggi::audit", user = user.0, "the identity provider no longer vouches for the user");
@@ -503,12 +505,12 @@ impl SingleSignOn {
     }
 
     /// Refreshes the person's token at the provider. Returns the result of the check, and the next refresh token.
-    async fn ask_about(&self, person: &PersonRecord) -> (Word, Option<Secret>) {
+    async fn query_provider(&self, person: &PersonRecord) -> (Word, Option<Secret>) {
         let opened = person.sealed_token.as_ref().and_then(|sealed| self.secrets.open(&person.subject, sealed).ok());
         let token = opened.and_then(|token| String::from_utf8(token).ok());
         // The token of an earlier provider is not shown to this one.
         let asked = self
-            .main()
+            .main_provider()
             .ok()
             .and_then(|main| Some((main, person.subject.strip_prefix(&main.issuer)?.strip_prefix(' ')?)));
         let (Some(token), Some((provider, subject))) = (token, asked) else {
@@ -516,12 +518,12 @@ impl SingleSignOn {
         };
         let grant = [("grant_type", "refresh_token"), ("refresh_token", &token)];
         let (word, refresh) = match provider.exchange(self.client(), &grant).await {
-            Ok(issued) => (self.word_in(&issued, subject, person.user).await, issued.refresh),
-            Err(Refused::Ended) => (Ok(Word::Out), None),
+            Ok(issued) => (self.verdict_for_refresh(&issued, subject, person.user).await, issued.refresh),
+            Err(SignOnError::Ended) => (Ok(Word::Out), None),
             Err(why) => (Err(why), None),
         };
-        let unknown = |why: Refused| {
-            let has_run = self.started.elapsed() >= AFTER_START.min(self.options.config.unchecked_max);
+        let unknown = |why: SignOnError| {
+            let has_run = self.started.elapsed() >= STARTUP_GRACE.min(self.options.config.unchecked_max);
             let (user, why) = (person.user.0, quoted(&why.to_string()));
             if has_run && self.is_overdue(person) {
                 tracing::warn!(
@@ -542,23 +544,28 @@ impl SingleSignOn {
         !self.metadata.latest_time().is_within(person.heard_ms.saturating_add(life.as_millis() as u64), life)
     }
 
-    async fn word_in(&self, issued: &Issued, subject: &str, user: UserId) -> Result<Word, Refused> {
+    async fn verdict_for_refresh(
+        &self,
+        issued: &IssuedTokens,
+        subject: &str,
+        user: UserId,
+    ) -> Result<Word, SignOnError> {
         let (word, claims) = match self.id_claims(issued).await? {
-            Some(claims) if claims.subject() != subject => return Err(Refused::Invalid("it is of another person")),
+            Some(claims) if claims.subject() != subject => return Err(SignOnError::Invalid("it is of another person")),
             Some(claims) => {
                 let claims =
                     if self.wants_groups(&claims) { self.with_user_info(claims, issued).await? } else { claims };
-                (self.word_of(&claims), claims)
+                (self.verdict_for_claims(&claims), claims)
             }
             None => {
-                let claims = self.main()?.user_info(issued.access.as_ref(), subject).await?;
+                let claims = self.main_provider()?.user_info(issued.access.as_ref(), subject).await?;
                 let claims = claims.unwrap_or(Claims(serde_json::Value::Null));
                 let needs_groups = self.options.config.allowed_groups != ["*"] || self.identity.user(user).await?.admin;
                 match self.lacks_groups(&claims) {
                     // The groups may be only in the ID token.
                     true if !needs_groups => (Word::In { admin: None }, claims),
-                    true => return Err(Refused::Invalid("the refresh brought neither an ID token nor groups")),
-                    false => (self.word_of(&claims), claims),
+                    true => return Err(SignOnError::Invalid("the refresh brought neither an ID token nor groups")),
+                    false => (self.verdict_for_claims(&claims), claims),
                 }
             }
         };
@@ -566,7 +573,7 @@ impl SingleSignOn {
         let tells_teams = issued.id_token.is_some() || !self.wants_groups(&claims);
         if word != Word::Out
             && tells_teams
-            && let Err(error) = self.follow_groups(user, &claims).await
+            && let Err(error) = self.sync_teams(user, &claims).await
         {
             tracing::warn!(user = user.0, %error, "cannot change the teams of a person; the next check tries again");
         }

@@ -96,7 +96,7 @@ impl TeamService {
 
     /// Sets the user's group-derived memberships to exactly these groups, and creates missing teams. A group is skipped
     /// if its name is not a valid team name or belongs to another team. Writes nothing if nothing has changed.
-    pub async fn follow_groups(&self, user: UserId, groups: Vec<String>) -> Result<()> {
+    pub async fn sync_group_teams(&self, user: UserId, groups: Vec<String>) -> Result<()> {
         let groups = valid_names(groups);
         let asked = groups.clone();
         let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
@@ -105,15 +105,18 @@ impl TeamService {
             return Ok(());
         }
         let departure = Departure::from_teams(&self.metadata, plan.leave.clone(), vec![user]).await?;
-        departure.joining(plan.join.clone()).around(self.commit(TeamChange::FollowGroups { user, groups })).await?;
+        departure
+            .with_joined_teams(plan.join.clone())
+            .run_with(self.commit(TeamChange::FollowGroups { user, groups }))
+            .await?;
         let (joined, left) = (plan.join.len() + plan.create.len(), plan.leave.len());
         tracing::info!(target: "onggi::audit", user = user.0, joined, left, "the user's teams follow their groups");
         Ok(())
     }
 
-    /// Like `follow_groups`, for a directory, in which a name has no case: a group keeps its team under any spelling.
+    /// Like `sync_group_teams`, for a directory, in which a name has no case: a group keeps its team under any spelling.
     /// Those of the groups that are `hidden` keep the user in their teams, but add them to none.
-    pub(crate) async fn follow_directory_groups(
+    pub(crate) async fn sync_directory_teams(
         &self,
         user: UserId,
         groups: Vec<String>,
@@ -133,10 +136,10 @@ impl TeamService {
             }
             Ok(names)
         });
-        self.follow_groups(user, read.await?).await
+        self.sync_group_teams(user, read.await?).await
     }
 
-    /// Creates the teams that `follow_groups` would, without members. Writes nothing if none is missing.
+    /// Creates the teams that `sync_group_teams` would, without members. Writes nothing if none is missing.
     pub(crate) async fn create_for_groups(&self, groups: Vec<String>) -> Result<()> {
         let asked = valid_names(groups);
         let read = self.metadata.read_system(move |view| match backup::restore(view)? {
@@ -155,7 +158,7 @@ impl TeamService {
     }
 
     /// Returns the teams that the user is in now.
-    pub(crate) async fn of_user(&self, user: UserId) -> Result<Vec<UserId>> {
+    pub(crate) async fn teams_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
         let now = Instant::now();
         let memberships = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
         let teams: Vec<UserId> = memberships.into_iter().map(|(team, _)| team).collect();
@@ -163,11 +166,11 @@ impl TeamService {
         Ok(teams)
     }
 
-    /// Like `of_user`, but may return a cached result, which is no older than cached credentials.
-    pub(crate) async fn recently_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
+    /// Like `teams_of_user`, but may return a cached result, which is no older than cached credentials.
+    pub(crate) async fn cached_teams_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
         match self.metadata.teams.get(&user, Instant::now()) {
             Some(teams) => Ok(teams),
-            None => self.of_user(user).await,
+            None => self.teams_of_user(user).await,
         }
     }
 
@@ -175,12 +178,12 @@ impl TeamService {
     /// have joined through another node.
     pub(crate) async fn has_member(&self, team: UserId, user: UserId) -> Result<bool> {
         let is_known = self.metadata.teams.get(&user, Instant::now()).is_some_and(|teams| teams.contains(&team));
-        Ok(is_known || self.of_user(user).await?.contains(&team))
+        Ok(is_known || self.teams_of_user(user).await?.contains(&team))
     }
 
     async fn commit_departure(&self, team: UserId, users: Vec<UserId>, change: TeamChange) -> Result<()> {
         let departure = Departure::from_teams(&self.metadata, vec![team], users).await?;
-        departure.around(self.commit(change)).await
+        departure.run_with(self.commit(change)).await
     }
 
     /// Commits a change and clears the cache, so that the change takes effect on this node at once.
@@ -208,12 +211,12 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
 
 /// Returns the groups that one of the patterns matches, in which `*` stands for any text. Keycloak writes the path of a
 /// group, so a slash at the beginning is dropped.
-pub fn chosen_groups(patterns: &[String], groups: &[String]) -> Vec<String> {
-    let is_chosen = |group: &&str| patterns.iter().any(|pattern| fits(pattern.trim_start_matches('/'), group));
+pub fn matching_groups(patterns: &[String], groups: &[String]) -> Vec<String> {
+    let is_chosen = |group: &&str| patterns.iter().any(|pattern| matches_glob(pattern.trim_start_matches('/'), group));
     groups.iter().map(|group| group.trim_start_matches('/')).filter(is_chosen).map(str::to_owned).collect()
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_glob(pattern: &str, name: &str) -> bool {
     let Some((first, others)) = pattern.split_once('*') else { return pattern == name };
     let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
     let Some(between) = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else { return false };
@@ -227,13 +230,13 @@ mod tests {
     #[test]
     fn patterns_choose_groups() {
         let groups = ["/eng/web", "eng", "team-a-x", "team-x", "aba"].map(String::from);
-        let chosen = |pattern: &str| chosen_groups(&[pattern.to_owned()], &groups).join(" ");
+        let chosen = |pattern: &str| matching_groups(&[pattern.to_owned()], &groups).join(" ");
         assert_eq!(
             ["eng", "/eng/*", "team-*-x", "*a*-*"].map(chosen),
             ["eng", "eng/web", "team-a-x", "team-a-x team-x"]
         );
         assert_eq!(["ab*ba", "ENG", "*"].map(chosen), ["", "", "eng/web eng team-a-x team-x aba"]);
-        assert!(chosen_groups(&[], &groups).is_empty());
+        assert!(matching_groups(&[], &groups).is_empty());
     }
 
     #[test]

@@ -116,7 +116,7 @@ impl Token {
     }
 }
 
-pub(super) fn same(one: &TokenHash, other: &TokenHash) -> bool {
+pub(super) fn hashes_equal(one: &TokenHash, other: &TokenHash) -> bool {
     one.ct_eq(other).into()
 }
 
@@ -131,12 +131,12 @@ mod tests {
             let text = token.clone().into_text();
             let parsed = Token::parse(text.expose()).unwrap();
             assert_eq!((parsed.kind, parsed.user, parsed.grant), (kind, UserId(7), GrantId(u64::MAX)));
-            assert!(same(&parsed.hash(), &token.hash()));
+            assert!(hashes_equal(&parsed.hash(), &token.hash()));
             assert_eq!(text.expose().len(), 68);
             assert!(!format!("{token:?}").contains(&text.expose()[4..]), "the token is printed");
         }
         let other = Token::generate(TokenKind::Access, UserId(7), GrantId(u64::MAX));
-        assert!(!same(&other.hash(), &Token::generate(TokenKind::Access, UserId(7), GrantId(u64::MAX)).hash()));
+        assert!(!hashes_equal(&other.hash(), &Token::generate(TokenKind::Access, UserId(7), GrantId(u64::MAX)).hash()));
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
         let second = Token::parse(first.clone().into_text().expose()).unwrap().successor();
         assert_eq!([first.kind, second.kind], [TokenKind::Refresh; 2]);
         assert!(code.lineage() == first.lineage() && first.lineage() == second.lineage());
-        assert!(!same(&first.hash(), &second.hash()));
+        assert!(!hashes_equal(&first.hash(), &second.hash()));
         assert_ne!(Token::generate(TokenKind::Refresh, UserId(7), GrantId(1)).lineage(), first.lineage());
     }
 
@@ -155,7 +155,7 @@ mod tests {
         let access = Token::generate(TokenKind::Access, UserId(7), GrantId(1)).into_text();
         let disguised = format!("onr_{}", &access.expose()[4..]);
         let (access, disguised) = (Token::parse(access.expose()).unwrap(), Token::parse(&disguised).unwrap());
-        assert!(!same(&access.hash(), &disguised.hash()));
+        assert!(!hashes_equal(&access.hash(), &disguised.hash()));
         assert_ne!(access.csrf(), disguised.csrf());
     }
 

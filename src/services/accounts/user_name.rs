@@ -17,7 +17,7 @@ pub fn is_same(one: &str, other: &str) -> bool {
 }
 
 /// Returns the item with exactly this name, or else the only one with another spelling of it.
-pub fn choose<T>(items: Vec<T>, typed: &str, name_of: fn(&T) -> &str) -> Option<T> {
+pub fn find_by_name<T>(items: Vec<T>, typed: &str, name_of: fn(&T) -> &str) -> Option<T> {
     let wanted = key(typed);
     let mut alike: Vec<T> = items.into_iter().filter(|item| key(name_of(item)) == wanted).collect();
     if alike.len() > 1 {
@@ -31,17 +31,17 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
     match query::user_by_name(view, typed)? {
         Some(user) if space::is_space(view, user.id)? => Ok(None),
         Some(user) => Ok(Some(user)),
-        None => Ok(choose(space::people(view)?, typed, |user| user.name.as_str())),
+        None => Ok(find_by_name(space::people(view)?, typed, |user| user.name.as_str())),
     }
 }
 
 /// Finds a team space by any spelling of its name. This reads all users.
 pub(crate) fn find_space(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
-    Ok(choose(space::spaces(view)?, typed, |user| user.name.as_str()))
+    Ok(find_by_name(space::spaces(view)?, typed, |user| user.name.as_str()))
 }
 
 /// Returns whether a new user of this name would differ from another one only in spelling.
-pub(crate) fn is_respelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
+pub(crate) fn exists_in_other_spelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
     let wanted = key(name);
     Ok(query::user_by_name(view, name)?.is_none() && query::users(view)?.iter().any(|user| key(&user.name) == wanted))
 }
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_exact_name_wins_and_a_doubtful_one_finds_nobody() {
-        let found = |typed: &str| choose(vec!["ana", "Ana", "Ben", "zoë"], typed, |name| *name);
+        let found = |typed: &str| find_by_name(vec!["ana", "Ana", "Ben", "zoë"], typed, |name| *name);
         assert_eq!(["ana", " Ana ", "ANA"].map(found), [Some("ana"), Some("Ana"), None]);
         assert_eq!(["ben\u{a0}", "ZOE\u{308}", "zoe"].map(found), [Some("Ben"), Some("zoë"), None]);
     }

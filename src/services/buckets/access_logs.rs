@@ -43,7 +43,7 @@ const FOLDERS_OF_DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]/[m
 pub struct AccessLogService {
     identity: IdentityService,
     objects: ObjectService,
-    waiting: Arc<Mutex<Waiting>>,
+    waiting: Arc<Mutex<LogBuffer>>,
 }
 
 /// A bucket whose requests are logged.
@@ -57,7 +57,7 @@ pub struct LoggedBucket {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct LogBuffer {
     /// The batches by bucket and day. The day of the requests (days since 1970) is set only if the log's keys are
     /// partitioned by it.
     batches: HashMap<(Arc<LoggedBucket>, Option<u64>), Batch>,
@@ -120,7 +120,7 @@ impl AccessLogService {
             match self.put(&bucket, region, day, records.clone()).await {
                 Err(error) if may_succeed_later(&error) => {
                     tracing::info!(bucket = bucket.name, %error, "access logs of a bucket are delivered later");
-                    self.keep(bucket, day, &records);
+                    self.requeue(bucket, day, &records);
                     continue;
                 }
                 Err(error) => {
@@ -134,7 +134,7 @@ impl AccessLogService {
     }
 
     /// Puts records back into the buffer, ahead of those that arrived in the meantime.
-    fn keep(&self, bucket: Arc<LoggedBucket>, day: Option<u64>, records: &[u8]) {
+    fn requeue(&self, bucket: Arc<LoggedBucket>, day: Option<u64>, records: &[u8]) {
         let mut waiting = self.waiting.lock();
         let new = || Batch { since: Instant::now(), records: Vec::new() };
         waiting.batches.entry((bucket, day)).or_insert_with(new).records.splice(0..0, records.iter().copied());

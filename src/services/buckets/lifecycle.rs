@@ -89,7 +89,7 @@ pub struct Expiry {
 }
 
 /// Returns a function that determines the expiry of an object after it was written to a bucket with these rules.
-pub(crate) fn of_written(
+pub(crate) fn expiry_after_write(
     rules: Option<LifecycleRecord>,
     key: &str,
     tags: &Pairs,

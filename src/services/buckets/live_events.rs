@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use onggi_base::http::etag;
 use onggi_cluster::metadata::bucket::BucketRecord;
-use onggi_cluster::metadata::notification::{EventKind, EventRequest, names_event};
+use onggi_cluster::metadata::notification::{EventKind, EventRequest, pattern_matches_event};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten};
 use parking_lot::Mutex;
@@ -123,7 +123,7 @@ impl BucketEvent {
         Self { principal_id, source_ip, request_id, ..Self::default() }
     }
 
-    pub(crate) fn of_read(name: &str, owner: &Principal, found: &FoundObject) -> Self {
+    pub(crate) fn for_read(name: &str, owner: &Principal, found: &FoundObject) -> Self {
         Self {
             version: (!found.is_null).then(|| found.id_text()),
             bytes: Some(found.object.bytes),
@@ -134,12 +134,12 @@ impl BucketEvent {
 }
 
 impl EventFilter {
-    fn wants(&self, event: &BucketEvent) -> bool {
+    fn matches(&self, event: &BucketEvent) -> bool {
         self.owner == event.owner
             && self.bucket.as_ref().is_none_or(|bucket| *bucket == event.bucket)
             && event.key.starts_with(&self.prefix)
             && event.key.ends_with(&self.suffix)
-            && self.events.iter().any(|pattern| names_event(pattern, &event.name))
+            && self.events.iter().any(|pattern| pattern_matches_event(pattern, &event.name))
     }
 }
 
@@ -150,7 +150,7 @@ impl LiveEvents {
         let is_lost = match from {
             Some(from) => from < buffer.first || !buffer.watchers.contains_key(&watch.id),
             None => {
-                buffer.forget_idle();
+                buffer.drop_idle_watchers();
                 buffer.watchers.len() >= WATCHERS_MAX
             }
         };
@@ -167,7 +167,7 @@ impl LiveEvents {
                 break;
             }
             next += 1;
-            if watch.filter.wants(event) {
+            if watch.filter.matches(event) {
                 events.push(event.clone());
             }
         }
@@ -180,7 +180,7 @@ impl LiveEvents {
     }
 
     /// Records that an object was written. `key` comes from `key_if_watched`, as in `deleted`.
-    pub(crate) fn written(
+    pub(crate) fn record_write(
         &self,
         kind: EventKind,
         (owner, bucket): (&Principal, &BucketRecord),
@@ -197,7 +197,7 @@ impl LiveEvents {
     }
 
     /// Records that an object was deleted. `asked` is the version that the delete request selected.
-    pub(crate) fn deleted(
+    pub(crate) fn record_delete(
         &self,
         (owner, bucket): (&Principal, &BucketRecord),
         key: Option<String>,
@@ -211,9 +211,9 @@ impl LiveEvents {
         self.add(BucketEvent { version, ..BucketEvent::new(kind.name(), owner, &bucket.name, &key) });
     }
 
-    pub(crate) fn read(&self, name: &str, owner: &Principal, found: &FoundObject) {
+    pub(crate) fn record_read(&self, name: &str, owner: &Principal, found: &FoundObject) {
         if self.is_watched() && !bucket_view::is_drive(&found.bucket) {
-            self.add(BucketEvent::of_read(name, owner, found));
+            self.add(BucketEvent::for_read(name, owner, found));
         }
     }
 
@@ -230,18 +230,18 @@ impl LiveEvents {
 
     fn add(&self, event: BucketEvent) {
         let mut buffer = self.buffer.lock();
-        buffer.forget_idle();
+        buffer.drop_idle_watchers();
         if buffer.watchers.is_empty() {
             *buffer = Buffer::default();
             self.is_watched.store(false, Ordering::SeqCst);
-        } else if buffer.watchers.values().any(|(filter, _)| filter.wants(&event)) {
+        } else if buffer.watchers.values().any(|(filter, _)| filter.matches(&event)) {
             buffer.push(event);
         }
     }
 }
 
 impl Buffer {
-    fn forget_idle(&mut self) {
+    fn drop_idle_watchers(&mut self) {
         let now = Instant::now();
         self.watchers.retain(|_, (_, end)| *end > now);
     }

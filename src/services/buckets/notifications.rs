@@ -8,7 +8,7 @@ use std::sync::Arc;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::notification::{
     self, EventCounts, NotificationRecord, NotificationRule, NotificationTargetRecord, OBJECT_GET, OBJECT_HEAD,
-    SetNotifications, names_event,
+    SetNotifications, pattern_matches_event,
 };
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -76,7 +76,7 @@ impl NotificationService {
         }
         let set = SetNotifications { bucket: in_bucket.bucket.id, notifications: NotificationRecord { rules } };
         self.metadata.commit(in_bucket.owner, OwnerChange::SetNotifications(set)).await?;
-        self.reads.forget_rules();
+        self.reads.clear_rule_cache();
         Ok(())
     }
 
@@ -128,7 +128,9 @@ impl NotificationService {
 }
 
 fn asks_for_reads(rule: &NotificationRule) -> bool {
-    rule.events.iter().any(|pattern| names_event(pattern, OBJECT_GET) || names_event(pattern, OBJECT_HEAD))
+    rule.events
+        .iter()
+        .any(|pattern| pattern_matches_event(pattern, OBJECT_GET) || pattern_matches_event(pattern, OBJECT_HEAD))
 }
 
 /// Returns the name that a target's encrypted token is bound to. It contains spaces, so it cannot collide with an

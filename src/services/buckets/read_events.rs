@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Delivers events to targets.
-pub trait ReadEventLink: Send + Sync + 'static {
+pub trait ReadEventTransport: Send + Sync + 'static {
     fn send_read<'a>(
         &'a self,
         target: &'a NotificationTargetRecord,
@@ -79,7 +79,7 @@ impl ReadEventService {
 
     /// Reports a read to watchers and targets. `name` is the name of the event.
     pub async fn report(&self, name: &'static str, owner: &Principal, found: &FoundObject) {
-        self.live.read(name, owner, found);
+        self.live.record_read(name, owner, found);
         if found.bucket.has_notifications && Box::pin(self.enqueue(name, owner, found)).await.is_err() {
             self.queues.count_dropped(1, "the rules of the bucket could not be read");
         }
@@ -91,7 +91,7 @@ impl ReadEventService {
     }
 
     /// Clears the cached rules, so that the next reads on this node see new rules.
-    pub(crate) fn forget_rules(&self) {
+    pub(crate) fn clear_rule_cache(&self) {
         self.rules.clear();
     }
 
@@ -109,17 +109,19 @@ impl ReadEventService {
                 record
             }
         };
-        if let Some(rule) = record.rules.iter().find(|rule| rule.wants_named(name, found.key.as_str()))
+        if let Some(rule) = record.rules.iter().find(|rule| rule.matches_event_name(name, found.key.as_str()))
             && let Some(target) = rule.target()
         {
-            self.queues
-                .push(target, ReadEvent { rule: rule.id.clone(), event: BucketEvent::of_read(name, principal, found) });
+            self.queues.push(
+                target,
+                ReadEvent { rule: rule.id.clone(), event: BucketEvent::for_read(name, principal, found) },
+            );
         }
         Ok(())
     }
 
     /// Sends queued events until `stop`. Events that are still queued then are lost.
-    pub async fn run(self, link: Arc<dyn ReadEventLink>, stop: CancellationToken) {
+    pub async fn run(self, link: Arc<dyn ReadEventTransport>, stop: CancellationToken) {
         self.queues.release_all();
         let mut sending = FuturesUnordered::new();
         loop {
@@ -134,7 +136,7 @@ impl ReadEventService {
         }
     }
 
-    async fn send_all(&self, link: &dyn ReadEventLink, name: String) {
+    async fn send_all(&self, link: &dyn ReadEventTransport, name: String) {
         while let Some(events) = self.queues.take(&name) {
             let wanted = name.clone();
             let read = self.metadata.read_system(move |view| notification::query::notification_target(view, &wanted));
@@ -148,7 +150,7 @@ impl ReadEventService {
                 sent.push(link.send_read(&target, event));
             }
             let answers = join_all(sent).await;
-            let pause = self.queues.settle(&target, answers);
+            let pause = self.queues.record_results(&target, answers);
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
@@ -202,7 +204,7 @@ impl Queues {
     }
 
     /// Counts the failed deliveries, and returns how long to pause before the next events.
-    fn settle(&self, target: &NotificationTargetRecord, answers: Vec<Result<(), DeliveryError>>) -> Duration {
+    fn record_results(&self, target: &NotificationTargetRecord, answers: Vec<Result<(), DeliveryError>>) -> Duration {
         let mut pause = Duration::ZERO;
         for error in answers.into_iter().filter_map(|answer| answer.err()) {
             let why = match error {

@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 
 const FILES_AT_ONCE: usize = 8;
 
-pub struct Crossing {
+pub struct CrossTreeCopy {
     pub from: Actor,
     /// The file or folder to copy. A file is copied only while it still has this revision.
     pub source: Entry,
@@ -36,8 +36,8 @@ pub struct Crossing {
 
 /// Runs `run` in its own task, so that it finishes even if the caller is dropped. Connections that wait for a long time
 /// often break.
-async fn to_the_end<T: Send + 'static>(run: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    spawn(standing::carried(run)).await.map_err(|panic| {
+async fn run_to_completion<T: Send + 'static>(run: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    spawn(standing::in_request_scope(run)).await.map_err(|panic| {
         onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy to another drive", panic)
     })?
 }
@@ -45,34 +45,34 @@ async fn to_the_end<T: Send + 'static>(run: impl Future<Output = Result<T>> + Se
 impl DriveService {
     /// Copies or moves an entry to another tree, and returns the copy. The copy has the current revisions, with their
     /// times and attributes.
-    pub async fn copy_across(&self, crossing: Crossing) -> Result<Entry> {
+    pub async fn copy_across(&self, crossing: CrossTreeCopy) -> Result<Entry> {
         let service = self.clone();
-        to_the_end(async move {
+        run_to_completion(async move {
             match crossing.source.record.file() {
-                Some(file) => service.file_across(&crossing, file.head.rev).await,
-                None => service.folder_across(&crossing).await,
+                Some(file) => service.copy_file_across(&crossing, file.head.rev).await,
+                None => service.copy_folder_across(&crossing).await,
             }
         })
         .await
     }
 
-    async fn file_across(&self, crossing: &Crossing, rev: u64) -> Result<Entry> {
+    async fn copy_file_across(&self, crossing: &CrossTreeCopy, rev: u64) -> Result<Entry> {
         let file = self.file(&crossing.from, At::Entry(crossing.source.record.id), None).await?;
         if file.revision.rev != rev {
             return Err(Error::Refused(Refusal::StaleRevision { head: file.revision.rev }));
         }
-        let copy = self.store_again(&file, &crossing.to, crossing.path.clone(), crossing.mode.clone()).await?;
-        match self.leave_source(crossing, rev).await {
+        let copy = self.store_copy(&file, &crossing.to, crossing.path.clone(), crossing.mode.clone()).await?;
+        match self.trash_source_if_move(crossing, rev).await {
             // A file that got a new revision keeps it, with the old one in its history.
             Err(error @ Error::Refused(_)) if crossing.mode == WriteMode::Add => {
-                Err(self.take_back(&crossing.to, copy.record.id, error).await)
+                Err(self.roll_back_copy(&crossing.to, copy.record.id, error).await)
             }
             left => left.map(|()| copy),
         }
     }
 
-    async fn folder_across(&self, crossing: &Crossing) -> Result<Entry> {
-        let Crossing { from, source, to, path, .. } = crossing;
+    async fn copy_folder_across(&self, crossing: &CrossTreeCopy) -> Result<Entry> {
+        let CrossTreeCopy { from, source, to, path, .. } = crossing;
         let whole = self.whole_folder(from, At::Entry(source.record.id), Vec::new()).await?;
         let folder = whole.entry.record.folder().ok_or(Error::Refused(Refusal::NotAFolder))?;
         self.check_space(to, Some(folder.totals.bytes)).await?;
@@ -80,7 +80,7 @@ impl DriveService {
         let filled = async {
             let members = stream::iter(0..whole.members.len()).map(Ok);
             members
-                .try_for_each_concurrent(FILES_AT_ONCE, |at| self.member_across(crossing, &whole.members[at]))
+                .try_for_each_concurrent(FILES_AT_ONCE, |at| self.copy_member_across(crossing, &whole.members[at]))
                 .await?;
             // If the copy was moved or replaced meanwhile, the files are not all in one place.
             let copy = self.entry(to, At::Path(path.clone())).await?;
@@ -88,16 +88,16 @@ impl DriveService {
         };
         let copy = match filled.await {
             Ok(copy) => copy,
-            Err(error) => return Err(self.take_back(to, top, error).await),
+            Err(error) => return Err(self.roll_back_copy(to, top, error).await),
         };
-        match self.leave_source(crossing, folder.subtree_seq).await {
-            Err(error @ Error::Refused(_)) => Err(self.take_back(to, top, error).await),
+        match self.trash_source_if_move(crossing, folder.subtree_seq).await {
+            Err(error @ Error::Refused(_)) => Err(self.roll_back_copy(to, top, error).await),
             // After other errors the source may already be in the trash, so the copy is kept.
             left => left.map(|()| copy),
         }
     }
 
-    async fn member_across(&self, crossing: &Crossing, member: &Member) -> Result<()> {
+    async fn copy_member_across(&self, crossing: &CrossTreeCopy, member: &Member) -> Result<()> {
         let path = name::tree_path(&format!("{}/{}", name::path_text(&crossing.path), member.path))?;
         let Some(file) = member.file else {
             return match self.create_folder(&crossing.to, path, false).await {
@@ -107,10 +107,10 @@ impl DriveService {
             };
         };
         let file = self.file(&crossing.from, At::Entry(file.entry), None).await?;
-        self.store_again(&file, &crossing.to, path, WriteMode::Add).await.map(drop)
+        self.store_copy(&file, &crossing.to, path, WriteMode::Add).await.map(drop)
     }
 
-    async fn store_again(&self, file: &StoredFile, to: &Actor, path: TreePath, mode: WriteMode) -> Result<Entry> {
+    async fn store_copy(&self, file: &StoredFile, to: &Actor, path: TreePath, mode: WriteMode) -> Result<Entry> {
         let revision = &file.revision;
         let target = FileTarget {
             path,
@@ -119,14 +119,14 @@ impl DriveService {
             autorename: false,
             client_modified_ms: Some(revision.client_modified_ms.unwrap_or(revision.modified_ms)),
             media_type: revision.headers.content_type.clone(),
-            attributes: Attributes::of(revision),
+            attributes: Attributes::from_revision(revision),
         };
         let claims = FileClaims { bytes: Some(revision.bytes), content_hash: revision.content_hash, md5: None };
         let pieces = self.read_file(file, 0..revision.bytes).await?.into_pieces();
-        Ok(self.put_file(to, target, claims, pieces).await.map_err(Error::of_source)?.into())
+        Ok(self.put_file(to, target, claims, pieces).await.map_err(Error::into_source_error)?.into())
     }
 
-    async fn leave_source(&self, crossing: &Crossing, state: u64) -> Result<()> {
+    async fn trash_source_if_move(&self, crossing: &CrossTreeCopy, state: u64) -> Result<()> {
         if !crossing.is_move {
             return Ok(());
         }
@@ -138,9 +138,9 @@ impl DriveService {
     }
 
     /// Moves an unfinished copy to the trash, and returns `cause`.
-    async fn take_back(&self, actor: &Actor, copy: EntryId, cause: Error) -> Error {
+    async fn roll_back_copy(&self, actor: &Actor, copy: EntryId, cause: Error) -> Error {
         // Use a new scope without rechecks, because the cause may be that the request's credentials were revoked.
-        if let Err(error) = standing::of_request(self.trash_entry(actor, At::Entry(copy), None)).await {
+        if let Err(error) = standing::scope_request(self.trash_entry(actor, At::Entry(copy), None)).await {
             tracing::info!(%error, "a copy to another drive has failed, and stays as far as it came");
         }
         cause

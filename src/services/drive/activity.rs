@@ -6,7 +6,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::dav::{self, DavProperty, DavRecord};
-use onggi_cluster::metadata::tree::query::{Action, Activity, Happening, TreeEvent};
+use onggi_cluster::metadata::tree::query::{Action, Activity, ActivityEvent, TreeEvent};
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
@@ -18,7 +18,7 @@ use crate::{Error, RESOLVE_ATTEMPTS_MAX, Result};
 pub const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
 
 /// The latest event of an entry.
-pub struct Happened {
+pub struct ActivityItem {
     pub action: Action,
     pub time_ms: u64,
     pub by: Option<tree::Author>,
@@ -35,10 +35,15 @@ pub struct ActivityPage {
 impl DriveService {
     /// Returns a page of a folder's activity, newest first, and the `before` value for the next page. As with
     /// revisions, viewers have no access.
-    pub async fn activity(&self, actor: &Actor, at: At, page: ActivityPage) -> Result<(Vec<Happened>, Option<u64>)> {
+    pub async fn activity(
+        &self,
+        actor: &Actor,
+        at: At,
+        page: ActivityPage,
+    ) -> Result<(Vec<ActivityItem>, Option<u64>)> {
         let ActivityPage { before, files_only, limit } = page;
         let found = self.read_within(actor, move |view, reach| {
-            if !reach.is_editors() {
+            if !reach.can_edit() {
                 return Ok(Err(Refusal::RoleForbids));
             }
             let Some(top) = reach.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
@@ -46,12 +51,12 @@ impl DriveService {
             let before = before.unwrap_or(folder.subtree_seq + 1);
             let wanted = Activity { folder: top.record.id, before, files_only, limit };
             let (found, next) = tree::query::activity(view, reach.tree, wanted)?;
-            let shown = |Happening { action, time_ms, by, event }| {
+            let shown = |ActivityEvent { action, time_ms, by, event }| {
                 let item = match event {
                     TreeEvent::Changed { path, entry } => Item::Entry(Entry { path, record: entry }),
                     TreeEvent::Removed { path, entry, was_folder, .. } => Item::Removed { path, entry, was_folder },
                 };
-                Happened { action, time_ms, by, item: reach.shown_item(item) }
+                ActivityItem { action, time_ms, by, item: reach.visible_item(item) }
             };
             Ok(Ok((found.into_iter().map(shown).collect(), next)))
         });

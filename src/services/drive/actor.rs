@@ -45,14 +45,14 @@ pub struct Member {
 
 impl Member {
     /// Returns the id under which the tree stores the member record: the team's or the user's.
-    pub fn holder(&self) -> UserId {
+    pub fn grantee(&self) -> UserId {
         self.team.unwrap_or(self.user)
     }
 }
 
 /// The reason for renaming an entry whose name is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Renaming {
+pub enum RenameReason {
     /// `name (1).ext`
     Numbered,
     /// `name (conflicted copy laptop 2026-11-22).ext`
@@ -67,18 +67,18 @@ impl Actor {
 
     /// Returns a member who acts in the tree of `owner`. The device gets the member's name, because a device of the
     /// owner may have the same name.
-    pub fn of_member(owner: Principal, member: Member, device: &str) -> Self {
+    pub fn for_member(owner: Principal, member: Member, device: &str) -> Self {
         let device = if device.is_empty() { member.name.clone() } else { format!("{}'s {device}", member.name) };
         Self { principal: owner, device, member: Some(member), deputy: None, admin: None }
     }
 
     /// Returns the user who acts, in their own tree or another one.
     pub fn user(&self) -> UserId {
-        self.guest().map_or(self.principal.user, |member| member.user)
+        self.acting_member().map_or(self.principal.user, |member| member.user)
     }
 
     pub fn user_name(&self) -> &str {
-        self.guest().map_or(self.principal.name.as_str(), |member| member.name.as_str())
+        self.acting_member().map_or(self.principal.name.as_str(), |member| member.name.as_str())
     }
 
     /// Returns whether the actor is the owner, or a member of a whole team space.
@@ -86,13 +86,13 @@ impl Actor {
         self.member.as_ref().is_none_or(|member| member.folder == EntryId::ROOT)
     }
 
-    fn guest(&self) -> Option<&Member> {
+    fn acting_member(&self) -> Option<&Member> {
         self.member.as_ref().or(self.deputy.as_deref())
     }
 
     /// Records the path that the request concerns, for the audit log.
-    pub(super) fn notes(&self, path: &str) {
-        access::concerns(|| match &self.member {
+    pub(super) fn audit_path(&self, path: &str) {
+        access::note_object(|| match &self.member {
             None => format!("drive of {}:{path}", self.principal.name),
             Some(member) => format!("shared folder {} of {}:{path}", member.folder.0, self.principal.name),
         });
@@ -104,16 +104,16 @@ impl Actor {
 
     /// Returns the name of a user if the actor may know it.
     pub fn name_of(&self, user: UserId) -> Option<&str> {
-        let member = self.guest().filter(|member| member.user == user).map(|member| member.name.as_str());
+        let member = self.acting_member().filter(|member| member.user == user).map(|member| member.name.as_str());
         member.or_else(|| (user == self.principal.user).then_some(&self.principal.name))
     }
 
     /// Returns the parts from which a free name is built if the path is taken. Returns `None` for the root, which has
     /// no name.
-    pub(super) fn auto_rename(&self, path: &TreePath, renaming: Renaming, is_folder: bool) -> Option<AutoRename> {
+    pub(super) fn auto_rename(&self, path: &TreePath, renaming: RenameReason, is_folder: bool) -> Option<AutoRename> {
         let rival = match renaming {
-            Renaming::Numbered => None,
-            Renaming::Conflict => Some(self.device.as_str()),
+            RenameReason::Numbered => None,
+            RenameReason::Conflict => Some(self.device.as_str()),
         };
         Some(renamed(path.last()?, is_folder, rival))
     }
@@ -125,8 +125,8 @@ pub const NAME_RULES: NameRules = NameRules { parse: |text| name::entry_name(tex
 /// Returns the parts of an automatic name. `rival` is the device or region that made a conflicted copy. If it is
 /// `None`, the name gets a number.
 fn renamed(name: &EntryName, is_folder: bool, rival: Option<&str>) -> AutoRename {
-    let (stem, extension) = name::split(name, is_folder);
-    AutoRename { stem, label: rival.map_or_else(|| name::part(""), conflict_label), extension }
+    let (stem, extension) = name::split_extension(name, is_folder);
+    AutoRename { stem, label: rival.map_or_else(|| name::normalize_part(""), conflict_label), extension }
 }
 
 fn conflict_label(device: &str) -> EntryName {
@@ -136,7 +136,7 @@ fn conflict_label(device: &str) -> EntryName {
     match name::entry_name(&full) {
         Ok(label) if !device.trim().is_empty() => label,
         // The name of a device may contain what is not allowed in a file name.
-        _ => name::part(&format!("conflicted copy {date}")),
+        _ => name::normalize_part(&format!("conflicted copy {date}")),
     }
 }
 
@@ -144,25 +144,25 @@ fn conflict_label(device: &str) -> EntryName {
 // member of, presented as the root (docs/files/sharing.md). Invariant: nothing outside that part is found, and no path
 // reveals where a shared folder is.
 
-pub struct Reach {
+pub struct TreeScope {
     pub tree: TreeSpace,
     /// `None` if it is the actor's own tree.
     shared: Option<SharedFolder>,
 }
 
-impl Reach {
-    pub fn own(tree: TreeSpace) -> Self {
+impl TreeScope {
+    pub fn whole_tree(tree: TreeSpace) -> Self {
         Self { tree, shared: None }
     }
 
     /// Returns `None` if the user is not a member, or the folder is in the trash.
-    pub fn of_member(view: &dyn MetadataView, tree: TreeSpace, member: &Member) -> ClusterResult<Option<Self>> {
-        let shared = SharedFolder::open(view, tree, member.folder, member.holder())?;
+    pub fn for_member(view: &dyn MetadataView, tree: TreeSpace, member: &Member) -> ClusterResult<Option<Self>> {
+        let shared = SharedFolder::open(view, tree, member.folder, member.grantee())?;
         Ok(shared.map(|shared| Self { tree, shared: Some(shared) }))
     }
 
     /// Returns whether the actor may make changes. Actors who may not can see only the current state, not earlier ones.
-    pub fn is_editors(&self) -> bool {
+    pub fn can_edit(&self) -> bool {
         self.shared.as_ref().is_none_or(SharedFolder::is_editor)
     }
 
@@ -171,11 +171,11 @@ impl Reach {
             return Ok(tree::query::find(view, self.tree, at)?.map(Entry::from));
         };
         let found = shared.find(view, at)?.map(Entry::from);
-        Ok(found.map(|entry| Entry { path: shared.shown(&entry.path), ..entry }))
+        Ok(found.map(|entry| Entry { path: shared.member_path(&entry.path), ..entry }))
     }
 
     /// Returns whether the actor may ask about `entry`. In their own tree, this includes deleted entries.
-    pub fn holds(&self, view: &dyn MetadataView, entry: EntryId) -> ClusterResult<bool> {
+    pub fn contains(&self, view: &dyn MetadataView, entry: EntryId) -> ClusterResult<bool> {
         Ok(self.shared.is_none() || self.find(view, &At::Entry(entry))?.is_some())
     }
 
@@ -186,22 +186,24 @@ impl Reach {
     }
 
     /// Converts a path as the actor sees it to a path from the root of the tree.
-    pub fn rooted(&self, path: &[EntryName]) -> TreePath {
+    pub fn tree_path(&self, path: &[EntryName]) -> TreePath {
         self.shared.as_ref().map_or_else(|| path.to_vec(), |shared| shared.rooted(path))
     }
 
     /// Converts a path from the root of the tree to the path that the actor sees.
-    pub fn shown(&self, path: String) -> String {
+    pub fn visible_path(&self, path: String) -> String {
         match &self.shared {
-            Some(shared) => shared.shown(&path),
+            Some(shared) => shared.member_path(&path),
             None => path,
         }
     }
 
-    pub fn shown_item(&self, item: Item) -> Item {
+    pub fn visible_item(&self, item: Item) -> Item {
         match item {
-            Item::Entry(entry) => Item::Entry(Entry { path: self.shown(entry.path), ..entry }),
-            Item::Removed { path, entry, was_folder } => Item::Removed { path: self.shown(path), entry, was_folder },
+            Item::Entry(entry) => Item::Entry(Entry { path: self.visible_path(entry.path), ..entry }),
+            Item::Removed { path, entry, was_folder } => {
+                Item::Removed { path: self.visible_path(path), entry, was_folder }
+            }
         }
     }
 }

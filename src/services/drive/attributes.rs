@@ -30,7 +30,7 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    pub fn of(revision: &RevisionRecord) -> Self {
+    pub fn from_revision(revision: &RevisionRecord) -> Self {
         let value = |name| revision.headers.user_metadata.iter().find(|(of, _)| of == name).map(|(_, value)| value);
         let modified = value(MODIFIED).filter(|_| revision.client_modified_ms == Some(0));
         Self {
@@ -51,13 +51,15 @@ impl Attributes {
 impl DriveService {
     /// Takes the `private` attribute from the existing file if the request does not set it. Otherwise a program that
     /// knows nothing of permissions would make a private file readable for all on the next machine.
-    pub(super) async fn with_privacy(&self, actor: &Actor, mut target: FileTarget) -> Result<FileTarget> {
+    pub(super) async fn inherit_private_flag(&self, actor: &Actor, mut target: FileTarget) -> Result<FileTarget> {
         let is_private = match target.attributes.private {
             Some(is_private) => is_private,
             None if target.mode == WriteMode::Add => false,
             None => match self.entry(actor, target.revises.map_or(At::Path(target.path.clone()), At::Entry)).await {
                 Err(Error::Refused(_)) => false,
-                found => found?.record.file().is_some_and(|file| Attributes::of(&file.head).private.is_some()),
+                found => {
+                    found?.record.file().is_some_and(|file| Attributes::from_revision(&file.head).private.is_some())
+                }
             },
         };
         target.attributes.private = is_private.then_some(true);
@@ -67,7 +69,7 @@ impl DriveService {
     /// Returns the write mode to use. An update with unchanged contents normally changes nothing. But a client that
     /// sends `executable` synchronizes attributes, so its update becomes a replace if the time or an attribute differs.
     /// That replace matches by ETag, so besides the named revision it can only replace one with the same contents.
-    pub(super) async fn mode_of(&self, actor: &Actor, target: &FileTarget) -> Result<WriteMode> {
+    pub(super) async fn effective_write_mode(&self, actor: &Actor, target: &FileTarget) -> Result<WriteMode> {
         let (WriteMode::Update { rev }, Some(_), false) =
             (&target.mode, target.attributes.executable, target.autorename)
         else {
@@ -78,7 +80,7 @@ impl DriveService {
             found => Some(found?.record.kind),
         };
         let differs = |head: &RevisionRecord| {
-            (head.client_modified_ms, Attributes::of(head)) != (target.client_modified_ms, target.attributes)
+            (head.client_modified_ms, Attributes::from_revision(head)) != (target.client_modified_ms, target.attributes)
         };
         Ok(match kind {
             Some(EntryKind::File(file)) if file.head.rev == *rev && differs(&file.head) => {

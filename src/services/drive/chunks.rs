@@ -22,7 +22,7 @@ use crate::drive::DriveService;
 use crate::drive::actor::Actor;
 use crate::drive::content_hash::ContentHash;
 use crate::drive::new_file::{FileClaims, FileTarget};
-use crate::drive::session::{NewSession, Piece, Pieces, Session, append_of, running_hash};
+use crate::drive::session::{NewSession, Piece, Pieces, Session, append_command, running_hash};
 use crate::drive::session_details::SessionDetails;
 use crate::error::{BoxError, Error, Result};
 use crate::objects::body::BodyHash;
@@ -87,7 +87,7 @@ impl ChunkName {
     }
 
     pub fn is_before(self, other: Self) -> bool {
-        self.order() < other.order()
+        self.sort_key() < other.sort_key()
     }
 
     /// Returns the name's number, or both numbers of `FIRST-LAST`. Returns `None` for a text.
@@ -102,14 +102,14 @@ impl ChunkName {
     }
 
     /// Turns a name into its tombstone, and back.
-    fn toggled(mut self) -> Self {
+    fn toggle_tombstone(mut self) -> Self {
         self.0[0] ^= TOMBSTONE;
         self
     }
 
     /// Returns a sort key that orders names as Nextcloud does, where digits compare as numbers: 9 comes before 10, and
     /// 01 equals 1.
-    fn order(self) -> Vec<u8> {
+    fn sort_key(self) -> Vec<u8> {
         let (text, mut key) = (self.text(), Vec::new());
         for run in text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit()) {
             if run[0].is_ascii_digit() {
@@ -147,7 +147,7 @@ impl DriveService {
         let part = NewPart { number: 0, content: writer.finish().await?, md5: name.0, checksum: None };
         let mut state = if follows { hash.to_bytes() } else { record.state.clone() };
         for _ in 0..ATTEMPTS_MAX {
-            let append = append_of(&record, record.received, part.clone(), state, self.metadata.latest_time());
+            let append = append_command(&record, record.received, part.clone(), state, self.metadata.latest_time());
             match self.append_part(actor, append).await {
                 Err(Error::Refused(Refusal::IncorrectOffset { .. })) => {}
                 appended => return appended.map(drop),
@@ -160,7 +160,7 @@ impl DriveService {
 
     /// Returns the chunks as they were last sent, in the order of their names.
     pub async fn chunks(&self, actor: &Actor, session: &Session) -> Result<Vec<Chunk>> {
-        let mut log = Log::new(session.details.path.is_some());
+        let mut log = ChunkLog::new(session.details.path.is_some());
         while log.parts < session.record.parts {
             let limit = PARTS_PAGE.min(usize::from(session.record.parts - log.parts));
             let parts = self.parts_after(actor, session.record.session, log.parts, limit).await?;
@@ -176,16 +176,16 @@ impl DriveService {
 
     /// Deletes a chunk, or returns `false` if there is no such chunk. Its bytes are freed when the session ends.
     pub async fn delete_chunk(&self, actor: &Actor, session: &Session, name: ChunkName) -> Result<bool> {
-        let order = name.order();
+        let order = name.sort_key();
         if session.record.finished.is_some() {
             return Err(Error::Refused(Refusal::SessionClosed));
         }
-        if !self.chunks(actor, session).await?.iter().any(|chunk| chunk.name.order() == order) {
+        if !self.chunks(actor, session).await?.iter().any(|chunk| chunk.name.sort_key() == order) {
             return Ok(false);
         }
         // A part without bytes would not be stored.
         let byte: Pieces = stream::iter([Ok::<_, BoxError>(Bytes::from_static(b"-"))]).boxed();
-        self.put_chunk(actor, session, name.toggled(), byte).await.map(|()| true)
+        self.put_chunk(actor, session, name.toggle_tombstone(), byte).await.map(|()| true)
     }
 
     /// Makes a file of the chunks that `from` has sent. Returns the file, and the id of the session that was finished
@@ -203,7 +203,7 @@ impl DriveService {
         if claims.bytes.is_none() {
             check_names(&chunks).map_err(Error::Refused)?;
         }
-        let is_in_place = is_the_log(&chunks, record.received)
+        let is_in_place = is_stored_in_order(&chunks, record.received)
             && running_hash(record)?.bytes() == record.received
             && record.bytes.is_none_or(|bytes| bytes == record.received);
         if is_one_tree && from.member == to.member && is_in_place {
@@ -224,11 +224,11 @@ impl DriveService {
         let copied = async {
             let empty = self.session(&to, copy).await?;
             if let Some(error) = self.append(&to, &empty, Piece::new(0, None, pieces)).await?.broke_off {
-                return Err(error.of_source());
+                return Err(error.into_source_error());
             }
             let full = self.session(&to, copy).await?;
             claims.check(&running_hash(&full.record)?.finish())?;
-            self.close_unchanged(from, session).await?;
+            self.close_if_unchanged(from, session).await?;
             self.finish_session(&to, &full, target, claims).await
         };
         let copied = copied.await;
@@ -241,7 +241,7 @@ impl DriveService {
 
     /// Closes the session, so that later chunks are refused. Fails if a chunk has arrived since the session was read,
     /// because the copy would lack it.
-    async fn close_unchanged(&self, actor: &Actor, read: &Session) -> Result<()> {
+    async fn close_if_unchanged(&self, actor: &Actor, read: &Session) -> Result<()> {
         let mut now = self.session(actor, read.record.session).await?;
         if now.record.parts == read.record.parts && !now.record.closed {
             self.close_session(actor, &now).await?;
@@ -255,8 +255,8 @@ impl DriveService {
 
     /// Returns whether the chunk of this name is stored, and has this hash.
     async fn has_chunk(&self, actor: &Actor, session: UploadId, name: ChunkName, hash: ContentHash) -> Result<bool> {
-        let (session, order, sent) = (self.session(actor, session).await?, name.order(), hash.finish());
-        let is_it = |chunk: &Chunk| chunk.range.end - chunk.range.start == sent.bytes && chunk.name.order() == order;
+        let (session, order, sent) = (self.session(actor, session).await?, name.sort_key(), hash.finish());
+        let is_it = |chunk: &Chunk| chunk.range.end - chunk.range.start == sent.bytes && chunk.name.sort_key() == order;
         let chunks = self.chunks(actor, &session).await?;
         let Some(chunk) = chunks.into_iter().find(is_it) else { return Ok(false) };
         let mut pieces = self.read_chunks(actor, &session, vec![chunk.range]).await?;
@@ -295,7 +295,7 @@ impl DriveService {
 }
 
 /// The chunks of a session, as far as its parts have been read.
-struct Log {
+struct ChunkLog {
     /// Whether the client numbers its chunks from 1, as clients do that name a destination at the start.
     is_counted: bool,
     chunks: BTreeMap<Vec<u8>, Chunk>,
@@ -305,7 +305,7 @@ struct Log {
     last: Option<ChunkName>,
 }
 
-impl Log {
+impl ChunkLog {
     fn new(is_counted: bool) -> Self {
         Self { is_counted, chunks: BTreeMap::new(), parts: 0, end: 0, last: ChunkName::parse(UNNAMED) }
     }
@@ -314,7 +314,7 @@ impl Log {
         let mut chunk = Chunk { name: stored, range: self.end..self.end + bytes, unnamed_parts: 0 };
         (self.parts, self.end) = (self.parts + 1, chunk.range.end);
         if stored.is_tombstone() {
-            self.chunks.remove(&stored.toggled().order());
+            self.chunks.remove(&stored.toggle_tombstone().sort_key());
             self.last = None;
             return Ok(());
         }
@@ -323,18 +323,18 @@ impl Log {
             chunk.name = ChunkName::parse(&format!("{:05}", self.parts)).ok_or(Refusal::TooManyParts)?;
         } else if stored == ChunkName::NONE {
             chunk.name = self.last.ok_or(Refusal::SessionIncomplete { missing_at: chunk.range.start })?;
-            let continued = self.chunks.get(&chunk.name.order());
+            let continued = self.chunks.get(&chunk.name.sort_key());
             chunk.range.start = continued.map_or(chunk.range.start, |continued| continued.range.start);
             chunk.unnamed_parts = continued.map_or(0, |continued| continued.unnamed_parts) + 1;
         }
         self.last = Some(chunk.name);
-        self.chunks.insert(chunk.name.order(), chunk);
+        self.chunks.insert(chunk.name.sort_key(), chunk);
         Ok(())
     }
 }
 
 /// Returns whether the parts, in the order of their arrival, are these chunks and nothing else.
-fn is_the_log(chunks: &[Chunk], received: u64) -> bool {
+fn is_stored_in_order(chunks: &[Chunk], received: u64) -> bool {
     chunks.iter().try_fold(0, |end, chunk| (chunk.range.start == end).then_some(chunk.range.end)) == Some(received)
 }
 
@@ -368,8 +368,8 @@ mod tests {
         let names = ["0", "0000000000000002-0000000000000008", "9", "00010", "10485760-20971519", "part2", "part10"];
         let parsed = names.map(|name| ChunkName::parse(name).unwrap());
         assert_eq!(parsed.map(ChunkName::text), names);
-        assert!(parsed.windows(2).all(|pair| pair[0].order() < pair[1].order()));
-        assert_eq!(ChunkName::parse("001").unwrap().order(), ChunkName::parse("1").unwrap().order());
+        assert!(parsed.windows(2).all(|pair| pair[0].sort_key() < pair[1].sort_key()));
+        assert_eq!(ChunkName::parse("001").unwrap().sort_key(), ChunkName::parse("1").unwrap().sort_key());
         for name in ["", ".file", "a name that is too long", "99999999999999999999"] {
             assert_eq!(ChunkName::parse(name), None, "{name}");
         }
@@ -377,10 +377,10 @@ mod tests {
 
     /// `parts` have one byte each. `?` is of a release without names, and `!` begins a tombstone.
     fn file_of(is_counted: bool, parts: &str) -> String {
-        let mut log = Log::new(is_counted);
+        let mut log = ChunkLog::new(is_counted);
         for part in parts.split(' ') {
             let name = match part.strip_prefix('!') {
-                Some(name) => ChunkName::parse(name).unwrap().toggled(),
+                Some(name) => ChunkName::parse(name).unwrap().toggle_tombstone(),
                 None if part == "?" => ChunkName::NONE,
                 None => ChunkName::parse(part).unwrap(),
             };
@@ -389,7 +389,7 @@ mod tests {
         let chunks: Vec<Chunk> = log.chunks.into_values().collect();
         match check_names(&chunks) {
             Err(_) => "refused".to_owned(),
-            Ok(()) if is_the_log(&chunks, log.end) => "in place".to_owned(),
+            Ok(()) if is_stored_in_order(&chunks, log.end) => "in place".to_owned(),
             Ok(()) => chunks.iter().flat_map(|chunk| chunk.range.clone()).map(|part| part.to_string()).collect(),
         }
     }

@@ -40,7 +40,7 @@ pub struct CommentPage {
     pub next: Option<u64>,
 }
 
-pub struct Written {
+pub struct SavedComment {
     pub comment: Comment,
     /// The mentioned names that were not notified, as they were typed. The list does not reveal whether such a user
     /// exists.
@@ -65,7 +65,7 @@ impl CommentService {
     /// Returns the comments with numbers above `after`, oldest first.
     pub async fn list(&self, actor: &Actor, at: At, after: u64, limit: usize) -> Result<CommentPage> {
         let file = self.file_id(actor, at).await?;
-        let read = self.drive.read_within(actor, move |view, reach| match reach.holds(view, file)? {
+        let read = self.drive.read_within(actor, move |view, reach| match reach.contains(view, file)? {
             true => comments::comments(view, reach.tree, file, after, limit + 1).map(Some),
             false => Ok(None),
         });
@@ -81,14 +81,14 @@ impl CommentService {
 
     /// Posts a comment. A repeated call with the same `request` and text posts nothing, and only notifies the users who
     /// were not notified yet.
-    pub async fn post(&self, actor: &Actor, at: At, text: &str, request: Option<&str>) -> Result<Written> {
-        let text = checked(text)?;
-        let token = token_of(request, &text);
+    pub async fn post(&self, actor: &Actor, at: At, text: &str, request: Option<&str>) -> Result<SavedComment> {
+        let text = validate_text(text)?;
+        let token = idempotency_token(request, &text);
         self.write(actor, at, CommentChange::PostComment { token, text }).await
     }
 
-    pub async fn edit(&self, actor: &Actor, at: At, number: u64, text: &str) -> Result<Written> {
-        let text = checked(text)?;
+    pub async fn edit(&self, actor: &Actor, at: At, number: u64, text: &str) -> Result<SavedComment> {
+        let text = validate_text(text)?;
         self.write(actor, at, CommentChange::EditComment { number, text }).await
     }
 
@@ -98,7 +98,7 @@ impl CommentService {
         Ok(())
     }
 
-    async fn write(&self, actor: &Actor, at: At, change: CommentChange) -> Result<Written> {
+    async fn write(&self, actor: &Actor, at: At, change: CommentChange) -> Result<SavedComment> {
         let file = self.file(actor, at).await?;
         let id = file.id;
         let number = self.change(actor, id, change).await?;
@@ -106,7 +106,7 @@ impl CommentService {
         let record = read.await?.ok_or(Error::Refused(Refusal::NoSuchComment))?;
         let not_notified = self.notify(actor, &file, &record).await?;
         let author = actor.name_of(record.author).map(str::to_owned);
-        Ok(Written { comment: Comment { record, author }, not_notified })
+        Ok(SavedComment { comment: Comment { record, author }, not_notified })
     }
 
     /// Commits a change to a comment, and returns the comment's number.
@@ -132,7 +132,7 @@ impl CommentService {
             let Some(found) = query::find(view, reach.tree, &At::Entry(id))? else { return Ok(None) };
             // Each root costs several reads for each person whose access is checked, and most folders have no members.
             let mut roots = Vec::new();
-            for entry in found.route.spots().iter().map(|folder| folder.id).chain([id]) {
+            for entry in found.route.folders().iter().map(|folder| folder.id).chain([id]) {
                 if entry == EntryId::ROOT || !query::members(view, reach.tree, entry)?.is_empty() {
                     roots.push(entry);
                 }
@@ -144,7 +144,7 @@ impl CommentService {
 }
 
 /// Validates and normalizes a comment's text, and returns it as it is stored.
-fn checked(text: &str) -> Result<String> {
+fn validate_text(text: &str) -> Result<String> {
     let text = text.trim().replace("\r\n", "\n");
     name::COMMENT.check(&text).map_err(Error::DriveText)?;
     if text.is_empty() {
@@ -153,7 +153,7 @@ fn checked(text: &str) -> Result<String> {
     if text.contains(|c: char| c.is_control() && c != '\n' && c != '\t') {
         return Err(ShareError::Invalid("a comment must not contain control characters"));
     }
-    if mentions::words(&text).len() > MENTIONS_MAX {
+    if mentions::mentioned_words(&text).len() > MENTIONS_MAX {
         return Err(ShareError::Invalid("a comment can mention at most 20 people"));
     }
     Ok(text)
@@ -161,7 +161,7 @@ fn checked(text: &str) -> Result<String> {
 
 /// Returns the idempotency token of a post. The token covers the text, so that a different text is not mistaken for a
 /// retry and dropped.
-fn token_of(request: Option<&str>, text: &str) -> [u8; 16] {
+fn idempotency_token(request: Option<&str>, text: &str) -> [u8; 16] {
     let mut token = [0_u8; 16];
     match request {
         // A text has no NUL, so the two parts cannot be confused.
@@ -173,14 +173,14 @@ fn token_of(request: Option<&str>, text: &str) -> [u8; 16] {
 
 #[cfg(test)]
 mod tests {
-    use super::{MENTIONS_MAX, checked};
+    use super::{MENTIONS_MAX, validate_text};
 
     #[test]
     fn a_text_is_trimmed_and_bounded() {
-        assert_eq!(checked(" <b>a</b>\r\n\tb \n").unwrap(), "<b>a</b>\n\tb");
+        assert_eq!(validate_text(" <b>a</b>\r\n\tb \n").unwrap(), "<b>a</b>\n\tb");
         let mentioning = |count: usize| (0..count).map(|user| format!("@u{user}")).collect::<Vec<_>>().join(" ");
-        assert!(checked(&"옹".repeat(2_000)).is_ok() && checked(&mentioning(MENTIONS_MAX)).is_ok());
-        let why = |text: &str| checked(text).unwrap_err().to_string();
+        assert!(validate_text(&"옹".repeat(2_000)).is_ok() && validate_text(&mentioning(MENTIONS_MAX)).is_ok());
+        let why = |text: &str| validate_text(text).unwrap_err().to_string();
         assert_eq!(why(" \n"), "a comment must not be empty");
         assert_eq!(why("a\u{1b}[2J"), "a comment must not contain control characters");
         assert_eq!(why(&"옹".repeat(2_001)), "a comment has at most 2000 characters");

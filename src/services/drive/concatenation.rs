@@ -44,7 +44,7 @@ impl DriveService {
     ) -> Result<Session> {
         let (service, actor) = (self.clone(), actor.clone());
         let run = async move { service.copy_and_finish(&actor, partials, details, target).await };
-        spawn(standing::carried(run)).await.map_err(|_panic| Error::Hashing)?
+        spawn(standing::in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
     }
 
     async fn copy_and_finish(
@@ -90,7 +90,7 @@ impl DriveService {
             .boxed();
         match self.append(actor, whole, Piece::new(0, None, pieces)).await?.broke_off {
             None => Ok(()),
-            Some(error) => Err(error.of_source()),
+            Some(error) => Err(error.into_source_error()),
         }
     }
 
@@ -137,12 +137,12 @@ impl DriveService {
 pub struct PieceMismatch;
 
 /// The checksum that a client sent for the bytes of one request.
-pub enum Claim {
+pub enum PieceChecksum {
     Checksum { hasher: Box<ChecksumHasher>, value: Vec<u8> },
     ContentHash { hash: Box<ContentHash>, value: [u8; 32] },
 }
 
-impl Claim {
+impl PieceChecksum {
     pub fn content_hash(value: [u8; 32]) -> Self {
         Self::ContentHash { hash: Box::default(), value }
     }
@@ -157,7 +157,7 @@ impl Claim {
                     Some((Ok(piece), Some((pieces, claim))))
                 }
                 Some(Err(error)) => Some((Err(error), None)),
-                None if claim.holds() => None,
+                None if claim.matches() => None,
                 None => Some((Err(BoxError::from(PieceMismatch)), None)),
             }
         })
@@ -171,7 +171,7 @@ impl Claim {
         }
     }
 
-    fn holds(self) -> bool {
+    fn matches(self) -> bool {
         match self {
             Self::Checksum { hasher, value } => hasher.finish().value == value,
             Self::ContentHash { hash, value } => hash.finish().content_hash == value,
@@ -189,9 +189,9 @@ mod tests {
 
     use crate::BoxError;
 
-    use crate::drive::concatenation::{Claim, PieceMismatch};
+    use crate::drive::concatenation::{PieceChecksum, PieceMismatch};
 
-    async fn passes(claim: Claim, body: &'static [u8]) -> bool {
+    async fn passes(claim: PieceChecksum, body: &'static [u8]) -> bool {
         let pieces: Vec<Result<Bytes, BoxError>> = body.chunks(3).map(|piece| Ok(Bytes::from_static(piece))).collect();
         let mut checked = claim.check(futures::stream::iter(pieces).boxed());
         while let Some(piece) = checked.next().await {
@@ -204,13 +204,13 @@ mod tests {
 
     #[tokio::test]
     async fn only_what_was_meant() {
-        let crc = || Claim::Checksum {
+        let crc = || PieceChecksum::Checksum {
             hasher: Box::new(ChecksumHasher::new(ChecksumAlgorithm::Crc32)),
             value: vec![0xcb, 0xf4, 0x39, 0x26],
         };
         assert!(passes(crc(), b"123456789").await);
         assert!(!passes(crc(), b"12345678").await);
-        let hash = || Claim::content_hash(Sha256::digest(Sha256::digest(b"123456789")).into());
+        let hash = || PieceChecksum::content_hash(Sha256::digest(Sha256::digest(b"123456789")).into());
         assert!(passes(hash(), b"123456789").await);
         assert!(!passes(hash(), b"123456780").await);
     }

@@ -67,17 +67,17 @@ impl Record for ContentHash {
     fn decode_fields(_: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
         Ok(Self {
             bytes: decoder.u64()?,
-            crc: RunningCrc::after(decoder.u32()?),
-            md5: hasher(decoder)?,
-            block: hasher(decoder)?,
-            whole: hasher(decoder)?,
+            crc: RunningCrc::resume(decoder.u32()?),
+            md5: decode_hasher(decoder)?,
+            block: decode_hasher(decoder)?,
+            whole: decode_hasher(decoder)?,
         })
     }
 }
 
 impl Default for ContentHash {
     fn default() -> Self {
-        Self { bytes: 0, md5: Md5::new(), crc: RunningCrc::after(0), block: Sha256::new(), whole: Sha256::new() }
+        Self { bytes: 0, md5: Md5::new(), crc: RunningCrc::resume(0), block: Sha256::new(), whole: Sha256::new() }
     }
 }
 
@@ -109,7 +109,7 @@ impl ContentHash {
     }
 }
 
-fn hasher<H: SerializableState>(decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<H> {
+fn decode_hasher<H: SerializableState>(decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<H> {
     let mut state = SerializedState::<H>::default();
     let bytes = state.len();
     state.copy_from_slice(decoder.raw(bytes)?);
@@ -141,7 +141,7 @@ struct RunningCrc {
 }
 
 impl RunningCrc {
-    fn after(before: u32) -> Self {
+    fn resume(before: u32) -> Self {
         Self { before, since: crc_fast::Digest::new(CrcAlgorithm::Crc32Iscsi) }
     }
 
@@ -150,11 +150,11 @@ impl RunningCrc {
     }
 
     fn value(&self) -> u32 {
-        combined(self.before, self.since.finalize() as u32, self.since.get_amount())
+        combine_crcs(self.before, self.since.finalize() as u32, self.since.get_amount())
     }
 }
 
-fn combined(first: u32, second: u32, second_bytes: u64) -> u32 {
+fn combine_crcs(first: u32, second: u32, second_bytes: u64) -> u32 {
     crc_fast::checksum_combine(CrcAlgorithm::Crc32Iscsi, first.into(), second.into(), second_bytes) as u32
 }
 
@@ -201,7 +201,7 @@ pub struct PieceHash {
 
 impl Default for RunningCrc {
     fn default() -> Self {
-        Self::after(0)
+        Self::resume(0)
     }
 }
 
@@ -232,7 +232,7 @@ impl PieceDigests {
         let (mut bytes, mut crc32c, mut whole) = (0, 0, Sha256::new());
         for piece in pieces {
             bytes += piece.bytes;
-            crc32c = combined(crc32c, piece.crc32c, piece.bytes);
+            crc32c = combine_crcs(crc32c, piece.crc32c, piece.bytes);
             piece.blocks.iter().for_each(|digest| whole.update(digest));
         }
         ContentDigests { bytes, md5: None, crc32c, content_hash: whole.finalize().into() }
@@ -266,12 +266,12 @@ const KNOWN_MAX: usize = 20_000;
 type Key = (UserId, EntryId, u64);
 
 /// A hash that is being computed. The result is `None` if the file could not be read.
-type Pending = Shared<BoxFuture<'static, Option<[u8; 32]>>>;
+type PendingHash = Shared<BoxFuture<'static, Option<[u8; 32]>>>;
 
 /// The cache of computed and pending hashes. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LateHashes {
-    known: Arc<Mutex<HashMap<Key, Pending>>>,
+    known: Arc<Mutex<HashMap<Key, PendingHash>>>,
     turns: Arc<Semaphore>,
 }
 
@@ -313,7 +313,7 @@ impl DriveService {
         Ok(())
     }
 
-    async fn wait_for(&self, hash: Pending, deadline: Instant) -> Result<[u8; 32]> {
+    async fn wait_for(&self, hash: PendingHash, deadline: Instant) -> Result<[u8; 32]> {
         match timeout_at(deadline, hash).await {
             Ok(hash) => hash.ok_or(Error::Vanished),
             Err(_elapsed) => Err(Error::HashPending),
@@ -321,7 +321,7 @@ impl DriveService {
     }
 
     /// Returns the cached computation of a hash, or starts it. Fails with `HashPending` if too many hashes are pending.
-    fn late_hash(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<Pending> {
+    fn late_hash(&self, actor: &Actor, entry: EntryId, rev: u64) -> Result<PendingHash> {
         let key = (actor.principal.user, entry, rev);
         let mut known = self.late_hashes.known.lock();
         match known.get(&key) {

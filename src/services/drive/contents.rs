@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use crate::drive::contents::disks::Disks;
 use crate::drive::contents::extractor::Extractor;
 use crate::drive::contents::schedule::{Lane, Schedule};
-use crate::drive::contents::searchers::Searchers;
+use crate::drive::contents::searchers::SearchLimiter;
 use crate::drive::slots::Slots;
 use crate::{Result, Services};
 
@@ -71,7 +71,7 @@ struct Shared {
     /// Held by the task that does the indexing. Each disk of the machine runs such a task, because any disk may leave,
     /// but only one works at a time.
     running: tokio::sync::Mutex<()>,
-    searchers: Searchers,
+    searchers: SearchLimiter,
     hit_reads: Semaphore,
     /// Limits the hits that hold a slot or wait for one, so that a page of hits does not queue ahead of thumbnails.
     hit_processes: Semaphore,
@@ -91,7 +91,7 @@ impl ContentSearch {
             schedule: Mutex::default(),
             has_work: Notify::new(),
             running: tokio::sync::Mutex::default(),
-            searchers: Searchers::default(),
+            searchers: SearchLimiter::default(),
             hit_reads: Semaphore::new(READS_MAX),
             hit_processes: Semaphore::new(slots.count.get()),
             slots,
@@ -108,7 +108,7 @@ impl ContentSearch {
                     let mut changes = self.0.disks.changes();
                     // Turns may have been interrupted, so reset the schedule. The watcher enqueues all drives again.
                     *self.0.schedule.lock() = Schedule::default();
-                    let workers = join_all((0..self.0.jobs).map(|_| self.work(&services)));
+                    let workers = join_all((0..self.0.jobs).map(|_| self.run_indexer(&services)));
                     tokio::select! {
                         _ = changes.changed() => {}
                         _ = join3(self.watch(&services), workers, self.clear_other_disks(&services)) => {}
@@ -129,22 +129,22 @@ impl ContentSearch {
         let clear = move || {
             for disk in others {
                 for drive in disk.indexes.drives() {
-                    if let Err(error) = disk.indexes.of(drive, &key).remove() {
+                    if let Err(error) = disk.indexes.for_drive(drive, &key).remove() {
                         tracing::info!(%error, user = drive, "a search index that is not in use cannot be removed");
                     }
                 }
             }
         };
-        let _ = blocking(clear).await;
+        let _ = run_blocking(clear).await;
     }
 
-    fn ask(&self, owner: UserId, lane: Lane) {
-        self.0.schedule.lock().ask(owner, lane);
+    fn enqueue(&self, owner: UserId, lane: Lane) {
+        self.0.schedule.lock().enqueue(owner, lane);
         self.0.has_work.notify_one();
     }
 
     fn index_of(&self, services: &Services, owner: UserId) -> Index {
-        self.0.disks.current().indexes.of(owner.0, &key(services))
+        self.0.disks.current().indexes.for_drive(owner.0, &key(services))
     }
 }
 
@@ -154,7 +154,7 @@ fn key(services: &Services) -> [u8; 32] {
     services.master_keys.derived("onggi search index v1").current()
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     let done = spawn_blocking(work).await;
     Ok(done.map_err(|panic| onggi_cluster::Error::caused_by(ErrorKind::Internal, "search in contents", panic))?)
 }

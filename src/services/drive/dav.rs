@@ -18,9 +18,9 @@ use onggi_cluster::metadata::tree::{self, EntryName, TreePath};
 use onggi_cluster::metadata::view::{KeyRange, MetadataView};
 use onggi_storage_engine::format::Level;
 
-use super::actor::{Actor, Reach};
+use super::actor::{Actor, TreeScope};
 use super::entries::Entry;
-use super::{DriveService, changed};
+use super::{DriveService, expect_entry_changed};
 use crate::error::{Error, Result};
 use crate::fresh;
 
@@ -55,11 +55,11 @@ impl Locks {
         let now_ms = fresh::unix_ms();
         record.locks.retain(|lock| lock.expires_ms > now_ms);
         let mut locks = Self { seen: Vec::new(), record, top, total_max };
-        locks.seen = locks.record.locks.iter().filter_map(|lock| locks.shown(lock)).collect();
+        locks.seen = locks.record.locks.iter().filter_map(|lock| locks.to_visible_lock(lock)).collect();
         locks
     }
 
-    fn shown(&self, lock: &DavLock) -> Option<DavLock> {
+    fn to_visible_lock(&self, lock: &DavLock) -> Option<DavLock> {
         let (rooted, shown) = &self.top;
         let from_above = || lock_path_below(&lock.path, rooted).filter(|_| lock.is_deep).map(|_| "");
         let rest = lock_path_below(rooted, &lock.path).or_else(from_above)?;
@@ -76,7 +76,7 @@ impl Locks {
         let (rooted, shown) = &self.top;
         let (mut seen, mut locks) = (self.seen.clone(), self.record.locks.clone());
         locks.retain(|lock| lock_path_below(rooted, &lock.path).is_none());
-        for above in locks.iter().filter_map(|lock| self.shown(lock)) {
+        for above in locks.iter().filter_map(|lock| self.to_visible_lock(lock)) {
             seen.remove(seen.iter().position(|lock| *lock == above)?);
         }
         for lock in seen {
@@ -90,7 +90,7 @@ impl DriveService {
     /// Returns what WebDAV clients have stored with an entry.
     pub async fn dav(&self, actor: &Actor, entry: EntryId) -> Result<DavRecord> {
         let found = self.read_within(actor, move |view, reach| {
-            reach.holds(view, entry)?.then(|| dav::dav(view, reach.tree, entry)).transpose()
+            reach.contains(view, entry)?.then(|| dav::dav(view, reach.tree, entry)).transpose()
         });
         found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
@@ -121,7 +121,7 @@ impl DriveService {
         self.read_within(actor, move |view, reach| {
             let record = dav::dav(view, reach.tree, EntryId::ROOT)?;
             let Some(top) = top else { return Ok(Locks::new(record, Default::default(), DAV_LOCKS)) };
-            let rooted = reach.rooted(&[]);
+            let rooted = reach.tree_path(&[]);
             let is_file = reach.find(view, &At::Entry(top))?.is_some_and(|top| !top.record.is_folder());
             let shown = &rooted[rooted.len().saturating_sub(is_file.into())..];
             Ok(Locks::new(record, (lock_path(&rooted), lock_path(shown)), DAV_LOCKS / 2))
@@ -137,7 +137,8 @@ impl DriveService {
     }
 
     async fn check_editor_of(&self, actor: &Actor, entry: EntryId) -> Result<()> {
-        let may = move |view: &dyn MetadataView, reach: &Reach| Ok(reach.is_editors() && reach.holds(view, entry)?);
+        let may =
+            move |view: &dyn MetadataView, reach: &TreeScope| Ok(reach.can_edit() && reach.contains(view, entry)?);
         match actor.member.is_none() || self.read_within(actor, may).await? {
             true => Ok(()),
             false => Err(Error::Refused(Refusal::RoleForbids)),
@@ -156,7 +157,7 @@ impl DriveService {
     /// Moves an entry, or fails with `StaleRevision` if the entry itself has changed since it was `seen`. Changes below
     /// a folder do not count. Only the owner can use this, because no command combines this condition with the checks
     /// for a member.
-    pub async fn move_unchanged(&self, actor: &Actor, seen: &Entry, to: TreePath) -> Result<Entry> {
+    pub async fn move_if_unchanged(&self, actor: &Actor, seen: &Entry, to: TreePath) -> Result<Entry> {
         let bucket = self.read(actor, |_, tree| Ok(tree.0.bucket)).await?;
         let (entry, changed_seq) = (seen.record.id, seen.record.changed_seq);
         let change = OwnerChange::TreeBelow {
@@ -166,9 +167,9 @@ impl DriveService {
             quota_bytes: actor.principal.quota_bytes,
             change: TreeChange::Move { from: At::Entry(entry), to, rename: None },
         };
-        let moved = changed(self.metadata.commit(actor.principal.owner_key(), change).await?)?;
+        let moved = expect_entry_changed(self.metadata.commit(actor.principal.owner_key(), change).await?)?;
         self.notifier.changed(actor.principal.owner_key());
-        actor.notes(&moved.path);
+        actor.audit_path(&moved.path);
         Ok(moved.into())
     }
 

@@ -83,14 +83,14 @@ impl Departure {
 
     /// Sets the teams that the people join in the same change, so that those who move between two teams of a space keep
     /// their shares.
-    pub fn joining(self, joined: Vec<UserId>) -> Self {
+    pub fn with_joined_teams(self, joined: Vec<UserId>) -> Self {
         Self { joined, ..self }
     }
 
     /// Runs `change`, and ends the shares both before and after it. Ending them before lets an interrupted departure be
     /// repeated. Ending them after is needed because each of two concurrent departures may have seen the other's team
     /// as a reason to keep them.
-    pub async fn around(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
+    pub async fn run_with(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
         let finished = Box::pin(self.end_or_postpone(self.spaces.iter().collect(), &self.joined)).await?;
         change.await?;
         Box::pin(self.end_or_postpone(finished, &[])).await.map(drop)
@@ -128,7 +128,7 @@ impl Departure {
     }
 }
 
-/// Runs the `removal` of a team from a space, and ends the shares around it as `Departure::around` does. Nothing is
+/// Runs the `removal` of a team from a space, and ends the shares around it as `Departure::run_with` does. Nothing is
 /// postponed, because the removal needs the same group as the shares.
 pub(crate) async fn around_removal(
     metadata: &MetadataAccess,

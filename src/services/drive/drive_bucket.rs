@@ -42,7 +42,7 @@ impl DriveBucket<'_> {
             DriveKey::Folder(path) if put.content.bytes == 0 => return self.create_folder(path).await,
             DriveKey::Folder(_) => return Err(Error::Refused(Refusal::NotAFile)),
         };
-        let headers = self.with_privacy(path.clone(), put.headers).await?;
+        let headers = self.inherit_private_flag(path.clone(), put.headers).await?;
         let file = NewFile {
             etag: put.etag,
             checksum: put.checksum,
@@ -53,19 +53,23 @@ impl DriveBucket<'_> {
         };
         let mode = WriteMode::Replace(put.condition);
         let put = PutFile { path, mode, rename: None, content: put.content, file };
-        written(self.change_entry(TreeChange::PutFile(put)).await?)
+        to_object_written(self.change_entry(TreeChange::PutFile(put)).await?)
     }
 
     /// Adds the `private` attribute to the headers if the existing file has it, unless the client's own metadata sets
     /// it.
-    pub(crate) async fn with_privacy(&self, path: TreePath, mut headers: ObjectHeaders) -> Result<ObjectHeaders> {
+    pub(crate) async fn inherit_private_flag(
+        &self,
+        path: TreePath,
+        mut headers: ObjectHeaders,
+    ) -> Result<ObjectHeaders> {
         if headers.user_metadata.iter().any(|(name, _)| name == PRIVATE) {
             return Ok(headers);
         }
         let (tree, at) = (bucket_view::tree_of(self.owner, self.bucket), At::Path(path));
         let found = self.metadata.read_owner(self.owner, move |view| tree::query::find(view, tree, &at)).await?;
         let file = found.as_ref().and_then(|found| found.record.file());
-        if file.is_some_and(|file| Attributes::of(&file.head).private.is_some()) {
+        if file.is_some_and(|file| Attributes::from_revision(&file.head).private.is_some()) {
             headers.user_metadata.push((PRIVATE.to_owned(), true.to_string()));
         }
         Ok(headers)
@@ -147,7 +151,7 @@ impl DriveBucket<'_> {
     async fn trash(&self, path: TreePath) -> Result<ObjectDeleted> {
         let trashed = self.delete_entry(path, |entry| entry.file().map(|file| file.head.rev)).await?;
         Ok(trashed.map_or(NOTHING_DELETED, |changed| ObjectDeleted {
-            version: changed.trashed.map(|seq| VersionId::of_revision(seq, changed.entry.id)),
+            version: changed.trashed.map(|seq| VersionId::from_revision(seq, changed.entry.id)),
             is_null: false,
             delete_marker: changed.trashed.is_some(),
         }))
@@ -225,10 +229,10 @@ impl DriveBucket<'_> {
 /// There was nothing to delete, which counts as success.
 const NOTHING_DELETED: ObjectDeleted = ObjectDeleted { version: None, is_null: false, delete_marker: false };
 
-fn written(changed: EntryChanged) -> Result<ObjectWritten> {
+fn to_object_written(changed: EntryChanged) -> Result<ObjectWritten> {
     let head = &changed.entry.file().ok_or(Error::Refused(Refusal::NotAFile))?.head;
     Ok(ObjectWritten {
-        version: VersionId::of_revision(head.rev, changed.entry.id),
+        version: VersionId::from_revision(head.rev, changed.entry.id),
         is_null: false,
         versioned: true,
         etag: head.etag,

@@ -9,7 +9,7 @@ use onggi_cluster::metadata::tree::command::{At, WriteMode};
 use onggi_cluster::metadata::tree::{RevisionRecord, TreePath};
 
 use super::DriveService;
-use super::actor::{Actor, Renaming};
+use super::actor::{Actor, RenameReason};
 use super::attributes::Attributes;
 use super::entries::Entry;
 use super::links::Membership;
@@ -26,7 +26,7 @@ const NO_REVISION: u64 = u64::MAX;
 
 impl DriveService {
     pub async fn may_edit(&self, actor: &Actor) -> Result<bool> {
-        self.read_within(actor, |_, reach| Ok(reach.is_editors())).await
+        self.read_within(actor, |_, reach| Ok(reach.can_edit())).await
     }
 
     /// Stores new contents of `file`, or of the conflicted copy that an earlier save made. `user` is the person who
@@ -59,20 +59,20 @@ impl DriveService {
             true => &Actor::new(user.clone(), actor.device.clone()),
             false => actor,
         };
-        let (path, rev) = self.copy_seen(actor, &path, was_seen).await?.unwrap_or((path, NO_REVISION));
+        let (path, rev) = self.find_seen_copy(actor, &path, was_seen).await?.unwrap_or((path, NO_REVISION));
         self.put_file(actor, target(path, rev, true), claims, pieces).await
     }
 
     /// Finds the file whose head revision the program has seen, among `path` and the names that its conflicted copies
     /// get today.
-    async fn copy_seen(
+    async fn find_seen_copy(
         &self,
         actor: &Actor,
         path: &TreePath,
         was_seen: impl Fn(&RevisionRecord) -> bool,
     ) -> Result<Option<(TreePath, u64)>> {
         let (Some(rename), Some((own_name, folder))) =
-            (actor.auto_rename(path, Renaming::Conflict, false), path.split_last())
+            (actor.auto_rename(path, RenameReason::Conflict, false), path.split_last())
         else {
             return Ok(None);
         };

@@ -6,15 +6,15 @@ use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
-use onggi_cluster::metadata::tree::query::{Found, OriginalsPage, Route, Walk, WalkPage, Whereabouts};
+use onggi_cluster::metadata::tree::query::{LocatedEntry, OriginalsPage, Route, Walk, WalkPage, Whereabouts};
 use onggi_cluster::metadata::tree::{self, CopyRecord, EntryRecord, Totals, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::env::spawn;
 
 use crate::access::standing;
 use crate::drive::DriveService;
-use crate::drive::actor::{Actor, Renaming};
-use crate::drive::feed::version_of;
+use crate::drive::actor::{Actor, RenameReason};
+use crate::drive::feed::tree_version;
 use crate::drive::name::path_text;
 use crate::drive::rewind::BRAKE;
 use crate::error::{Error, Result};
@@ -32,8 +32,8 @@ pub struct Entry {
     pub record: EntryRecord,
 }
 
-impl From<Found> for Entry {
-    fn from(found: Found) -> Self {
+impl From<LocatedEntry> for Entry {
+    fn from(found: LocatedEntry) -> Self {
         let path = Some(found.path()).filter(|path| !path.is_empty()).unwrap_or_else(|| "/".to_owned());
         Self { path, record: found.record }
     }
@@ -60,11 +60,11 @@ pub struct Usage {
 impl DriveService {
     pub async fn entry(&self, actor: &Actor, at: At) -> Result<Entry> {
         let found = self.read_within(actor, move |view, reach| reach.find(view, &at)).await?;
-        found.inspect(|entry| actor.notes(&entry.path)).ok_or(Error::Refused(Refusal::NoSuchEntry))
+        found.inspect(|entry| actor.audit_path(&entry.path)).ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
     pub async fn create_folder(&self, actor: &Actor, path: TreePath, autorename: bool) -> Result<Entry> {
-        let rename = autorename.then(|| actor.auto_rename(&path, Renaming::Numbered, true)).flatten();
+        let rename = autorename.then(|| actor.auto_rename(&path, RenameReason::Numbered, true)).flatten();
         self.change_entry(actor, TreeChange::CreateFolder { path, rename }).await.map(Entry::from)
     }
 
@@ -104,7 +104,7 @@ impl DriveService {
             return Ok(None);
         }
         let is_folder = self.entry(actor, from.clone()).await?.record.is_folder();
-        Ok(actor.auto_rename(to, Renaming::Numbered, is_folder))
+        Ok(actor.auto_rename(to, RenameReason::Numbered, is_folder))
     }
 
     /// Moves an entry to the trash. The outcome has the entry's number in the trash, unless it was a helper file, which
@@ -119,10 +119,10 @@ impl DriveService {
 
     /// Returns the entry at `path` inside a deleted folder, as if it were a trash item of its own.
     pub async fn inside_trashed(&self, actor: &Actor, item: TrashRecord, path: TreePath) -> Result<TrashRecord> {
-        let top = Found { route: Route::root(), name: item.name.clone(), record: item.entry.clone() };
+        let top = LocatedEntry { route: Route::root(), name: item.name.clone(), record: item.entry.clone() };
         let place = format!("{}{}", item.path, path_text(&path));
         let found = self.read(actor, move |view, tree| tree::query::find_below(view, tree, top.clone(), &path)).await?;
-        let Found { route, name, record } = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
+        let LocatedEntry { route, name, record } = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         Ok(TrashRecord { parent: route.folder(), name, path: place, entry: record, ..item })
     }
 
@@ -149,7 +149,7 @@ impl DriveService {
             .ok_or(Error::Refused(Refusal::NoSuchTrashItem))?;
         let named = to.clone().unwrap_or_else(|| vec![item.name.clone()]);
         // If the name was taken in the meantime, the restored entry gets another one.
-        let rename = actor.auto_rename(&named, Renaming::Numbered, item.entry.is_folder());
+        let rename = actor.auto_rename(&named, RenameReason::Numbered, item.entry.is_folder());
         self.change_entry(actor, TreeChange::Untrash { trashed, to, rename }).await.map(Entry::from)
     }
 
@@ -198,7 +198,7 @@ impl DriveService {
             live: root.bytes,
             versions: root.revision_bytes,
             trash: trash.bytes + trash.revision_bytes,
-            total: total + self.metadata.bytes_beside(&actor.principal, None).await?,
+            total: total + self.metadata.bytes_under_other_keys(&actor.principal, None).await?,
         })
     }
 }
@@ -228,7 +228,7 @@ struct Original {
 
 impl DriveService {
     /// Returns the copies of large folders that any node is making.
-    pub async fn copies_under_way(&self, actor: &Actor) -> Result<Vec<CopyRecord>> {
+    pub async fn copies_in_progress(&self, actor: &Actor) -> Result<Vec<CopyRecord>> {
         let mut copies = self.read(actor, |view, tree| tree::query::copies(view, tree, None, COPIES_MAX)).await?;
         let since_ms = self.metadata.earliest_ms().saturating_sub(STEP_MS_MAX);
         copies.retain(|copy| copy.arrival.is_none() && !copy.purging && copy.changed_ms >= since_ms);
@@ -246,15 +246,15 @@ impl DriveService {
     ) -> Result<Entry> {
         let (service, actor) = (self.clone(), actor.clone());
         let run = async move { service.copy_in_steps(&actor, from, to, rename).await };
-        spawn(standing::carried(run)).await.map_err(|panic| {
+        spawn(standing::in_request_scope(run)).await.map_err(|panic| {
             onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy a folder", panic)
         })?
     }
 
     async fn copy_in_steps(&self, actor: &Actor, from: At, to: TreePath, rename: Option<AutoRename>) -> Result<Entry> {
         let tree = self.read(actor, |_, tree| Ok(tree)).await?;
-        let moment = self.metadata.hold(actor.principal.owner_key()).await?;
-        let mut moment = moment.with_version(move |view| version_of(view, tree));
+        let moment = self.metadata.snapshot(actor.principal.owner_key()).await?;
+        let mut moment = moment.with_version(move |view| tree_version(view, tree));
         let found = moment.read(move |view| tree::query::find(view, tree, &from)).await?;
         let folder = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?.record.id;
         let mut original = Original { moment, tree, folder };

@@ -23,13 +23,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use crate::drive::actor::{Actor, Reach};
+use crate::drive::actor::{Actor, TreeScope};
 use crate::drive::entries::Entry;
 use crate::drive::{DriveService, space};
 use crate::error::{Error, Result};
 
 /// How often a waiting request checks for changes through other nodes. Changes through this node wake it at once.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const CHILDREN_PAGE: usize = 500;
 
@@ -68,17 +68,17 @@ pub struct Page {
 }
 
 /// Returns a number that rises with each change of an entry. A copy counts only once it is linked.
-pub(super) fn version_of(view: &dyn MetadataView, tree: TreeSpace) -> ClusterResult<u64> {
+pub(super) fn tree_version(view: &dyn MetadataView, tree: TreeSpace) -> ClusterResult<u64> {
     Ok(tree::query::tree(view, tree.0.owner, tree.0.bucket)?.map_or(0, |record| record.seq))
 }
 
 impl DriveService {
     /// Returns the first page of a folder's listing.
     pub async fn list(&self, actor: &Actor, folder: At, recursive: bool, limit: usize) -> Result<Page> {
-        let begin = self.latest(actor, folder, recursive).await?;
+        let begin = self.latest_position(actor, folder, recursive).await?;
         let Stage::Changes { seq, .. } = begin.stage else { return Err(Error::Vanished) };
         let stage = Stage::Listing { seq, after: String::new() };
-        self.go_on(actor, Position { stage, ..begin }, limit).await
+        self.next_page(actor, Position { stage, ..begin }, limit).await
     }
 
     /// Returns a folder and a stream of pages of its contents, all from one snapshot. Unlike `list`, this does not omit
@@ -91,11 +91,12 @@ impl DriveService {
         with_dav: bool,
     ) -> Result<(Entry, ChildrenPages)> {
         let (tree, member) = (self.read_within(actor, |_, reach| Ok(reach.tree)).await?, actor.member.clone());
-        let moment = self.metadata.hold(actor.principal.owner_key()).await?;
-        let mut moment = moment.with_version(move |view| version_of(view, tree));
+        let moment = self.metadata.snapshot(actor.principal.owner_key()).await?;
+        let mut moment = moment.with_version(move |view| tree_version(view, tree));
         let found = moment.read(move |view| {
-            let reach =
-                member.as_ref().map_or(Ok(Some(Reach::own(tree))), |member| Reach::of_member(view, tree, member))?;
+            let reach = member
+                .as_ref()
+                .map_or(Ok(Some(TreeScope::whole_tree(tree))), |member| TreeScope::for_member(view, tree, member))?;
             reach.map_or(Ok(None), |reach| reach.find(view, &At::Entry(folder)))
         });
         let top = found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
@@ -122,7 +123,7 @@ impl DriveService {
     }
 
     /// Returns the position after the folder's latest change.
-    pub async fn latest(&self, actor: &Actor, folder: At, recursive: bool) -> Result<Position> {
+    pub async fn latest_position(&self, actor: &Actor, folder: At, recursive: bool) -> Result<Position> {
         let owner = actor.principal.owner_key();
         let found = self
             .read_within(actor, move |view, reach| {
@@ -141,16 +142,16 @@ impl DriveService {
 
     /// Returns the page at a position. `CursorReset` means that too much has changed, so the client must list the
     /// folder again.
-    pub async fn go_on(&self, actor: &Actor, position: Position, limit: usize) -> Result<Page> {
+    pub async fn next_page(&self, actor: &Actor, position: Position, limit: usize) -> Result<Page> {
         match position.stage.clone() {
-            Stage::Listing { seq, after } => self.go_on_listing(actor, position, seq, after, limit).await,
+            Stage::Listing { seq, after } => self.next_listing_page(actor, position, seq, after, limit).await,
             Stage::Changes { seq, within } => {
-                self.go_on_changes(actor, position, ChangesAfter { seq, within }, limit).await
+                self.next_changes_page(actor, position, ChangesAfter { seq, within }, limit).await
             }
         }
     }
 
-    async fn go_on_listing(
+    async fn next_listing_page(
         &self,
         actor: &Actor,
         position: Position,
@@ -191,7 +192,7 @@ impl DriveService {
         Ok(Page { items, next: Position { stage, ..position }, has_more })
     }
 
-    async fn go_on_changes(
+    async fn next_changes_page(
         &self,
         actor: &Actor,
         position: Position,
@@ -205,11 +206,11 @@ impl DriveService {
                 let tree = reach.tree;
                 let Some(record) = tree::query::tree(view, owner, tree.0.bucket)? else { return Ok(None) };
                 let is_of_now = tree.0.bucket == tree_asked && (record.feed_floor..=record.seq).contains(&after.seq);
-                if !is_of_now || !reach.holds(view, folder)? {
+                if !is_of_now || !reach.contains(view, folder)? {
                     return Ok(None);
                 }
                 let page = tree::query::changes(view, tree, folder, recursive, &after, limit)?;
-                let items = page.events.into_iter().map(|event| reach.shown_item(event.into())).collect();
+                let items = page.events.into_iter().map(|event| reach.visible_item(event.into())).collect();
                 Ok(Some((items, page.next, page.has_more)))
             })
             .await?
@@ -218,7 +219,7 @@ impl DriveService {
         Ok(Page { items, next: Position { stage, ..position }, has_more })
     }
 
-    /// Returns whether `go_on` would return something.
+    /// Returns whether `next_page` would return something.
     async fn is_behind(&self, owner: OwnerKey, position: &Position) -> Result<bool> {
         let Stage::Changes { seq, within: None } = position.stage else { return Ok(true) };
         let (tree, folder) = (space(owner, position.tree), position.folder);
@@ -231,13 +232,13 @@ impl DriveService {
     /// Like `wait`, but checks the actor's access before and after. A member who has lost access to a folder does not
     /// even learn that something changed there.
     pub async fn wait_within(&self, actor: &Actor, position: &Position, time: Duration) -> Result<bool> {
-        self.check_reach(actor, position).await?;
+        self.check_access(actor, position).await?;
         let has_changed = self.wait(actor.principal.user, position, time).await?;
-        self.check_reach(actor, position).await?;
+        self.check_access(actor, position).await?;
         Ok(has_changed)
     }
 
-    async fn check_reach(&self, actor: &Actor, position: &Position) -> Result<()> {
+    async fn check_access(&self, actor: &Actor, position: &Position) -> Result<()> {
         match actor.member {
             Some(_) => self.entry(actor, At::Entry(position.folder)).await.map(drop),
             None => Ok(()),
@@ -248,7 +249,7 @@ impl DriveService {
     /// `user`.
     pub async fn wait(&self, user: UserId, position: &Position, time: Duration) -> Result<bool> {
         let (deadline, owner) = (Instant::now() + time, user.owner_key());
-        let changes = self.notifier.of(owner);
+        let changes = self.notifier.subscribe(owner);
         loop {
             let woken = changes.notified();
             tokio::pin!(woken);
@@ -263,7 +264,7 @@ impl DriveService {
             }
             tokio::select! {
                 () = woken => {}
-                () = sleep_until(deadline.min(now + LOOK_INTERVAL)) => {}
+                () = sleep_until(deadline.min(now + POLL_INTERVAL)) => {}
             }
         }
     }
@@ -301,7 +302,7 @@ pub enum EntryState {
     Gone(EntryId),
 }
 
-pub struct FollowedPage {
+pub struct EntryChangesPage {
     pub states: Vec<EntryState>,
     pub next: Position,
     pub has_more: bool,
@@ -310,9 +311,14 @@ pub struct FollowedPage {
 impl DriveService {
     /// Returns the page of changed entries at a position. `CursorReset` means that too much has changed, so the client
     /// must list the folder again.
-    pub async fn follow(&self, actor: &Actor, position: Position, limit: usize) -> Result<FollowedPage> {
+    pub async fn next_entry_changes(
+        &self,
+        actor: &Actor,
+        position: Position,
+        limit: usize,
+    ) -> Result<EntryChangesPage> {
         let after = changes_seq(&position)?;
-        let page = self.go_on(actor, position, limit).await?;
+        let page = self.next_page(actor, position, limit).await?;
         let until = changes_seq(&page.next)?;
         let mut seen = BTreeSet::new();
         let entry_of = |item: &Item| match item {
@@ -329,7 +335,7 @@ impl DriveService {
             })
             .await?;
         let states = states.ok_or(Error::CursorReset)?;
-        Ok(FollowedPage { states, next: page.next, has_more: page.has_more })
+        Ok(EntryChangesPage { states, next: page.next, has_more: page.has_more })
     }
 
     pub async fn entry_state(&self, actor: &Actor, entry: EntryId) -> Result<EntryState> {
@@ -393,7 +399,7 @@ impl ChangeNotifier {
     }
 
     /// Returns the notifier for an owner's tree. Call `notified` on it before reading the tree.
-    pub fn of(&self, owner: OwnerKey) -> Arc<Notify> {
+    pub fn subscribe(&self, owner: OwnerKey) -> Arc<Notify> {
         let mut waiting = self.waiting.lock();
         // Remove the trees that nobody waits for.
         waiting.retain(|_, notify| Arc::strong_count(notify) > 1);
@@ -410,9 +416,9 @@ mod tests {
     #[tokio::test]
     async fn only_who_waits_for_this_tree_is_woken_and_remembered() {
         let notifier = ChangeNotifier::default();
-        let two = notifier.of(OwnerKey(2));
+        let two = notifier.subscribe(OwnerKey(2));
         {
-            let one = notifier.of(OwnerKey(1));
+            let one = notifier.subscribe(OwnerKey(1));
             let mut woken = std::pin::pin!(one.notified());
             let mut asleep = std::pin::pin!(two.notified());
             woken.as_mut().enable();
@@ -421,7 +427,7 @@ mod tests {
             woken.await;
             assert!(!asleep.as_mut().enable());
         }
-        let _three = notifier.of(OwnerKey(3));
+        let _three = notifier.subscribe(OwnerKey(3));
         assert_eq!(notifier.waiting.lock().len(), 2);
     }
 }

@@ -194,7 +194,7 @@ impl DriveService {
                     let record = tree::query::member(view, tree, member.folder, *holder)?;
                     roles.extend(record.map(|record| (*holder, record.role)));
                 }
-                let Some((holder, _)) = roles.into_iter().min_by_key(|(_, role)| Reverse(rank(*role))) else {
+                let Some((holder, _)) = roles.into_iter().min_by_key(|(_, role)| Reverse(role_rank(*role))) else {
                     return Ok(Membership::Gone);
                 };
                 let team = (holder != member.user).then_some(holder);
@@ -202,7 +202,7 @@ impl DriveService {
                     return Ok(Membership::Away);
                 };
                 let Some(top) = folder.find(view, &At::Entry(member.folder))? else { return Ok(Membership::Away) };
-                let top = Box::new(Entry { path: folder.shown(&top.path()), record: top.record });
+                let top = Box::new(Entry { path: folder.member_path(&top.path()), record: top.record });
                 Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), team, top })
             })
             .await?;
@@ -211,7 +211,7 @@ impl DriveService {
 }
 
 /// Returns a role's rank. A role may do everything that a role with a lower rank may.
-pub(super) fn rank(role: MemberRole) -> u8 {
+pub(super) fn role_rank(role: MemberRole) -> u8 {
     match role {
         MemberRole::Viewer => 0,
         MemberRole::Editor => 1,

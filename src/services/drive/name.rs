@@ -77,14 +77,14 @@ impl NameRule {
 
 /// Checks one name of a path.
 pub fn entry_name(text: &str) -> Result<EntryName, NameRule> {
-    let name = part(text);
-    check(&name.name)?;
+    let name = normalize_part(text);
+    validate_name(&name.name)?;
     Ok(name)
 }
 
 /// Normalizes a name or a part of one, without validating it. Names with equal keys are the same. The key is NFC(full
 /// case folding(NFD(text))).
-pub(super) fn part(text: &str) -> EntryName {
+pub(super) fn normalize_part(text: &str) -> EntryName {
     let (composing, decomposing) = (ComposingNormalizer::new_nfc(), DecomposingNormalizer::new_nfd());
     let decomposed = decomposing.normalize(text);
     let folded = CaseMapper::new().fold_string(&decomposed);
@@ -95,12 +95,12 @@ pub(super) fn part(text: &str) -> EntryName {
 
 /// Folds the case of a name, a part of one, or a path. Two texts are the same if their results are equal.
 pub fn folded(text: &str) -> String {
-    part(text).key
+    normalize_part(text).key
 }
 
 /// Splits a name into stem and extension, so that a label can be inserted between them: `report (1).pdf`. The stem is
 /// cut if the name would get too long. A folder has no extension.
-pub(super) fn split(name: &EntryName, is_folder: bool) -> (EntryName, EntryName) {
+pub(super) fn split_extension(name: &EntryName, is_folder: bool) -> (EntryName, EntryName) {
     let name = name.name.as_str();
     let is_extension = |extension: &str| {
         let text = &extension[1..];
@@ -110,19 +110,19 @@ pub(super) fn split(name: &EntryName, is_folder: bool) -> (EntryName, EntryName)
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
     let room = NAME_BYTES_MAX - LABEL_BYTES_MAX - extension.len();
     let cut = (0..=stem.len().min(room)).rev().find(|&end| stem.is_char_boundary(end)).unwrap_or(0);
-    (part(stem[..cut].trim_end()), part(extension))
+    (normalize_part(stem[..cut].trim_end()), normalize_part(extension))
 }
 
 /// Returns `report (label).pdf`. The label must be short, and valid in a name.
 pub fn labelled(name: &EntryName, is_folder: bool, label: &str) -> EntryName {
-    let (stem, extension) = split(name, is_folder);
-    part(&format!("{} ({label}){}", stem.name, extension.name))
+    let (stem, extension) = split_extension(name, is_folder);
+    normalize_part(&format!("{} ({label}){}", stem.name, extension.name))
 }
 
 /// Validates a name. Every operating system must support the name, because otherwise it could not sync the file. Colons
 /// are the exception: programs that were written for Dropbox put times into names, and cannot be configured otherwise.
 /// Sync clients on Windows skip such a file, and report it.
-fn check(name: &str) -> Result<(), NameRule> {
+fn validate_name(name: &str) -> Result<(), NameRule> {
     if name.is_empty() {
         return Err(NameRule::Empty);
     }

@@ -8,12 +8,12 @@ use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::{AutoRename, NewFile, PutFile, TreeChange, WriteMode};
 
-use crate::drive::actor::{Actor, Renaming};
+use crate::drive::actor::{Actor, RenameReason};
 use crate::drive::attributes::Attributes;
 use crate::drive::content_hash::{ContentDigests, ContentHash};
 use crate::drive::name::MEDIA_TYPE;
 use crate::drive::session::Pieces;
-use crate::drive::{DriveService, changed};
+use crate::drive::{DriveService, expect_entry_changed};
 use crate::error::{Digest, Error, Result};
 use crate::objects::body::BodyHash;
 
@@ -46,8 +46,8 @@ impl FileTarget {
 
     pub(super) fn rename(&self, actor: &Actor) -> Option<AutoRename> {
         let renaming = match self.mode {
-            WriteMode::Update { .. } => Renaming::Conflict,
-            _ => Renaming::Numbered,
+            WriteMode::Update { .. } => RenameReason::Conflict,
+            _ => RenameReason::Numbered,
         };
         self.autorename.then(|| actor.auto_rename(&self.path, renaming, false)).flatten()
     }
@@ -88,7 +88,7 @@ impl DriveService {
         }
         let makes_anew = target.autorename && matches!(target.mode, WriteMode::Update { .. });
         let write = |mode| self.change_entry(actor, change(target.path.clone(), mode, target.rename(actor)));
-        match write(self.mode_of(actor, target).await?).await {
+        match write(self.effective_write_mode(actor, target).await?).await {
             Err(Error::Refused(Refusal::NoSuchEntry)) if makes_anew => write(WriteMode::Add).await,
             done => done,
         }
@@ -107,10 +107,10 @@ impl DriveService {
         let in_place = change(TreePath::new(), target.mode.clone(), None);
         match self.change_from(actor, Some(revised), in_place).await {
             Err(Error::Refused(Refusal::NoSuchEntry)) => {
-                let rename = actor.auto_rename(&target.path, Renaming::Numbered, false);
+                let rename = actor.auto_rename(&target.path, RenameReason::Numbered, false);
                 self.change_entry(actor, change(target.path.clone(), WriteMode::Add, rename)).await
             }
-            done => changed(done?),
+            done => expect_entry_changed(done?),
         }
     }
 }
@@ -138,8 +138,8 @@ impl DriveService {
     /// Checks the quota before the file is sent. `bytes` is `None` if the size is unknown.
     pub async fn check_space(&self, actor: &Actor, bytes: Option<u64>) -> Result<()> {
         let owner = actor.principal.owner_key();
-        let incoming = self.metadata.incoming(&actor.principal, None, bytes).await;
-        let fits = self.read_within(actor, move |view, reach| match reach.is_editors() {
+        let incoming = self.metadata.incoming_body(&actor.principal, None, bytes).await;
+        let fits = self.read_within(actor, move |view, reach| match reach.can_edit() {
             true => incoming.check_early(view, owner, None, || Ok(0)),
             false => Ok(Err(Refusal::RoleForbids)),
         });
@@ -166,7 +166,7 @@ impl DriveService {
         let (hashed, content) = futures::join!(running.finish(), writer.finish());
         let digests = hashed?.finish();
         claims.check(&digests)?;
-        let target = self.with_privacy(actor, target).await?;
+        let target = self.inherit_private_flag(actor, target).await?;
         let (content, file) = (content?, target.file(&digests, ETag { md5: [0; 16], parts: None }));
         let put = |path, mode, rename| {
             TreeChange::PutFile(PutFile { path, mode, rename, content: content.clone(), file: file.clone() })

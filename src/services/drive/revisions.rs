@@ -13,7 +13,7 @@ use onggi_cluster::metadata::upload;
 use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::DriveService;
-use crate::drive::actor::{Actor, Reach};
+use crate::drive::actor::{Actor, TreeScope};
 use crate::drive::entries::Entry;
 use crate::drive::name::{self, REVISION_LABEL};
 use crate::error::{Error, Result};
@@ -45,10 +45,10 @@ impl DriveService {
     pub async fn revisions(&self, actor: &Actor, at: At, before_rev: Option<u64>, limit: usize) -> Result<Revisions> {
         let found = self
             .read_within(actor, move |view, reach| {
-                if !reach.is_editors() {
+                if !reach.can_edit() {
                     return Ok(Err(Refusal::RoleForbids));
                 }
-                let of = match known_file(view, reach, &at)? {
+                let of = match find_file_or_trashed(view, reach, &at)? {
                     Ok(of) => of,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
@@ -66,7 +66,7 @@ impl DriveService {
 
     /// Returns the stored path of a trash item that was deleted from `path`, if it is among the newest `TRASH_ITEMS`
     /// items.
-    pub async fn thrown_away_from(&self, actor: &Actor, path: TreePath) -> Result<Option<String>> {
+    pub async fn find_trashed_path(&self, actor: &Actor, path: TreePath) -> Result<Option<String>> {
         let sought = name::folded(&name::path_text(&path));
         let found = self.read(actor, |view, tree| tree::query::trash(view, tree, None, TRASH_ITEMS)).await?;
         Ok(found.into_iter().map(|item| item.path).find(|path| name::folded(path) == sought))
@@ -76,7 +76,7 @@ impl DriveService {
     pub async fn restore(&self, actor: &Actor, at: At, rev: u64) -> Result<Entry> {
         let found = self
             .read_within(actor, move |view, reach| {
-                let file = match known_file(view, reach, &at)? {
+                let file = match find_file_or_trashed(view, reach, &at)? {
                     Ok(file) => file,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
@@ -126,17 +126,17 @@ impl DriveService {
 }
 
 /// Returns the existing file or, if `at` is a path, the one that was last deleted from there.
-pub(super) fn known_file(
+pub(super) fn find_file_or_trashed(
     view: &dyn MetadataView,
-    reach: &Reach,
+    reach: &TreeScope,
     at: &At,
 ) -> onggi_cluster::Result<Result<KnownFile, Refusal>> {
     let (entry, trashed) = match (reach.find(view, at)?, at) {
         (Some(entry), _) => (entry, None),
-        (None, At::Path(path)) if reach.is_editors() => {
-            let last = as_bucket::file_at(view, reach.tree, &reach.rooted(path))?;
+        (None, At::Path(path)) if reach.can_edit() => {
+            let last = as_bucket::file_at(view, reach.tree, &reach.tree_path(path))?;
             let Some(item) = last.and_then(|at| at.trashed) else { return Ok(Err(Refusal::NoSuchEntry)) };
-            (Entry { path: reach.shown(item.path), record: item.entry }, Some(item.seq))
+            (Entry { path: reach.visible_path(item.path), record: item.entry }, Some(item.seq))
         }
         (None, _) => return Ok(Err(Refusal::NoSuchEntry)),
     };
@@ -163,14 +163,14 @@ impl DriveService {
         let owner = actor.principal.owner_key();
         let found = self
             .read_within(actor, move |view, reach| {
-                let file = match known_file(view, reach, &at)? {
+                let file = match find_file_or_trashed(view, reach, &at)? {
                     // A file in the trash is only returned if the request names a revision.
                     Ok(file) if file.trashed.is_some() && rev.is_none() => return Ok(Err(Refusal::NoSuchEntry)),
                     Ok(file) => file,
                     Err(refusal) => return Ok(Err(refusal)),
                 };
                 let rev = rev.unwrap_or(file.head.rev);
-                if rev != file.head.rev && !reach.is_editors() {
+                if rev != file.head.rev && !reach.can_edit() {
                     return Ok(Err(Refusal::RoleForbids));
                 }
                 let Some(revision) = tree::query::revision(view, reach.tree, &file.entry.record, rev)? else {
@@ -185,7 +185,7 @@ impl DriveService {
 
     /// Returns a file of the actor's own tree, even if it is in the trash or in a deleted folder. The returned path
     /// consists only of the file's name.
-    pub async fn file_wherever(&self, actor: &Actor, entry: EntryId) -> Result<StoredFile> {
+    pub async fn file_including_trash(&self, actor: &Actor, entry: EntryId) -> Result<StoredFile> {
         let owner = actor.principal.owner_key();
         let found = self
             .read(actor, move |view, space| {

@@ -41,7 +41,7 @@ pub struct RewindPosition {
 
 impl RewindPosition {
     /// Returns the counts that `step` adds, and the position from which the rewind continues.
-    fn after(self, step: Rewound, overlong: u64) -> Rewinding {
+    fn advance(self, step: Rewound, overlong: u64) -> RewindProgress {
         // Entries that are lost permanently are only counted once.
         let mut counts = if self.passes == 0 { step.counts } else { RewindCounts { lost: 0, ..step.counts } };
         let has_changed = self.has_changed || counts.changes() > 0;
@@ -56,12 +56,12 @@ impl RewindPosition {
                 None
             }
         };
-        Rewinding { counts, next }
+        RewindProgress { counts, next }
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Rewinding {
+pub struct RewindProgress {
     /// Counts of this call.
     pub counts: RewindCounts,
     /// `None` if the rewind is complete.
@@ -76,7 +76,7 @@ impl DriveService {
         folder: At,
         to_ms: u64,
         from: RewindPosition,
-    ) -> Result<Rewinding> {
+    ) -> Result<RewindProgress> {
         let folder = self.folder(actor, folder).await?;
         let (deadline, mut at, mut counts) = (Instant::now() + CALL_TIME, from, RewindCounts::default());
         while Instant::now() < deadline {
@@ -90,27 +90,27 @@ impl DriveService {
             counts.add(more);
             at.cursor = next;
             if next.is_none() {
-                return Ok(Rewinding { counts, next: None });
+                return Ok(RewindProgress { counts, next: None });
             }
         }
-        Ok(Rewinding { counts, next: Some(at) })
+        Ok(RewindProgress { counts, next: Some(at) })
     }
 
-    pub async fn rewind(&self, actor: &Actor, folder: At, to_ms: u64, from: RewindPosition) -> Result<Rewinding> {
+    pub async fn rewind(&self, actor: &Actor, folder: At, to_ms: u64, from: RewindPosition) -> Result<RewindProgress> {
         let folder = self.folder(actor, folder).await?;
         let (deadline, mut at, mut counts) = (Instant::now() + CALL_TIME, from, RewindCounts::default());
         while Instant::now() < deadline {
             let rewind = Rewind { folder, to_ms, cursor: at.cursor, limit: STEP_ENTRIES };
             let step = match self.change(actor, TreeChange::Rewind(rewind)).await? {
-                Outcome::Rewound(step) => at.after(step, 0),
-                Outcome::RewoundPartly { step, overlong } => at.after(step, overlong),
+                Outcome::Rewound(step) => at.advance(step, 0),
+                Outcome::RewoundPartly { step, overlong } => at.advance(step, overlong),
                 outcome => return Err(Error::unexpected(outcome)),
             };
             counts.add(step.counts);
-            let Some(next) = step.next else { return Ok(Rewinding { counts, next: None }) };
+            let Some(next) = step.next else { return Ok(RewindProgress { counts, next: None }) };
             at = next;
         }
-        Ok(Rewinding { counts, next: Some(at) })
+        Ok(RewindProgress { counts, next: Some(at) })
     }
 
     async fn folder(&self, actor: &Actor, at: At) -> Result<EntryId> {
@@ -137,7 +137,7 @@ const UNDO_TIME: Duration = Duration::from_secs(20);
 
 /// Number of restored entries, and whether there are more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Undone {
+pub struct UndoProgress {
     pub entries: u64,
     pub has_more: bool,
 }
@@ -151,12 +151,12 @@ impl DriveService {
     /// Releases the device. Its deletions are not counted for an hour.
     pub async fn allow_deletes(&self, actor: &Actor, device: String) -> Result<()> {
         self.held_device(actor, &device).await?;
-        self.release(actor, device, self.metadata.latest_time().unix_ms + ALLOWED_MS).await
+        self.release_device(actor, device, self.metadata.latest_time().unix_ms + ALLOWED_MS).await
     }
 
     /// Restores what the device deleted since the start of the minute in which it was blocked, and then releases the
     /// device.
-    pub async fn undo_deletes(&self, actor: &Actor, device: String) -> Result<Undone> {
+    pub async fn undo_deletes(&self, actor: &Actor, device: String) -> Result<UndoProgress> {
         let since_seq = self.held_device(actor, &device).await?.since_seq;
         let (deadline, mut entries, mut before) = (Instant::now() + UNDO_TIME, 0, None);
         // Newest first, so that a folder is restored before the entries that were deleted from it earlier.
@@ -166,7 +166,7 @@ impl DriveService {
             let is_last = before.is_none_or(|before| before <= since_seq);
             for item in items.into_iter().filter(|item| item.seq > since_seq && item.by.device == device) {
                 if Instant::now() >= deadline {
-                    return Ok(Undone { entries, has_more: true });
+                    return Ok(UndoProgress { entries, has_more: true });
                 }
                 let totals = item.entry.totals();
                 match self.untrash(actor, item.seq, None).await {
@@ -177,8 +177,8 @@ impl DriveService {
                 }
             }
             if is_last {
-                self.release(actor, device, 0).await?;
-                return Ok(Undone { entries, has_more: false });
+                self.release_device(actor, device, 0).await?;
+                return Ok(UndoProgress { entries, has_more: false });
             }
         }
     }
@@ -188,7 +188,7 @@ impl DriveService {
         held.into_iter().find(|held| held.device == device).ok_or(Error::Refused(Refusal::NoSuchDevice))
     }
 
-    async fn release(&self, actor: &Actor, device: String, allowed_until_ms: u64) -> Result<()> {
+    async fn release_device(&self, actor: &Actor, device: String, allowed_until_ms: u64) -> Result<()> {
         self.change(actor, TreeChange::ReleaseDevice { device, allowed_until_ms }).await.map(drop)
     }
 }
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn an_overlong_path_is_lost_only_if_the_last_pass_leaves_it() {
         let pass = |moved| Rewound { counts: RewindCounts { moved, lost: 5, ..RewindCounts::default() }, next: None };
-        let first = RewindPosition::default().after(pass(1), 2);
+        let first = RewindPosition::default().advance(pass(1), 2);
         assert_eq!(first.counts.lost, 5);
-        let last = first.next.unwrap().after(pass(0), 1);
+        let last = first.next.unwrap().advance(pass(0), 1);
         assert_eq!((last.counts.lost, last.next), (1, None));
     }
 }

@@ -30,9 +30,9 @@ pub(super) const OUTPUT_BYTES_MAX: u64 = 20 << 20;
 const MEMORY_VARIABLE: &str = "SANDBOX_MEMORY_BYTES";
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 const PROCESSOR_SECONDS_MAX: u64 = 20;
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The paths that sandboxed programs may read: their libraries and fonts.
-const SYSTEM: [&str; 14] = [
+const READABLE_SYSTEM_PATHS: [&str; 14] = [
     "/bin",
     "/lib",
     "/lib64",
@@ -49,7 +49,7 @@ const SYSTEM: [&str; 14] = [
     "/dev/urandom",
 ];
 
-pub(super) fn installed(program: &str) -> Option<PathBuf> {
+pub(super) fn find_program(program: &str) -> Option<PathBuf> {
     let can_run = |path: &PathBuf| path.metadata().is_ok_and(|of| of.is_file() && of.permissions().mode() & 0o111 != 0);
     let folders = std::env::var_os("PATH")?;
     let absolute = std::env::split_paths(&folders).filter(|folder| folder.is_absolute());
@@ -71,7 +71,7 @@ pub(super) async fn run(arguments: Vec<OsString>, input: File, memory: u64) -> i
     command.env_clear().envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
     command.env(MEMORY_VARIABLE, memory.to_string());
     command.current_dir("/").stdin(input).stdout(output.try_clone()?).stderr(Stdio::null());
-    let status = Process(command.spawn()?).ended().await?;
+    let status = Process(command.spawn()?).wait().await?;
     Ok((status, output))
 }
 
@@ -79,11 +79,11 @@ pub(super) async fn run(arguments: Vec<OsString>, input: File, memory: u64) -> i
 struct Process(Child);
 
 impl Process {
-    async fn ended(mut self) -> io::Result<ExitStatus> {
+    async fn wait(mut self) -> io::Result<ExitStatus> {
         loop {
             match self.0.try_wait()? {
                 Some(status) => return Ok(status),
-                None => sleep(LOOK_INTERVAL).await,
+                None => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -113,9 +113,9 @@ pub(super) fn confined_input() -> io::Result<Vec<u8>> {
 
 /// Confines this process and replaces it with `program`. It returns only if the program was not run. The arguments are
 /// separated by spaces.
-pub(super) fn become_program(program: &Path, arguments: &str) -> Result<ExitCode> {
+pub(super) fn exec_confined(program: &Path, arguments: &str) -> Result<ExitCode> {
     limit_resources()?;
-    let readable: Vec<&Path> = SYSTEM.iter().map(Path::new).chain([program]).collect();
+    let readable: Vec<&Path> = READABLE_SYSTEM_PATHS.iter().map(Path::new).chain([program]).collect();
     if !confine(&readable).unwrap_or(false) {
         return Ok(ExitCode::from(NOT_CONFINED));
     }

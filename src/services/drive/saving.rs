@@ -11,7 +11,7 @@ use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_draft_of, is
 use onggi_storage_engine::format::Level;
 
 use crate::drive::DriveService;
-use crate::drive::activity::{ActivityPage, Happened};
+use crate::drive::activity::{ActivityItem, ActivityPage};
 use crate::drive::actor::Actor;
 use crate::drive::entries::Entry;
 use crate::drive::feed::Item;
@@ -69,7 +69,7 @@ impl DriveService {
     pub async fn has_draft_of(&self, user: &Actor, file: &str) -> Result<bool> {
         let page = ActivityPage { before: None, files_only: true, limit: RECENT };
         let (recent, _) = self.activity(user, At::Entry(EntryId::ROOT), page).await?;
-        let is_draft = |happened: &Happened| {
+        let is_draft = |happened: &ActivityItem| {
             let Item::Entry(entry) = &happened.item else { return false };
             let mut names = entry.path.rsplit('/');
             let (name, folder) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
@@ -86,13 +86,13 @@ impl DriveService {
 
     /// Hides a shared file from the device until it gets a new revision, or the save has paused for too long.
     pub async fn hide_share(&self, user: &Actor, shared: &SharedWithMe) -> Result<()> {
-        let content = format!("{} {}", fresh::unix_ms() + PAUSE_MS_MAX, state_of(user, shared));
+        let content = format!("{} {}", fresh::unix_ms() + PAUSE_MS_MAX, share_state(user, shared));
         for _ in 0..ATTEMPTS_MAX {
             let mut record = self.dav(user, EntryId::ROOT).await?;
-            let (marks, others): (Vec<_>, Vec<_>) = record.properties.into_iter().partition(is_mark);
+            let (marks, others): (Vec<_>, Vec<_>) = record.properties.into_iter().partition(is_hidden_mark);
             record.properties = others;
             let new = DavProperty { namespace: HIDDEN.0.into(), name: HIDDEN.1.into(), content: content.clone() };
-            let standing = marks.into_iter().filter(|mark| hidden_by(mark).is_some());
+            let standing = marks.into_iter().filter(|mark| hidden_state(mark).is_some());
             record.properties.extend([new].into_iter().chain(standing).take(HIDDEN_MAX));
             if self.set_dav(user, EntryId::ROOT, record).await? {
                 return Ok(());
@@ -107,13 +107,14 @@ impl DriveService {
             return Ok(vec![false; shares.len()]);
         }
         let record = self.dav(user, EntryId::ROOT).await?;
-        let hidden: Vec<&str> = record.properties.iter().filter(|one| is_mark(one)).filter_map(hidden_by).collect();
-        Ok(shares.iter().map(|shared| hidden.contains(&state_of(user, shared).as_str())).collect())
+        let hidden: Vec<&str> =
+            record.properties.iter().filter(|one| is_hidden_mark(one)).filter_map(hidden_state).collect();
+        Ok(shares.iter().map(|shared| hidden.contains(&share_state(user, shared).as_str())).collect())
     }
 
     /// Deletes a folder of temporary files if it is empty. If it is not, or if the deletion fails, the next save
     /// deletes it.
-    pub async fn tidy_drafts(&self, user: &Actor, folder: &EntryName) {
+    pub async fn remove_empty_draft_folder(&self, user: &Actor, folder: &EntryName) {
         let Ok(entry) = self.entry(user, At::Path(vec![folder.clone()])).await else { return };
         if let Some(empty) = entry.record.folder().filter(|folder| folder.totals.files + folder.totals.folders == 0)
             && let Err(error) = self.trash_entry(user, At::Entry(entry.record.id), Some(empty.subtree_seq)).await
@@ -123,17 +124,17 @@ impl DriveService {
     }
 }
 
-fn state_of(user: &Actor, shared: &SharedWithMe) -> String {
+fn share_state(user: &Actor, shared: &SharedWithMe) -> String {
     let rev = shared.top.record.file().map_or(0, |file| file.head.rev);
     format!("{} {} {rev} {}", shared.root.owner.0, shared.root.folder.0, user.device)
 }
 
-fn is_mark(property: &DavProperty) -> bool {
+fn is_hidden_mark(property: &DavProperty) -> bool {
     (property.namespace.as_str(), property.name.as_str()) == HIDDEN
 }
 
 /// Returns the state in which a file is hidden, unless the mark has expired.
-fn hidden_by(mark: &DavProperty) -> Option<&str> {
+fn hidden_state(mark: &DavProperty) -> Option<&str> {
     let (until_ms, state) = mark.content.split_once(' ')?;
     (until_ms.parse::<u64>().ok()? > fresh::unix_ms()).then_some(state)
 }

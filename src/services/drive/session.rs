@@ -58,7 +58,7 @@ pub struct Session {
 impl Session {
     pub fn finished(&self) -> Option<EntryChanged> {
         let finished = self.record.finished.clone()?;
-        let path = self.details.shown(finished.path);
+        let path = self.details.visible_path(finished.path);
         Some(EntryChanged { path, entry: finished.entry, unchanged: true, trashed: None })
     }
 }
@@ -93,15 +93,15 @@ pub struct Appended {
 
 impl DriveService {
     pub async fn create_session(&self, actor: &Actor, new: NewSession) -> Result<UploadId> {
-        self.create_session_as(actor, fresh::upload_id(), new).await
+        self.create_session_with_id(actor, fresh::upload_id(), new).await
     }
 
     /// Creates a session with a given id, for protocols in which the client names the session. An existing session
     /// stays unchanged.
-    pub async fn create_session_as(&self, actor: &Actor, session: UploadId, new: NewSession) -> Result<UploadId> {
+    pub async fn create_session_with_id(&self, actor: &Actor, session: UploadId, new: NewSession) -> Result<UploadId> {
         check_media_type(new.details.media_type.as_deref())?;
         self.data.check_space(actor.principal.owner_key())?;
-        let details = SessionDetails { begun_in: actor.member.as_ref().map(SharedPlace::of), ..new.details };
+        let details = SessionDetails { begun_in: actor.member.as_ref().map(SharedPlace::from_member), ..new.details };
         let create = CreateSession {
             session,
             kind: new.kind,
@@ -117,7 +117,7 @@ impl DriveService {
 
     pub async fn session(&self, actor: &Actor, session: UploadId) -> Result<Session> {
         let record = self
-            .read_within(actor, move |view, reach| match reach.is_editors() {
+            .read_within(actor, move |view, reach| match reach.can_edit() {
                 true => tree::query::session(view, reach.tree, session).map(Ok),
                 false => Ok(Err(Refusal::RoleForbids)),
             })
@@ -127,7 +127,7 @@ impl DriveService {
             .ok_or(Error::Refused(Refusal::NoSuchSession))?;
         let details = SessionDetails::from_bytes(&record.details).map_err(onggi_cluster::Error::from)?;
         // A session of another user or another folder is treated as missing.
-        if details.begun_in != actor.member.as_ref().map(SharedPlace::of) {
+        if details.begun_in != actor.member.as_ref().map(SharedPlace::from_member) {
             return Err(Error::Refused(Refusal::NoSuchSession));
         }
         Ok(Session { record, details })
@@ -147,17 +147,22 @@ impl DriveService {
                 return Err(Error::Refused(Refusal::SizeMismatch));
             }
             match record.kind {
-                SessionKind::Sequential => service.append_next(&actor, record, piece).await,
-                SessionKind::Concurrent => service.append_anywhere(&actor, record, piece).await,
+                SessionKind::Sequential => service.append_sequential(&actor, record, piece).await,
+                SessionKind::Concurrent => service.append_concurrent(&actor, record, piece).await,
             }
         };
-        spawn(standing::carried(run)).await.map_err(|_panic| Error::Hashing)?
+        spawn(standing::in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
     }
 
     /// Closes a session, so that it accepts no more data.
     pub async fn close_session(&self, actor: &Actor, session: &Session) -> Result<()> {
-        let append =
-            append_of(&session.record, session.record.received, nothing(), Bytes::new(), self.metadata.latest_time());
+        let append = append_command(
+            &session.record,
+            session.record.received,
+            empty_part(),
+            Bytes::new(),
+            self.metadata.latest_time(),
+        );
         self.change(actor, TreeChange::AppendSession(AppendSession { close: true, ..append })).await.map(drop)
     }
 
@@ -168,7 +173,7 @@ impl DriveService {
         Ok(())
     }
 
-    async fn append_next(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
+    async fn append_sequential(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
         let (offset, whole) = (piece.offset, piece.whole);
         // A client sends stored data again if a response was lost.
         let Some(mut stored_before) = record.received.checked_sub(offset) else {
@@ -217,8 +222,8 @@ impl DriveService {
             if filled > 0 {
                 let (hashed, content) = futures::join!(running.finish(), writer.finish());
                 hash = hashed?;
-                let part = NewPart { content: content?, ..nothing() };
-                let append = append_of(&record, received, part, hash.to_bytes(), self.metadata.latest_time());
+                let part = NewPart { content: content?, ..empty_part() };
+                let append = append_command(&record, received, part, hash.to_bytes(), self.metadata.latest_time());
                 received = self.append_part(actor, append).await?;
             }
             if let Some(broke_off) = end {
@@ -227,7 +232,7 @@ impl DriveService {
         }
     }
 
-    async fn append_anywhere(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
+    async fn append_concurrent(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
         let (offset, expected) = (piece.offset, piece.bytes);
         if !offset.is_multiple_of(BLOCK_BYTES) {
             let expected = offset / BLOCK_BYTES * BLOCK_BYTES;
@@ -257,8 +262,8 @@ impl DriveService {
         }
         let (hashed, content) = futures::join!(running.finish(), writer.finish());
         let digests = hashed?.finish();
-        let part = NewPart { content: content?, md5: digests.md5, ..nothing() };
-        let append = append_of(&record, offset, part, digests.to_bytes(), self.metadata.latest_time());
+        let part = NewPart { content: content?, md5: digests.md5, ..empty_part() };
+        let append = append_command(&record, offset, part, digests.to_bytes(), self.metadata.latest_time());
         Ok(Appended { received: self.append_part(actor, append).await?, end, broke_off: None })
     }
 
@@ -283,7 +288,7 @@ impl DriveService {
         let (digests, etag) = match session.record.kind {
             SessionKind::Sequential => (running_hash(&session.record)?.finish(), NO_ETAG),
             SessionKind::Concurrent => {
-                let combined = self.combined(actor, session.record.session).await?;
+                let combined = self.combine_piece_digests(actor, session.record.session).await?;
                 // If another request finished the session in the meantime, its pieces are gone.
                 if let Some(finished) = self.session(actor, session.record.session).await?.finished() {
                     return Ok(finished);
@@ -292,7 +297,7 @@ impl DriveService {
             }
         };
         claims.check(&digests)?;
-        let target = &self.with_privacy(actor, target.clone()).await?;
+        let target = &self.inherit_private_flag(actor, target.clone()).await?;
         let finish = |path, mode, rename| {
             TreeChange::FinishSession(FinishSession {
                 session: session.record.session,
@@ -323,7 +328,7 @@ impl DriveService {
         Ok(stored)
     }
 
-    async fn combined(&self, actor: &Actor, session: UploadId) -> Result<(ContentDigests, ETag)> {
+    async fn combine_piece_digests(&self, actor: &Actor, session: UploadId) -> Result<(ContentDigests, ETag)> {
         let pieces: Vec<PieceDigests> =
             self.pieces(actor, session).await?.into_iter().map(|(_, digests)| digests).collect();
         Ok((PieceDigests::combine(&pieces), PieceDigests::etag(&pieces)))
@@ -346,7 +351,7 @@ impl DriveService {
 /// A placeholder for the ETag argument when the file's MD5 is known.
 const NO_ETAG: ETag = ETag { md5: [0; 16], parts: None };
 
-pub(super) fn append_of(
+pub(super) fn append_command(
     record: &SessionRecord,
     offset: u64,
     part: NewPart,
@@ -357,7 +362,7 @@ pub(super) fn append_of(
 }
 
 /// Returns an empty part. Its number is assigned when it is stored. Its MD5 is not computed, because nobody uses it.
-fn nothing() -> NewPart {
+fn empty_part() -> NewPart {
     NewPart { number: 0, content: NewContent::empty(), md5: [0; 16], checksum: None }
 }
 

@@ -42,7 +42,7 @@ pub struct SharedPlace {
 }
 
 impl SharedPlace {
-    pub fn of(member: &Member) -> Self {
+    pub fn from_member(member: &Member) -> Self {
         Self { folder: member.folder, user: member.user }
     }
 }
@@ -101,7 +101,7 @@ impl SessionDetails {
 
     /// Returns the path of the finished file as known to the user who began the upload. A member does not know the path
     /// of the shared folder.
-    pub fn shown(&self, path: String) -> String {
+    pub fn visible_path(&self, path: String) -> String {
         let Some(asked) = self.path.as_ref().filter(|_| self.begun_in.is_some()) else { return path };
         let (folder, _) = asked.trim_start_matches('/').rsplit_once('/').unwrap_or_default();
         let slash = if folder.is_empty() { "" } else { "/" };
@@ -199,10 +199,10 @@ impl Record for SessionDetails {
             client_modified_ms: decoder.option(Decoder::varint)?,
             media_type: decoder.option(|decoder| decoder.str().map(str::to_owned))?,
             content_hash: decoder.option(Decoder::array)?,
-            concatenation: concatenation(decoder)?,
-            visitor: decoder.option(visitor)?,
-            revises: decoder.option(revised)?,
-            begun_in: decoder.option(shared_place)?,
+            concatenation: decode_concatenation(decoder)?,
+            visitor: decoder.option(decode_link_destination)?,
+            revises: decoder.option(decode_revised)?,
+            begun_in: decoder.option(decode_shared_place)?,
             upload_metadata: if version < 8 {
                 None
             } else {
@@ -221,19 +221,19 @@ impl Record for SessionDetails {
     }
 }
 
-fn revised(decoder: &mut Decoder<'_>) -> FormatResult<Revised> {
+fn decode_revised(decoder: &mut Decoder<'_>) -> FormatResult<Revised> {
     Ok(Revised { entry: EntryId(decoder.varint()?), path: decoder.str()?.to_owned() })
 }
 
-fn shared_place(decoder: &mut Decoder<'_>) -> FormatResult<SharedPlace> {
+fn decode_shared_place(decoder: &mut Decoder<'_>) -> FormatResult<SharedPlace> {
     Ok(SharedPlace { folder: EntryId(decoder.varint()?), user: UserId(decoder.varint()?) })
 }
 
-fn visitor(decoder: &mut Decoder<'_>) -> FormatResult<LinkDestination> {
+fn decode_link_destination(decoder: &mut Decoder<'_>) -> FormatResult<LinkDestination> {
     Ok(LinkDestination { link: LinkId(decoder.array()?), path: decoder.str()?.to_owned() })
 }
 
-fn concatenation(decoder: &mut Decoder<'_>) -> FormatResult<Option<Concatenation>> {
+fn decode_concatenation(decoder: &mut Decoder<'_>) -> FormatResult<Option<Concatenation>> {
     Ok(match decoder.u8()? {
         0 => None,
         1 => Some(Concatenation::Partial),

@@ -32,7 +32,7 @@ use crate::short_cache::ShortCache;
 pub use link_access::LinkAccess;
 pub use link_access::LinkUpload;
 pub(crate) use link_token::ShareKey;
-pub use links::{LinkTerms, Shared, SharedPage};
+pub use links::{LinkTerms, OwnedLink, OwnedLinkPage};
 pub use members::{FolderMember, SharedRoot, SharedWithMe};
 
 /// The service for share links and members. It is cheap to clone.
@@ -94,7 +94,7 @@ impl ShareService {
         let Some(phc) = stored.link.password else { return Ok(None) };
         let guess = format!("share link {}", hex::encode(stored.link.link.0));
         let hash = PasswordHash { phc: phc.clone() };
-        if !self.accounts.check_guess(&guess, address, password, hash).await? {
+        if !self.accounts.check_resource_password(&guess, address, password, hash).await? {
             return Err(ShareError::WrongPassword);
         }
         let expires_ms = self.metadata.latest_time().after(UNLOCKED_FOR);

@@ -9,7 +9,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::{self, MemberRole};
 
 use super::actor::Actor;
-use super::links::rank;
+use super::links::role_rank;
 use super::{DriveService, bucket_names, space};
 use crate::Principal;
 use crate::access::standing;
@@ -25,7 +25,7 @@ pub(crate) async fn role_in(
     user: UserId,
 ) -> Result<Option<MemberRole>> {
     let teams = TeamService::new(metadata.clone());
-    let (owner, mut holders) = (owner.owner_key(), teams.recently_of_user(user).await?);
+    let (owner, mut holders) = (owner.owner_key(), teams.cached_teams_of_user(user).await?);
     holders.push(user);
     let read = metadata.read_owner(owner, move |view| {
         let mut roles: Vec<MemberRole> = Vec::new();
@@ -36,7 +36,7 @@ pub(crate) async fn role_in(
                 roles.extend(member.map(|member| member.role));
             }
         }
-        Ok(roles.into_iter().max_by_key(|role| rank(*role)))
+        Ok(roles.into_iter().max_by_key(|role| role_rank(*role)))
     });
     read.await
 }
@@ -50,7 +50,7 @@ impl DriveService {
         let user = member.user;
         self.check_role(&principal, user, least).await?;
         let (drive, owner) = (self.clone(), principal.clone());
-        standing::rests_on(move || {
+        standing::recheck_before_commit(move || {
             let (drive, owner) = (drive.clone(), owner.clone());
             async move { drive.check_role(&owner, user, least).await }
         });
@@ -59,7 +59,7 @@ impl DriveService {
 
     pub(super) async fn check_role(&self, owner: &Principal, user: UserId, least: MemberRole) -> Result<()> {
         match Box::pin(role_in(&self.metadata, (owner.user, bucket_names(owner)), user)).await? {
-            Some(role) if rank(role) >= rank(least) => Ok(()),
+            Some(role) if role_rank(role) >= role_rank(least) => Ok(()),
             Some(_) => Err(Error::Refused(Refusal::RoleForbids)),
             None => Err(Error::Refused(Refusal::NotAMember)),
         }

@@ -34,10 +34,10 @@ use tokio::time::timeout;
 use crate::Error;
 use crate::drive::DriveService;
 use crate::drive::revisions::StoredFile;
-use crate::drive::sandbox::{self, file_in_memory, installed};
+use crate::drive::sandbox::{self, file_in_memory, find_program};
 use crate::drive::slots::Slots;
-use crate::drive::thumbnails::maker::Source;
-use crate::drive::thumbnails::on_disk::OnDisk;
+use crate::drive::thumbnails::maker::ThumbnailSource;
+use crate::drive::thumbnails::on_disk::ThumbnailDiskCache;
 
 /// The version of the thumbnails. It is raised when the same file gets a better thumbnail, so that disks and browsers
 /// drop their cached ones.
@@ -57,7 +57,7 @@ const ITEM_BYTES: u64 = 256;
 const USUAL_BYTES: u64 = 30_000;
 
 /// A cached result: a JPEG or a PNG, or the reason why the file has no thumbnail.
-type Kept = Result<Bytes, &'static str>;
+type ThumbnailResult = Result<Bytes, &'static str>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ThumbnailError {
@@ -81,11 +81,11 @@ impl From<io::Error> for ThumbnailError {
 #[derive(Clone)]
 pub struct Thumbnails {
     shared: Arc<Shared>,
-    on_disk: Option<OnDisk>,
+    on_disk: Option<ThumbnailDiskCache>,
 }
 
 struct Shared {
-    kept: Cache<Key, Kept, BySize>,
+    kept: Cache<Key, ThumbnailResult, BySize>,
     slots: Slots,
     /// A queue for each owner. Only as many of an owner's requests wait for slots as there are slots, so that one
     /// gallery does not hold up other users. Each request holds a reference to the queue, so the reference count is the
@@ -100,21 +100,21 @@ struct Key {
     rev: u64,
     /// The MD5 is needed because a tree that is deleted and created again reuses its numbers.
     md5: [u8; 16],
-    source: Source,
+    source: ThumbnailSource,
     edge: u32,
 }
 
 #[derive(Clone)]
 struct BySize;
 
-impl Weighter<Key, Kept> for BySize {
-    fn weight(&self, _: &Key, kept: &Kept) -> u64 {
+impl Weighter<Key, ThumbnailResult> for BySize {
+    fn weight(&self, _: &Key, kept: &ThumbnailResult) -> u64 {
         ITEM_BYTES + kept.as_ref().map_or(0, |picture| picture.len() as u64)
     }
 }
 
 /// A request for a thumbnail.
-pub struct Wanted<'a> {
+pub struct ThumbnailRequest<'a> {
     pub owner: UserId,
     pub file: &'a StoredFile,
     pub media_type: &'a str,
@@ -124,17 +124,22 @@ pub struct Wanted<'a> {
 
 /// The kinds of files that get a thumbnail, unless they are damaged. The default is none.
 #[derive(Clone, Copy, Default)]
-pub struct Offer([Option<Source>; 4]);
+pub struct ThumbnailSupport([Option<ThumbnailSource>; 4]);
 
-impl Offer {
-    pub fn of_this_machine() -> Self {
-        let can_make = |source: &Source| source.program().is_none_or(|program| installed(program).is_some());
-        Self([Source::Picture, Source::Heif, Source::Pdf, Source::Video].map(|source| Some(source).filter(can_make)))
+impl ThumbnailSupport {
+    pub fn detect() -> Self {
+        let can_make =
+            |source: &ThumbnailSource| source.program().is_none_or(|program| find_program(program).is_some());
+        Self(
+            [ThumbnailSource::Picture, ThumbnailSource::Heif, ThumbnailSource::Pdf, ThumbnailSource::Video]
+                .map(|source| Some(source).filter(can_make)),
+        )
     }
 
-    pub fn has(self, media_type: &str, bytes: u64) -> bool {
-        let fits = |source: &Source| bytes > 0 && (*source == Source::Video || bytes <= SOURCE_BYTES_MAX);
-        Source::of(media_type).filter(fits).is_some_and(|source| self.0.contains(&Some(source)))
+    pub fn supports(self, media_type: &str, bytes: u64) -> bool {
+        let fits =
+            |source: &ThumbnailSource| bytes > 0 && (*source == ThumbnailSource::Video || bytes <= SOURCE_BYTES_MAX);
+        ThumbnailSource::from_media_type(media_type).filter(fits).is_some_and(|source| self.0.contains(&Some(source)))
     }
 }
 
@@ -147,25 +152,27 @@ impl Thumbnails {
     }
 
     /// Adds a disk cache, which keeps thumbnails across restarts.
-    pub fn and_on_disk(self, on_disk: OnDisk) -> Self {
+    pub fn with_disk_cache(self, on_disk: ThumbnailDiskCache) -> Self {
         Self { on_disk: Some(on_disk), ..self }
     }
 
     /// Starts the job that removes the thumbnails of deleted files from the disk cache. It runs until the result is
     /// dropped.
-    pub fn keep_tidy(&self, drive: &DriveService) -> Option<Jobs> {
+    pub fn spawn_cleanup(&self, drive: &DriveService) -> Option<Jobs> {
         let state = (self.on_disk.clone()?, drive.clone());
         let jobs = Jobs::default();
-        jobs.spawn_resumable("thumbnail cleanup", state, |(on_disk, drive)| on_disk.keep_tidy(drive));
+        jobs.spawn_resumable("thumbnail cleanup", state, |(on_disk, drive)| on_disk.run_cleanup(drive));
         Some(jobs)
     }
 
     /// Returns a thumbnail from the cache, or makes it. Concurrent requests for the same thumbnail wait for one
     /// process, which ends if the request that started it ends.
-    pub async fn get(&self, drive: &DriveService, wanted: Wanted<'_>) -> Result<Bytes, ThumbnailError> {
-        let Wanted { owner, file, media_type, edge } = wanted;
-        let source = Source::of(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
-        let input_bytes = file.revision.bytes.min(if source == Source::Video { 2 * VIDEO_END_BYTES } else { u64::MAX });
+    pub async fn get(&self, drive: &DriveService, wanted: ThumbnailRequest<'_>) -> Result<Bytes, ThumbnailError> {
+        let ThumbnailRequest { owner, file, media_type, edge } = wanted;
+        let source =
+            ThumbnailSource::from_media_type(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
+        let input_bytes =
+            file.revision.bytes.min(if source == ThumbnailSource::Video { 2 * VIDEO_END_BYTES } else { u64::MAX });
         let job_bytes = self.shared.slots.job_bytes;
         if input_bytes > SOURCE_BYTES_MAX.min(job_bytes / 2) {
             return Err(ThumbnailError::Impossible("it is too large"));
@@ -183,7 +190,7 @@ impl Thumbnails {
         }
         let missing = "the server lacks the program for its type (heif-thumbnailer, pdftoppm, ffmpeg)";
         let missing = ThumbnailError::Impossible(missing);
-        let program = source.program().map(|name| installed(name).ok_or(missing)).transpose()?;
+        let program = source.program().map(|name| find_program(name).ok_or(missing)).transpose()?;
         let of_owner = self.queue_of(owner)?;
         let memory = job_bytes - input_bytes;
         let making = async {
@@ -192,14 +199,14 @@ impl Thumbnails {
             let _memory = ticket::reserve(self.shared.slots.charged_bytes()).await.map_err(|_| ThumbnailError::Busy)?;
             let _turn = self.shared.slots.for_request().await;
             let input = copy_in_memory(drive, file, source).await?;
-            if source == Source::Heif {
-                return of_heif(input, edge, program, memory).await;
+            if source == ThumbnailSource::Heif {
+                return make_from_heif(input, edge, program, memory).await;
             }
-            let made = make(input.try_clone()?, source, edge, program, memory).await?;
+            let made = run_maker(input.try_clone()?, source, edge, program, memory).await?;
             // The `image` crate does not know all colour models of TIFF, such as YCbCr.
             let is_other_tiff = made.is_err() && media_type == "image/tiff";
-            match Source::Video.program().filter(|_| is_other_tiff).and_then(installed) {
-                Some(program) => make(input, Source::Video, edge, Some(program), memory).await,
+            match ThumbnailSource::Video.program().filter(|_| is_other_tiff).and_then(find_program) {
+                Some(program) => run_maker(input, ThumbnailSource::Video, edge, Some(program), memory).await,
                 None => Ok(made),
             }
         };
@@ -229,9 +236,13 @@ impl Thumbnails {
 }
 
 /// Copies a file into an in-memory file. The skipped middle of a video is a hole, which takes no memory.
-async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source) -> Result<File, ThumbnailError> {
+async fn copy_in_memory(
+    drive: &DriveService,
+    file: &StoredFile,
+    source: ThumbnailSource,
+) -> Result<File, ThumbnailError> {
     let bytes = file.revision.bytes;
-    let first = if source == Source::Video { bytes.min(VIDEO_END_BYTES) } else { bytes };
+    let first = if source == ThumbnailSource::Video { bytes.min(VIDEO_END_BYTES) } else { bytes };
     let ranges: [Range<u64>; 2] = [0..first, bytes.saturating_sub(VIDEO_END_BYTES).max(first)..bytes];
     let copy = file_in_memory()?;
     for range in ranges.into_iter().filter(|range| !range.is_empty()) {
@@ -249,23 +260,28 @@ async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source)
 
 /// Makes a thumbnail of a HEIF file in two steps. The external program writes a PNG, which is large for a photo, and
 /// shrinks it by dropping pixels. So it makes a large picture, which is then shrunk and encoded again.
-async fn of_heif(input: File, edge: u32, program: Option<PathBuf>, memory: u64) -> Result<Kept, ThumbnailError> {
-    let png = match make(input, Source::Heif, edge.max(HEIF_EDGE_MIN), program, memory).await? {
+async fn make_from_heif(
+    input: File,
+    edge: u32,
+    program: Option<PathBuf>,
+    memory: u64,
+) -> Result<ThumbnailResult, ThumbnailError> {
+    let png = match run_maker(input, ThumbnailSource::Heif, edge.max(HEIF_EDGE_MIN), program, memory).await? {
         Ok(png) => png,
         Err(why) => return Ok(Err(why)),
     };
     let input = file_in_memory()?;
     input.write_all_at(&png, 0)?;
-    make(input, Source::Picture, edge, None, memory).await
+    run_maker(input, ThumbnailSource::Picture, edge, None, memory).await
 }
 
-async fn make(
+async fn run_maker(
     input: File,
-    source: Source,
+    source: ThumbnailSource,
     edge: u32,
     program: Option<PathBuf>,
     memory: u64,
-) -> Result<Kept, ThumbnailError> {
+) -> Result<ThumbnailResult, ThumbnailError> {
     let mut arguments = [maker::COMMAND, source.name(), &edge.to_string()].map(OsString::from).to_vec();
     arguments.extend(program.map(OsString::from));
     let (status, output) = sandbox::run(arguments, input, memory).await?;

@@ -33,7 +33,7 @@ const GROWTH_BYTES: u64 = 100 << 20;
 /// The most attempts at a cancel, which conflicts if the job changes the record at the same moment.
 const CANCELS_MAX: u32 = 5;
 /// How long an offer stays open, and how long a transfer that has ended is listed.
-const KEPT_MS: u64 = 14 * 24 * 60 * 60 * 1000;
+const RETENTION_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 
 /// The service that transfers folders between owners. It is cheap to clone.
 #[derive(Clone)]
@@ -118,7 +118,7 @@ impl TransferService {
             from: source.principal.user,
             to: to.id,
             folder: entry.record.id,
-            name: name::part(entry.path.rsplit('/').next().unwrap_or_default()),
+            name: name::normalize_part(entry.path.rsplit('/').next().unwrap_or_default()),
             totals,
             bytes_max: is_offer.then_some(bytes + GROWTH_BYTES.max(bytes / 10)),
             state: if is_offer { TransferState::Offered } else { TransferState::Copying },
@@ -131,7 +131,7 @@ impl TransferService {
         };
         self.commit(TransferChange::Create(job.clone())).await?;
         self.audit(Some(giver), "give a folder", &job).await;
-        Ok(self.shown(job).await?)
+        Ok(self.describe(job).await?)
     }
 
     /// Returns the transfers from, to and by a user, oldest first.
@@ -140,7 +140,7 @@ impl TransferService {
         jobs.retain(|job| is_party(who.user, job));
         let mut shown = Vec::with_capacity(jobs.len());
         for job in jobs {
-            shown.push(self.shown(job).await?);
+            shown.push(self.describe(job).await?);
         }
         Ok(shown)
     }
@@ -149,12 +149,12 @@ impl TransferService {
     pub async fn accept(&self, who: &Actor, id: u64) -> Result<Transfer> {
         let offer = self.offer_to(&who.principal, id).await?;
         // Check the expiry here, because the job deletes an offer only when it has expired for certain.
-        if self.drive.metadata.latest_time().has_reached(offer.created_ms.saturating_add(KEPT_MS)) {
+        if self.drive.metadata.latest_time().has_reached(offer.created_ms.saturating_add(RETENTION_MS)) {
             return Err(Error::Refused(Refusal::StaleTransfer));
         }
         self.check_giver(&offer).await?;
         self.drive.check_space(who, Some(bytes_with_history(offer.totals))).await?;
-        self.answer(&who.principal, "accept a folder", offer, TransferState::Copying).await
+        self.change_state(&who.principal, "accept a folder", offer, TransferState::Copying).await
     }
 
     /// Checks that the giver is still enabled and manages the source space. An offer or a transfer out of a space is
@@ -195,7 +195,7 @@ impl TransferService {
 
     pub async fn decline(&self, who: &Principal, id: u64) -> Result<Transfer> {
         let offer = self.offer_to(who, id).await?;
-        self.answer(who, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await
+        self.change_state(who, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await
     }
 
     /// Cancels a transfer. Either side may do so until the source is sealed.
@@ -208,7 +208,7 @@ impl TransferService {
                 state if state.is_copying() => TransferState::Stopping(TransferEnd::Cancelled),
                 _ => return Err(Error::Refused(Refusal::StaleTransfer)),
             };
-            match self.answer(who, "cancel a transfer", job, state).await {
+            match self.change_state(who, "cancel a transfer", job, state).await {
                 Err(Error::Refused(Refusal::StaleTransfer)) if attempts < CANCELS_MAX => attempts += 1,
                 answered => return answered,
             }
@@ -229,7 +229,7 @@ impl TransferService {
         }
     }
 
-    async fn answer(
+    async fn change_state(
         &self,
         who: &Principal,
         action: &'static str,
@@ -238,7 +238,7 @@ impl TransferService {
     ) -> Result<Transfer> {
         let job = self.replace(TransferRecord { state, ..job }).await?;
         self.audit(Some(who), action, &job).await;
-        self.shown(job).await
+        self.describe(job).await
     }
 
     /// Stores a changed record, unless the stored one has changed since it was read.
@@ -266,7 +266,7 @@ impl TransferService {
         owners.await
     }
 
-    async fn shown(&self, mut job: TransferRecord) -> Result<Transfer> {
+    async fn describe(&self, mut job: TransferRecord) -> Result<Transfer> {
         let mut owners = self.owners(&job).await?;
         let (from, to) = (owners.remove(&job.from), owners.remove(&job.to));
         if job.state == TransferState::Offered && (from.is_none() || to.is_none()) {
@@ -275,7 +275,7 @@ impl TransferService {
         let copied = match (job.state, job.copy, &to) {
             (TransferState::Switching | TransferState::Ended(TransferEnd::Done), _, _) => job.totals,
             (state, Some(copy), Some(to)) if state.is_copying() => {
-                self.copied(to.clone(), copy).await.unwrap_or_default()
+                self.copied_totals(to.clone(), copy).await.unwrap_or_default()
             }
             _ => Totals::default(),
         };
@@ -285,7 +285,7 @@ impl TransferService {
 
     /// Returns the totals of what has been copied. Returns `None` if the target's group does not answer, so that the
     /// transfer can still be seen and cancelled.
-    async fn copied(&self, to: UserRecord, copy: EntryId) -> Option<Totals> {
+    async fn copied_totals(&self, to: UserRecord, copy: EntryId) -> Option<Totals> {
         let actor = actor_of(to);
         let found = self.drive.read_existing(&actor, move |view, tree| record::<CopyRecord>(view, &tree.copy(copy)));
         let found = found.await.ok().flatten().flatten()?;

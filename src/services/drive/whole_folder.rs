@@ -57,20 +57,20 @@ pub struct Member {
     pub path: String,
     pub modified_ms: u64,
     /// `None` for a folder.
-    pub file: Option<FixedFile>,
+    pub file: Option<PinnedFile>,
 }
 
 /// A file as it was in the snapshot, identified by its revision.
 #[derive(Clone, Copy)]
-pub struct FixedFile {
+pub struct PinnedFile {
     pub(super) entry: EntryId,
     rev: u64,
     pub bytes: u64,
 }
 
-impl FixedFile {
+impl PinnedFile {
     /// Returns the current revision, or `None` for a folder.
-    pub fn of(record: &EntryRecord) -> Option<Self> {
+    pub fn from_record(record: &EntryRecord) -> Option<Self> {
         let EntryKind::File(file) = &record.kind else { return None };
         Some(Self { entry: record.id, rev: file.head.rev, bytes: file.head.bytes })
     }
@@ -144,7 +144,7 @@ impl DriveService {
     /// is listed. Fails with `TooManyEntries` if the listing is too large, or with `TooManyArchives` if too many other
     /// folders are being read.
     pub async fn whole_folder(&self, actor: &Actor, at: At, only: Vec<TreePath>) -> Result<WholeFolder> {
-        let mut place = self.places.take(actor.principal.owner_key())?;
+        let mut place = self.places.try_acquire(actor.principal.owner_key())?;
         ticket::buffer_listing(LISTING_BYTES).await?;
         let only = Arc::new(outermost(only));
         let found = self
@@ -157,7 +157,8 @@ impl DriveService {
                 if only.is_empty() {
                     return Ok(members.add_below(view, reach.tree, &top.record, "")?.map(|()| (top, members.all)));
                 }
-                let above: TreePath = top.path.split('/').filter(|name| !name.is_empty()).map(name::part).collect();
+                let above: TreePath =
+                    top.path.split('/').filter(|name| !name.is_empty()).map(name::normalize_part).collect();
                 for path in only.iter() {
                     let Some(chosen) = reach.find(view, &At::Path([&above[..], path].concat()))? else {
                         return Ok(Err(Refusal::NoSuchEntry));
@@ -176,15 +177,15 @@ impl DriveService {
             })
             .await?;
         let (entry, members) = found.map_err(Error::Refused)?;
-        place.widen(&self.places, members.len())?;
+        place.reserve_members(&self.places, members.len())?;
         // An archive keeps each path a second time, for its directory.
         let bytes: u64 = members.iter().map(|member| MEMBER_BYTES + 2 * member.path.len() as u64).sum();
-        ticket::listing_takes(bytes).await?;
+        ticket::resize_listing_buffer(bytes).await?;
         Ok(WholeFolder { entry, members, place })
     }
 
     /// Reads the file even if it was moved or is in the trash. Returns `NoSuchRevision` if it was deleted permanently.
-    pub async fn read_fixed(&self, actor: &Actor, file: FixedFile) -> Result<Pieces> {
+    pub async fn read_pinned_file(&self, actor: &Actor, file: PinnedFile) -> Result<Pieces> {
         let owner = actor.principal.owner_key();
         for _ in 0..RESOLVE_ATTEMPTS_MAX {
             let found = self
@@ -224,7 +225,7 @@ impl Default for FolderPermits {
 }
 
 impl FolderPermits {
-    fn take(&self, owner: OwnerKey) -> Result<FolderPermit> {
+    fn try_acquire(&self, owner: OwnerKey) -> Result<FolderPermit> {
         let mut of_trees = self.of_trees.lock();
         let of_tree = of_trees.get(&owner).copied().unwrap_or(0);
         if of_tree >= FOLDERS_OF_TREE_MAX {
@@ -246,7 +247,7 @@ pub struct FolderPermit {
 }
 
 impl FolderPermit {
-    fn widen(&mut self, places: &FolderPermits, members: usize) -> Result<()> {
+    fn reserve_members(&mut self, places: &FolderPermits, members: usize) -> Result<()> {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
         let permit = places.members.clone().try_acquire_many_owned(members);
         self._members = Some(permit.map_err(|_| Error::TooManyArchives { of_user: false })?);
@@ -274,7 +275,7 @@ impl From<Walked> for Member {
             EntryKind::Folder(_) => record.created_ms,
             EntryKind::File(file) => file.head.client_modified_ms.unwrap_or(file.head.modified_ms),
         };
-        Self { path, modified_ms, file: FixedFile::of(&record) }
+        Self { path, modified_ms, file: PinnedFile::from_record(&record) }
     }
 }
 
@@ -294,14 +295,14 @@ mod tests {
         let places = FolderPermits::default();
         let mut taken: Vec<FolderPermit> = Vec::new();
         for owner in 0.. {
-            match places.take(OwnerKey(owner)) {
+            match places.try_acquire(OwnerKey(owner)) {
                 Ok(place) => taken.push(place),
                 full => {
                     assert_eq!(refused(full), Some(false));
                     break;
                 }
             }
-            while let Ok(place) = places.take(OwnerKey(owner)) {
+            while let Ok(place) = places.try_acquire(OwnerKey(owner)) {
                 taken.push(place);
             }
             let of_tree = taken.iter().filter(|place| place.owner == OwnerKey(owner)).count();
@@ -310,17 +311,17 @@ mod tests {
         assert_eq!(taken.len(), FOLDERS_MAX);
         taken.clear();
         assert!(places.of_trees.lock().is_empty());
-        assert!(places.take(OwnerKey(1)).is_ok());
+        assert!(places.try_acquire(OwnerKey(1)).is_ok());
     }
 
     #[test]
     fn folders_share_the_room_for_names() {
         let places = FolderPermits::default();
-        let mut first = places.take(OwnerKey(1)).unwrap();
-        first.widen(&places, MEMBERS_OF_ALL_MAX - 1).unwrap();
-        let mut second = places.take(OwnerKey(1)).unwrap();
-        assert!(second.widen(&places, 2).is_err());
+        let mut first = places.try_acquire(OwnerKey(1)).unwrap();
+        first.reserve_members(&places, MEMBERS_OF_ALL_MAX - 1).unwrap();
+        let mut second = places.try_acquire(OwnerKey(1)).unwrap();
+        assert!(second.reserve_members(&places, 2).is_err());
         drop(first);
-        second.widen(&places, 2).unwrap();
+        second.reserve_members(&places, 2).unwrap();
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::mail::query::{self, Recipient};
 use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
-use onggi_mail::letter::{Note, line};
+use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Failure;
 use onggi_storage_engine::format::Level;
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ use crate::mail::{FILE_CHARS_MAX, MailService, TEXT_CHARS_MAX, commit};
 use crate::{Result, fresh};
 
 /// The most changes that one check announces. The rest follow at the next check.
-const CHANGES_PER_LOOK: usize = 50;
+const CHANGES_PER_CHECK: usize = 50;
 /// The timeout for reading the announced alarms, because a disk may hang.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -27,17 +27,19 @@ type Alarm = (u64, String);
 
 /// The alarms of all hosts at one time.
 #[derive(Default)]
-pub struct Sighting {
+pub struct AlarmSnapshot {
     firing: BTreeMap<Alarm, String>,
     silent: BTreeSet<u64>,
 }
 
-impl Sighting {
-    pub fn fires(&mut self, host: u64, name: &str, text: &str) {
-        self.firing.entry((host, line(name, FILE_CHARS_MAX))).or_insert_with(|| line(text, TEXT_CHARS_MAX));
+impl AlarmSnapshot {
+    pub fn add_firing(&mut self, host: u64, name: &str, text: &str) {
+        self.firing
+            .entry((host, sanitize_line(name, FILE_CHARS_MAX)))
+            .or_insert_with(|| sanitize_line(text, TEXT_CHARS_MAX));
     }
 
-    pub fn does_not_answer(&mut self, host: u64) {
+    pub fn add_silent_host(&mut self, host: u64) {
         self.silent.insert(host);
     }
 }
@@ -62,8 +64,8 @@ impl AlarmWatch {
 
     /// Compares the firing alarms with the announced ones, and announces lasting changes. `seen` is `None` while
     /// another host does this.
-    pub async fn look(&mut self, mail: &MailService, seen: Option<Sighting>, disk_works: bool) -> Result<()> {
-        self.record_told(mail).await;
+    pub async fn check(&mut self, mail: &MailService, seen: Option<AlarmSnapshot>, disk_works: bool) -> Result<()> {
+        self.record_direct_mails(mail).await;
         if disk_works {
             self.read(mail).await;
         }
@@ -92,7 +94,7 @@ impl AlarmWatch {
         }
         let stored = commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await;
         // The worst alarms are those during which nothing can be stored, so mail them directly.
-        if stored.is_err() && !notes.is_empty() && tell_at_once(mail, &self.admins, &notes).await {
+        if stored.is_err() && !notes.is_empty() && mail_directly(mail, &self.admins, &notes).await {
             self.told.extend(raised);
         }
         stored
@@ -102,7 +104,7 @@ impl AlarmWatch {
     async fn read(&mut self, mail: &MailService) {
         let read = mail
             .metadata
-            .read_system_as_known_here(|view| Ok((query::mail_state(view)?.alarms, query::alarm_recipients(view)?)));
+            .read_system_local_copy(|view| Ok((query::mail_state(view)?.alarms, query::alarm_recipients(view)?)));
         if let Ok(Ok((recorded, admins))) = timeout(READ_TIME_MAX, read).await {
             self.recorded = recorded;
             self.admins = admins;
@@ -110,7 +112,7 @@ impl AlarmWatch {
     }
 
     /// Records the alarms that were mailed directly, so that their end is announced.
-    async fn record_told(&mut self, mail: &MailService) {
+    async fn record_direct_mails(&mut self, mail: &MailService) {
         let mut news = Vec::new();
         for (host, name) in self.told.clone() {
             news.push(AlarmNews { host, name, is_raised: true, sealed: None });
@@ -120,7 +122,7 @@ impl AlarmWatch {
         }
     }
 
-    fn lasting_changes(&mut self, announced: &BTreeSet<Alarm>, seen: &Sighting, now: Instant) -> Vec<Alarm> {
+    fn lasting_changes(&mut self, announced: &BTreeSet<Alarm>, seen: &AlarmSnapshot, now: Instant) -> Vec<Alarm> {
         let raised = seen.firing.keys().filter(|alarm| !announced.contains(*alarm));
         let over =
             announced.iter().filter(|alarm| !seen.firing.contains_key(*alarm) && !seen.silent.contains(&alarm.0));
@@ -128,13 +130,13 @@ impl AlarmWatch {
         self.differing =
             raised.chain(over).map(|alarm| (alarm.clone(), before.get(alarm).copied().unwrap_or(now))).collect();
         let lasting = self.differing.iter().filter(|(_, since)| now.duration_since(**since) >= self.delay);
-        lasting.map(|(alarm, _)| alarm.clone()).take(CHANGES_PER_LOOK).collect()
+        lasting.map(|(alarm, _)| alarm.clone()).take(CHANGES_PER_CHECK).collect()
     }
 }
 
 /// Mails the admins directly, bypassing the outbox. Returns whether at least one mail was sent. The caller retries only
 /// until then, because otherwise that admin would get the mail at each check.
-async fn tell_at_once(mail: &MailService, admins: &[Recipient], notes: &[Note]) -> bool {
+async fn mail_directly(mail: &MailService, admins: &[Recipient], notes: &[Note]) -> bool {
     let Some(smtp) = &mail.options.smtp else { return false };
     let mut is_told = false;
     for admin in admins {
@@ -155,17 +157,17 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::{Duration, Instant};
 
-    use crate::mail::alarms::{AlarmWatch, Sighting};
+    use crate::mail::alarms::{AlarmSnapshot, AlarmWatch};
 
     #[test]
     fn only_a_change_that_lasts_counts_and_silence_ends_nothing() {
         let (mut watch, start) = (AlarmWatch::new(Duration::from_secs(60)), Instant::now());
         let announced = BTreeSet::from([(2, "Full".to_owned()), (3, "Full".to_owned())]);
         let mut hosts_at = |seconds: u64, fires: bool| {
-            let mut seen = Sighting::default();
-            seen.does_not_answer(3);
+            let mut seen = AlarmSnapshot::default();
+            seen.add_silent_host(3);
             if fires {
-                seen.fires(1, "Full", "the disk is full");
+                seen.add_firing(1, "Full", "the disk is full");
             }
             let changes = watch.lasting_changes(&announced, &seen, start + Duration::from_secs(seconds));
             changes.into_iter().map(|(host, _)| host).collect::<Vec<u64>>()

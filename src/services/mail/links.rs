@@ -59,7 +59,7 @@ fn name_in(token: &str) -> Option<String> {
     String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?.get(RANDOM_BYTES..)?.to_vec()).ok()
 }
 
-fn of_refusal(error: Error) -> AccountError {
+fn map_refusal(error: Error) -> AccountError {
     match error {
         Error::Refused(Refusal::NoSuchMailLink) => AccountError::Invalid(ENDED),
         Error::Refused(Refusal::TooManyMails { wait_ms }) => {
@@ -76,7 +76,7 @@ impl MailService {
         let Invitation { user: NewUser { name, admin, quota_bytes }, address, language } = invitation;
         let typed = name.clone();
         let known = self.metadata.read_system(move |view| {
-            let is_taken = user_name::is_respelling(view, &typed)?;
+            let is_taken = user_name::exists_in_other_spelling(view, &typed)?;
             Ok((user_name::find(view, &typed)?, is_taken))
         });
         let name = match known.await? {
@@ -100,7 +100,7 @@ impl MailService {
         if !self.has_server() {
             return Err(AccountError::Invalid(NO_SERVER));
         }
-        self.accounts.count_stranger(from)?;
+        self.accounts.count_unauthenticated(from)?;
         let permit = self.forgotten.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
         let service = self.clone();
         spawn(async move {
@@ -160,7 +160,7 @@ impl MailService {
             return Ok(());
         };
         access::add_detail("address", address.text());
-        self.mail_link(&own, MailKind::Address, address.text()).await.map_err(of_refusal)
+        self.mail_link(&own, MailKind::Address, address.text()).await.map_err(map_refusal)
     }
 
     /// Validates a link without using it up, because mail scanners open links too.
@@ -175,7 +175,7 @@ impl MailService {
         });
         match opened.await? {
             Some(opened) => Ok(opened),
-            None => self.accounts.count_stranger(from).and(Err(AccountError::Invalid(ENDED))),
+            None => self.accounts.count_unauthenticated(from).and(Err(AccountError::Invalid(ENDED))),
         }
     }
 
@@ -192,18 +192,18 @@ impl MailService {
         };
         let used =
             commit(&self.metadata, MailChange::UseMailLink { user, token: hash(token.expose()), password }).await;
-        self.accounts.forget_callers();
-        used.map_err(of_refusal)?;
+        self.accounts.clear_caller_cache();
+        used.map_err(map_refusal)?;
         audit(&name, from, action);
         if kind == MailKind::Password
-            && let Err(error) = self.tell_of_new_password(user).await
+            && let Err(error) = self.notify_of_new_password(user).await
         {
             tracing::warn!(%error, "cannot store the mail about a new password");
         }
         Ok(())
     }
 
-    async fn tell_of_new_password(&self, to: UserId) -> crate::Result<()> {
+    async fn notify_of_new_password(&self, to: UserId) -> crate::Result<()> {
         let note = MailNote { by: String::new(), sealed: self.seal(&Note::PasswordSet)? };
         commit(&self.metadata, MailChange::QueueNote { to, kind: MailKind::PasswordSet, note }).await
     }

@@ -12,7 +12,7 @@ use onggi_cluster::metadata::mail::{
 };
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_mail::MailAddress;
-use onggi_mail::letter::{Note, Reader};
+use onggi_mail::letter::{MailComposer, Note};
 use onggi_mail::smtp::{Failure, Smtp};
 use onggi_storage_engine::format::Level;
 use tokio::time::{sleep, timeout};
@@ -24,7 +24,7 @@ use crate::{Result, fresh};
 /// The shortest time between two polls of the outbox. It doubles while nothing can be sent.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-const MAILS_PER_LOOK: usize = 100;
+const MAILS_PER_POLL: usize = 100;
 /// The timeout for a test mail, which is shorter than that of the admin API's clients.
 const TEST_TIME_MAX: Duration = Duration::from_secs(25);
 
@@ -71,9 +71,9 @@ impl MailService {
     /// Sends a test mail from this node at once, bypassing the outbox. The error says why it was not accepted.
     pub async fn send_test(&self, to: &MailAddress) -> Result<(), String> {
         let smtp = self.options.smtp.as_ref().ok_or("there is no mail server: set `mail.server`")?;
-        let reader = Reader { user: "", language: MailLanguage::English, origin: &self.options.origin };
+        let reader = MailComposer { user: "", language: MailLanguage::English, origin: &self.options.origin };
         let id = format!("{:x}", fresh::random());
-        match timeout(TEST_TIME_MAX, smtp.send(to, reader.letter(&[Note::Test], None), &id)).await {
+        match timeout(TEST_TIME_MAX, smtp.send(to, reader.compose(&[Note::Test], None), &id)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(Failure::Server(why) | Failure::Held(why) | Failure::Deferred(why) | Failure::Refused(why))) => {
                 Err(why)
@@ -92,7 +92,7 @@ impl MailService {
         let (mut pause, mut unsettled) = (PAUSE_MIN, None);
         loop {
             sleep(pause).await;
-            let goes_on = self.look(smtp, cluster, &mut unsettled).await.unwrap_or_else(|error| {
+            let goes_on = self.send_due(smtp, cluster, &mut unsettled).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read or change the outbox of mail; it is tried again");
                 false
             });
@@ -101,22 +101,27 @@ impl MailService {
     }
 
     /// Sends the mail that is due. Returns false if the mail server accepts no mail.
-    async fn look(&self, smtp: &Smtp, cluster: &MetadataClient, unsettled: &mut Option<MailChange>) -> Result<bool> {
-        self.settle(unsettled).await?;
+    async fn send_due(
+        &self,
+        smtp: &Smtp,
+        cluster: &MetadataClient,
+        unsettled: &mut Option<MailChange>,
+    ) -> Result<bool> {
+        self.commit_result(unsettled).await?;
         if !cluster.leads_system() {
             *self.gauges.lock() = MailGauges::default();
             return Ok(true);
         }
         let now_ms = self.metadata.earliest_ms();
-        let read = self.metadata.read_system_as_known_here(move |view| {
-            Ok((query::backlog(view, now_ms, MAILS_PER_LOOK)?, query::mail_state(view)?))
+        let read = self.metadata.read_system_local_copy(move |view| {
+            Ok((query::backlog(view, now_ms, MAILS_PER_POLL)?, query::mail_state(view)?))
         });
         let (backlog, state) = read.await?;
         *self.gauges.lock() =
             MailGauges { waiting: backlog.waiting, late_seconds: backlog.late_ms / 1000, refused: state.refused };
         for (to, kind) in backlog.due {
             // The read is linearizable, so a leader that was cut off sends nothing more.
-            let read = self.metadata.read_system(move |view| addressed(view, to, kind)).await?;
+            let read = self.metadata.read_system(move |view| read_addressed_mail(view, to, kind)).await?;
             let Some((mail, recipient)) = read.filter(|_| cluster.leads_system()) else { continue };
             let result = match recipient {
                 None => MailResult::Obsolete,
@@ -147,14 +152,14 @@ impl MailService {
             };
             let (number, notes, more) = (mail.number, mail.notes.len() as u32, mail.more);
             *unsettled = Some(MailChange::SettleMail { to, kind, number, notes, more, result });
-            self.settle(unsettled).await?;
+            self.commit_result(unsettled).await?;
         }
         Ok(true)
     }
 
     /// Commits the pending result of the last mail. Nothing else is sent until it is stored, because on a full disk the
     /// same mail would otherwise go out again and again.
-    async fn settle(&self, unsettled: &mut Option<MailChange>) -> Result<()> {
+    async fn commit_result(&self, unsettled: &mut Option<MailChange>) -> Result<()> {
         if let Some(change) = unsettled.clone() {
             commit(&self.metadata, change).await?;
         }
@@ -180,14 +185,18 @@ impl MailService {
         id: &str,
     ) -> Result<(), Failure> {
         let parsed = MailAddress::parse(address).map_err(|why| Failure::Refused(why.to_owned()))?;
-        let reader = Reader { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
-        smtp.send(&parsed, reader.letter(notes, unlisted), id).await
+        let reader = MailComposer { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
+        smtp.send(&parsed, reader.compose(notes, unlisted), id).await
     }
 }
 
 /// Reads a queued mail and its recipient. Whether the user gets the mail is decided again, because it may have waited
 /// for days.
-fn addressed(view: &dyn MetadataView, to: UserId, kind: MailKind) -> onggi_cluster::Result<Option<Addressed>> {
+fn read_addressed_mail(
+    view: &dyn MetadataView,
+    to: UserId,
+    kind: MailKind,
+) -> onggi_cluster::Result<Option<Addressed>> {
     let Some(mail) = query::queued_mail(view, to, kind)? else { return Ok(None) };
     let Some(recipient) = query::recipient(view, to)? else { return Ok(Some((mail, None))) };
     let address = match kind.is_link() {

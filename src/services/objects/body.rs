@@ -256,7 +256,7 @@ impl ObjectHash {
 // Invariant: a body that is too short, too long or not what was claimed is an error, so it is never committed.
 
 /// A body that is stored (or is part of the command), and can be committed.
-pub(crate) struct TakenBody {
+pub(crate) struct ReceivedBody {
     pub content: NewContent,
     pub md5: [u8; 16],
     pub checksum: Checksum,
@@ -267,11 +267,11 @@ const CHECKSUM_DEFAULT: ChecksumAlgorithm = ChecksumAlgorithm::Crc64Nvme;
 
 /// Receives a body into `writer`, and verifies the client's claims. The checksum uses the algorithm that the client
 /// claims, or else `bound`, or else the default.
-pub(crate) async fn take(
+pub(crate) async fn receive(
     mut body: Body,
     mut writer: BlobWriter,
     bound: Option<ChecksumAlgorithm>,
-) -> Result<TakenBody> {
+) -> Result<ReceivedBody> {
     let algorithm = body.claims.checksum.algorithm().or(bound).unwrap_or(CHECKSUM_DEFAULT);
     let mut hash = ObjectHash::new(algorithm);
     let mut received = 0;
@@ -293,7 +293,7 @@ pub(crate) async fn take(
     let (digests, content) = futures::join!(hash.finish(), writer.finish());
     let digests = digests?;
     verify(&body.claims, trailer.as_ref(), &digests)?;
-    Ok(TakenBody { content: content?, md5: digests.md5, checksum: digests.checksum })
+    Ok(ReceivedBody { content: content?, md5: digests.md5, checksum: digests.checksum })
 }
 
 fn verify(claims: &BodyClaims, trailer: Option<&Checksum>, digests: &Digests) -> Result<()> {

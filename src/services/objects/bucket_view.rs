@@ -71,7 +71,7 @@ pub(crate) fn version(
 ) -> onggi_cluster::Result<Option<(VersionRecord, bool)>> {
     if !is_drive(bucket) {
         let found = object::query::version(view, owner, bucket.id, key, selector)?;
-        return Ok(found.filter(|(record, _)| record.answers_to(selector)));
+        return Ok(found.filter(|(record, _)| record.is_addressable_by(selector)));
     }
     let tree = tree_of(owner, bucket);
     match DriveKey::parse(key) {

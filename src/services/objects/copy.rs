@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::metadata_access::InBucket;
 use crate::objects::body::ChecksumClaim;
 use crate::objects::bucket_view;
-use crate::objects::encryption::{Encryption, Place};
+use crate::objects::encryption::{Encryption, TargetBucket};
 use crate::{FoundObject, ObjectKey, ObjectTarget, Principal, fresh};
 
 /// Options that are `None` keep the value of the source.
@@ -57,9 +57,9 @@ impl ObjectService {
         }
         let admitted = self.admit(principal, &target, &options.condition, Some(source.object.bytes)).await?;
         let is_drive = bucket_view::is_drive(&admitted.bucket) || bucket_view::is_drive(&source.bucket);
-        let keeps_key = source.is_of(principal) && !is_drive;
+        let keeps_key = source.is_owned_by(principal) && !is_drive;
         let may_share = admitted.owner == source.owner && !is_drive;
-        let asked = std::mem::take(&mut options.encryption).in_bucket(&admitted.bucket);
+        let asked = std::mem::take(&mut options.encryption).or_bucket_default(&admitted.bucket);
         // Without the client's key, as when the web page restores a version, the bytes can only be shared as they are.
         let customer_key = source.customer_key_check.filter(|_| source.customer_key.is_none());
         let (encryption, shares) = match customer_key {
@@ -85,10 +85,10 @@ impl ObjectService {
         let InBucket { owner, bucket, found: rules } = admitted;
         let (acl, storage_class) = (options.acl, options.storage_class);
         let mut of_version = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
-        let place = Place { user: principal.user, bucket: &bucket };
-        self.encryption.share(&encryption, source.sealed_key.as_ref(), place, &mut of_version).await?;
+        let place = TargetBucket { user: principal.user, bucket: &bucket };
+        self.encryption.key_for_shared_copy(&encryption, source.sealed_key.as_ref(), place, &mut of_version).await?;
         let tags = options.tags.as_ref().unwrap_or(&source.object.tags);
-        let expiry = lifecycle::of_written(rules, target.key.as_str(), tags);
+        let expiry = lifecycle::expiry_after_write(rules, target.key.as_str(), tags);
         let copy = CopyObject {
             source_bucket: source.bucket.id,
             source_key: source.key.as_str().to_owned(),
@@ -104,12 +104,12 @@ impl ObjectService {
             quota_bytes: principal.quota_bytes,
         };
         let watched = self.live.key_if_watched(&bucket, &copy.key);
-        let change = match self.metadata.storable(of_version).await? {
+        let change = match self.metadata.storable_options(of_version).await? {
             Some(options) => OwnerChange::CopyObjectWith { options, copy },
             None => OwnerChange::CopyObject(copy),
         };
         let written = self.write(principal, (owner, &bucket), change).await?;
-        self.live.written(EventKind::Copy, (principal, &bucket), watched, &written);
+        self.live.record_write(EventKind::Copy, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
 
@@ -160,7 +160,7 @@ impl ObjectService {
         let mut body = self.read(source, 0..bytes).await?.into_body(bytes);
         body.claims.checksum = checksum.unwrap_or_default();
         // Boxed, because the future of a copy would otherwise contain that of a PUT.
-        Box::pin(self.store(principal, admitted, key, put, body)).await.map_err(Error::of_source)
+        Box::pin(self.store(principal, admitted, key, put, body)).await.map_err(Error::into_source_error)
     }
 
     /// Returns the stored checksum of the whole object, or computes it by reading all data.

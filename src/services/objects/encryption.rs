@@ -40,9 +40,9 @@ pub enum Encryption {
 impl Encryption {
     /// Returns the encryption of stored data. `is_encrypted` says whether the stored bytes are encrypted. `sent` is the
     /// client's verified key, if one is needed.
-    pub(crate) fn of_stored(is_encrypted: bool, sealed: Option<&SealedKey>, sent: Option<&CustomerKey>) -> Self {
+    pub(crate) fn from_stored(is_encrypted: bool, sealed: Option<&SealedKey>, sent: Option<&CustomerKey>) -> Self {
         match (sealed, sent) {
-            (Some(sealed), _) => Self::Named(KeyChoice::of(sealed)),
+            (Some(sealed), _) => Self::Named(KeyChoice::from_sealed_key(sealed)),
             (None, Some(sent)) => Self::Customer(sent.clone()),
             (None, None) if is_encrypted => Self::Cluster,
             (None, None) => Self::None,
@@ -50,15 +50,15 @@ impl Encryption {
     }
 
     /// Returns the encryption of an upload. A customer key is not reported.
-    pub fn of_upload(upload: &UploadRecord) -> Self {
-        Self::of_stored(upload.is_encrypted, upload.options.sealed_key.as_ref(), None)
+    pub fn from_upload(upload: &UploadRecord) -> Self {
+        Self::from_stored(upload.is_encrypted, upload.options.sealed_key.as_ref(), None)
     }
 
     /// Returns the encryption that this request gets in a bucket, after applying the bucket's default.
-    pub(crate) fn in_bucket(self, bucket: &BucketRecord) -> Self {
+    pub(crate) fn or_bucket_default(self, bucket: &BucketRecord) -> Self {
         match (self, &bucket.encryption.default_key) {
             (Self::None, DefaultKey::Cluster) => Self::Cluster,
-            (Self::None, DefaultKey::Named(id)) => Self::Named(KeyChoice::new(named_key::name_in(id))),
+            (Self::None, DefaultKey::Named(id)) => Self::Named(KeyChoice::new(named_key::name_from_key_id(id))),
             (asked, _) => asked,
         }
     }
@@ -96,7 +96,7 @@ pub enum CustomerKeyFault {
 
 impl CustomerKey {
     pub fn new(key: &[u8; 32]) -> Self {
-        Self { key: DataKey::of_customer(key), md5: STANDARD.encode(Md5::digest(key)) }
+        Self { key: DataKey::from_customer_key(key), md5: STANDARD.encode(Md5::digest(key)) }
     }
 
     fn new_check(&self) -> CustomerKeyCheck {
@@ -125,7 +125,7 @@ pub struct EncryptionService {
 
 /// The bucket that gets a new object, and its user.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct TargetBucket<'a> {
     pub user: UserId,
     pub bucket: &'a BucketRecord,
 }
@@ -141,13 +141,13 @@ impl EncryptionService {
 
     /// Returns the data key for a new object, or `None` if it needs no key of its own, and records the key in
     /// `options`.
-    pub(crate) async fn begin(
+    pub(crate) async fn key_for_new_object(
         &self,
         encryption: &Encryption,
-        place: Place<'_>,
+        place: TargetBucket<'_>,
         options: &mut VersionOptions,
     ) -> Result<Option<DataKey>> {
-        self.require_place(encryption, place).await?;
+        self.check_bucket_accepts(encryption, place).await?;
         Ok(match encryption {
             Encryption::None | Encryption::Cluster => None,
             Encryption::Customer(key) => {
@@ -162,16 +162,16 @@ impl EncryptionService {
         })
     }
 
-    /// Like `begin`, for a copy that shares the bytes of a source which is encrypted in the same way.
-    pub(crate) async fn share(
+    /// Like `key_for_new_object`, for a copy that shares the bytes of a source which is encrypted in the same way.
+    pub(crate) async fn key_for_shared_copy(
         &self,
         encryption: &Encryption,
         source: Option<&SealedKey>,
-        place: Place<'_>,
+        place: TargetBucket<'_>,
         options: &mut VersionOptions,
     ) -> Result<()> {
         let (Encryption::Named(choice), Some(source)) = (encryption, source) else {
-            return self.begin(encryption, place, options).await.map(drop);
+            return self.key_for_new_object(encryption, place, options).await.map(drop);
         };
         options.sealed_key = Some(self.keys.reseal(source, place.user, choice.clone()).await?);
         Ok(())
@@ -179,7 +179,11 @@ impl EncryptionService {
 
     /// Returns the data key for stored bytes, or `None` if they have no key of their own. `sent` must have been
     /// checked.
-    pub(crate) async fn open(&self, sealed: Option<&SealedKey>, sent: Option<&CustomerKey>) -> Result<Option<DataKey>> {
+    pub(crate) async fn key_for_stored(
+        &self,
+        sealed: Option<&SealedKey>,
+        sent: Option<&CustomerKey>,
+    ) -> Result<Option<DataKey>> {
         match sealed {
             Some(sealed) => Ok(Some(Box::pin(self.keys.open(sealed)).await?)),
             None => Ok(sent.map(|sent| sent.key.clone())),
@@ -188,7 +192,11 @@ impl EncryptionService {
 
     /// Checks that the bucket accepts this encryption. Drives cannot store an object's own key. Buckets with
     /// replication refuse customer keys, because replication reads objects without a request from the client.
-    async fn require_place(&self, encryption: &Encryption, Place { user, bucket }: Place<'_>) -> Result<()> {
+    async fn check_bucket_accepts(
+        &self,
+        encryption: &Encryption,
+        TargetBucket { user, bucket }: TargetBucket<'_>,
+    ) -> Result<()> {
         if matches!(encryption, Encryption::None | Encryption::Cluster) {
             return Ok(());
         }
@@ -214,7 +222,7 @@ impl EncryptionService {
     /// Fails unless the buckets of this user can use the key now.
     pub async fn require_key(&self, user: UserId, name: &str) -> Result<()> {
         self.metadata.require_level(Level(2)).await?;
-        Ok(self.keys.usable(user, name).await.map(drop)?)
+        Ok(self.keys.usable_key(user, name).await.map(drop)?)
     }
 
     pub async fn keys(&self) -> Result<Vec<NamedKeyRecord>> {
@@ -230,11 +238,11 @@ impl EncryptionService {
     /// Creates a named key. If `user` is set, only that user's buckets may use it. `outside` is the key in the external
     /// key service that wraps it.
     pub async fn create_key(&self, name: &str, user: Option<UserId>, outside: Option<String>) -> Result<()> {
-        self.change_key(name, self.keys.creation(name, user, outside).await?).await
+        self.change_key(name, self.keys.prepare_creation(name, user, outside).await?).await
     }
 
     pub async fn rotate_key(&self, name: &str) -> Result<()> {
-        self.change_key(name, self.keys.rotation(&self.key(name).await?).await?).await
+        self.change_key(name, self.keys.prepare_rotation(&self.key(name).await?).await?).await
     }
 
     pub async fn set_key_enabled(&self, name: &str, is_enabled: bool) -> Result<()> {
@@ -245,7 +253,7 @@ impl EncryptionService {
     pub async fn delete_key(&self, name: &str) -> Result<()> {
         self.metadata.require_level(Level(4)).await?;
         check_text("ChangeNamedKey.name", name.len())?;
-        let _step = access::proposes();
+        let _step = access::commit_step();
         match Box::pin(self.keys.delete(name)).await? {
             KeyDeletion::Done => Ok(()),
             KeyDeletion::Refused(refusal) => Err(Error::Refused(refusal)),

@@ -71,7 +71,7 @@ impl FoundObject {
     }
 
     /// Returns whether the object is in a bucket of this user.
-    pub fn is_of(&self, principal: &Principal) -> bool {
+    pub fn is_owned_by(&self, principal: &Principal) -> bool {
         self.owner == principal.user.key_of(self.bucket.id)
     }
 
@@ -85,7 +85,7 @@ impl FoundObject {
 
     /// Returns the object's encryption. Call `unlock` first.
     pub fn encryption(&self) -> Encryption {
-        Encryption::of_stored(self.is_encrypted, self.sealed_key.as_ref(), self.customer_key.as_ref())
+        Encryption::from_stored(self.is_encrypted, self.sealed_key.as_ref(), self.customer_key.as_ref())
     }
 
     pub(crate) fn stored(&self) -> StoredContent {
@@ -198,7 +198,7 @@ impl ContentReader {
         if last.iter().any(|piece| piece.as_ref().is_err_and(|error| error.kind() == ClusterErrorKind::NotFound)) {
             return Err(Error::Vanished);
         }
-        let mut stream = pin.during(stream(self.data.clone(), key, segments));
+        let mut stream = pin.attach_to(stream(self.data.clone(), key, segments));
         if !last.is_empty() {
             stream = Box::pin(stream.chain(futures::stream::iter(last)));
         }

@@ -23,13 +23,13 @@ use onggi_storage_engine::format::Level;
 
 use super::body::Body;
 use super::bucket_view::{self, DriveKey};
-use super::encryption::{CustomerKey, Encryption, EncryptionService, Place};
+use super::encryption::{CustomerKey, Encryption, EncryptionService, TargetBucket};
 use crate::access::principal::Principal;
-use crate::buckets::lifecycle::{Expiry, of_written};
+use crate::buckets::lifecycle::{Expiry, expiry_after_write};
 use crate::drive::drive_bucket::DriveBucket;
 use crate::error::{Error, Result};
 use crate::fresh;
-use crate::metadata_access::{InBucket, Incoming, MetadataAccess};
+use crate::metadata_access::{EarlyQuotaCheck, InBucket, MetadataAccess};
 use crate::name::ObjectTarget;
 use crate::objects::body;
 use crate::objects::found::FoundObject;
@@ -67,7 +67,7 @@ pub struct CreateOptions {
 }
 
 /// An upload that was begun.
-pub struct Begun {
+pub struct CreatedUpload {
     pub upload: UploadId,
     pub expiry: Option<Expiry>,
     pub encryption: Encryption,
@@ -122,7 +122,7 @@ impl MultipartService {
         principal: &Principal,
         target: ObjectTarget,
         mut options: CreateOptions,
-    ) -> Result<Begun> {
+    ) -> Result<CreatedUpload> {
         let in_bucket = self
             .metadata
             .read_bucket(principal, &target.bucket, |view, owner, bucket| {
@@ -142,7 +142,7 @@ impl MultipartService {
                     owner: in_bucket.owner,
                     bucket: &in_bucket.bucket,
                 };
-                options.headers = drive.with_privacy(path, options.headers).await?;
+                options.headers = drive.inherit_private_flag(path, options.headers).await?;
             }
         }
         self.data.check_space(in_bucket.owner)?;
@@ -151,20 +151,20 @@ impl MultipartService {
         let (bucket, upload, key) = (in_bucket.bucket.id, fresh::upload_id(), target.key.into_string());
         let CreateOptions { headers, tags, checksum, lock, initiator, acl, encryption, storage_class, origin } =
             options;
-        let encryption = match encryption.in_bucket(&in_bucket.bucket) {
+        let encryption = match encryption.or_bucket_default(&in_bucket.bucket) {
             Encryption::None if self.data.encrypts_all() => Encryption::Cluster,
             encryption => encryption,
         };
         let mut of_version = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
-        let place = Place { user: principal.user, bucket: &in_bucket.bucket };
-        self.encryption.begin(&encryption, place, &mut of_version).await?;
+        let place = TargetBucket { user: principal.user, bucket: &in_bucket.bucket };
+        self.encryption.key_for_new_object(&encryption, place, &mut of_version).await?;
         let is_encrypted = encryption == Encryption::Cluster;
         if is_encrypted {
             self.metadata.require_encryption(&self.data).await?;
         }
         // Nodes with format level 1 do not know initiators. The policy alone then decides who may abort the upload.
         let initiator = initiator.filter(|_| self.metadata.level() >= Level(2));
-        let change = match (self.metadata.storable(of_version).await?, initiator) {
+        let change = match (self.metadata.storable_options(of_version).await?, initiator) {
             (options, initiator) if options.is_some() || is_encrypted => OwnerChange::CreateUploadWith {
                 options: options.unwrap_or_default(),
                 is_encrypted,
@@ -183,7 +183,7 @@ impl MultipartService {
             (_, None) => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock },
         };
         match self.metadata.commit(in_bucket.owner, change).await? {
-            Outcome::UploadCreated { upload } => Ok(Begun { upload, expiry, encryption }),
+            Outcome::UploadCreated { upload } => Ok(CreatedUpload { upload, expiry, encryption }),
             outcome => Err(Error::unexpected(outcome)),
         }
     }
@@ -197,7 +197,7 @@ impl MultipartService {
         customer_key: Option<&CustomerKey>,
         body: Body,
     ) -> Result<StoredPart> {
-        let incoming = self.metadata.incoming(principal, Some(&target.target.bucket), body.bytes).await;
+        let incoming = self.metadata.incoming_body(principal, Some(&target.target.bucket), body.bytes).await;
         let open = self.open(principal, target, Some((number, incoming))).await?;
         CustomerKey::check(customer_key, open.upload.options.customer_key.as_ref())?;
         let bound = open.upload.checksum.map(|(algorithm, _)| algorithm);
@@ -206,11 +206,12 @@ impl MultipartService {
             return Err(Error::Refused(Refusal::ChecksumAlgorithmMismatch));
         }
         let sealed_key = open.upload.options.sealed_key;
-        let own_key = self.encryption.open(sealed_key.as_ref(), customer_key).await?;
+        let own_key = self.encryption.key_for_stored(sealed_key.as_ref(), customer_key).await?;
         ticket::expect_upload(body.bytes);
         let writer = self.metadata.blob_writer(&self.data, open.owner, open.upload.is_encrypted, own_key).await?;
-        let mut taken = body::take(body, writer, bound).await?;
-        let encryption = Encryption::of_stored(taken.content.content.is_encrypted(), sealed_key.as_ref(), customer_key);
+        let mut taken = body::receive(body, writer, bound).await?;
+        let encryption =
+            Encryption::from_stored(taken.content.content.is_encrypted(), sealed_key.as_ref(), customer_key);
         if customer_key.is_some() {
             fresh::fill(&mut taken.md5);
         }
@@ -235,7 +236,7 @@ impl MultipartService {
     ) -> Result<StoredPart> {
         let bytes = range.end - range.start;
         let body = self.objects.read(source, range).await?.into_body(bytes);
-        self.put_part(principal, target, number, customer_key, body).await.map_err(Error::of_source)
+        self.put_part(principal, target, number, customer_key, body).await.map_err(Error::into_source_error)
     }
 
     /// Completes the upload once. A repeated request gets the same response. If the request is refused, the upload does
@@ -259,7 +260,7 @@ impl MultipartService {
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }
-        let encryption = upload.as_ref().map(Encryption::of_upload).unwrap_or_default();
+        let encryption = upload.as_ref().map(Encryption::from_upload).unwrap_or_default();
         if let Some(name) = encryption.named_key() {
             self.encryption.require_key(principal.user, name).await?;
         }
@@ -292,9 +293,9 @@ impl MultipartService {
         if upload.options.origin.is_none() {
             let live = &self.objects.live;
             let watched = live.key_if_watched(&bucket, target.key.as_str());
-            live.written(EventKind::CompleteMultipartUpload, (principal, &bucket), watched, &object);
+            live.record_write(EventKind::CompleteMultipartUpload, (principal, &bucket), watched, &object);
         }
-        let expiry = of_written(rules, target.key.as_str(), &upload.tags)(&object);
+        let expiry = expiry_after_write(rules, target.key.as_str(), &upload.tags)(&object);
         Ok(Written { object, expiry, encryption, alias: upload.options.alias() })
     }
 
@@ -327,7 +328,7 @@ impl MultipartService {
         }
         // The response to a completion does not report a customer key.
         let encryption = if found.customer_key_check.is_some() { Encryption::None } else { found.encryption() };
-        let expiry = of_written(rules, target.key.as_str(), &found.object.tags)(&object);
+        let expiry = expiry_after_write(rules, target.key.as_str(), &found.object.tags)(&object);
         Ok(Written { object, expiry, encryption, alias: found.alias })
     }
 
@@ -387,7 +388,7 @@ impl MultipartService {
         &self,
         principal: &Principal,
         target: &UploadTarget,
-        coming: Option<(u16, Incoming)>,
+        coming: Option<(u16, EarlyQuotaCheck)>,
     ) -> Result<OpenUpload> {
         let (key, upload) = (target.target.key.as_str().to_owned(), target.upload);
         let in_bucket = self

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::replication::{
     self, DeadLetterRecord, Destination, DestinationId, OutboxCounts, RefillOutbox, ResyncRecord, RuleDestination,
 };
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_regions::{Compared, DriveInRegion, drive_in_regions, followed};
+use onggi_regions::{Compared, DriveInRegion, drive_in_regions, mirrored_regions_and_users};
 
 use crate::error::{Error, Result};
 use crate::fresh;
@@ -23,10 +23,10 @@ use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
 use crate::objects::bucket_view;
 
-/// The most dead letters that are shown for a destination. `LETTERS_AT_ONCE` is the number that one command queues
+/// The most dead letters that are shown for a destination. `DEAD_LETTERS_PER_COMMAND` is the number that one command queues
 /// again.
-const LETTERS_SHOWN_MAX: usize = 100;
-const LETTERS_AT_ONCE: u32 = 1_000;
+const DEAD_LETTERS_SHOWN_MAX: usize = 100;
+const DEAD_LETTERS_PER_COMMAND: u32 = 1_000;
 
 #[derive(Clone)]
 pub struct OutboxService {
@@ -89,7 +89,7 @@ impl OutboxService {
 
     /// Returns the drives that are replicated to other regions, once for each region, with the names of their users.
     pub async fn drives(&self) -> Result<Vec<(String, DriveInRegion)>> {
-        let (regions, users) = self.metadata.read_system(followed).await?;
+        let (regions, users) = self.metadata.read_system(mirrored_regions_and_users).await?;
         let mut drives = Vec::new();
         for user in users {
             let (name, owner, regions) = (user.name.clone(), user.id.owner_key(), regions.clone());
@@ -117,7 +117,7 @@ impl OutboxService {
 
     async fn replay_to(&self, replicated: &Replicated) -> Result<usize> {
         for known in &replicated.destinations {
-            let replay = RefillOutbox::Replay { destination: known.id, rows: LETTERS_AT_ONCE };
+            let replay = RefillOutbox::Replay { destination: known.id, rows: DEAD_LETTERS_PER_COMMAND };
             while self.refill(replicated, replay.clone()).await? == (Outcome::Refilled { more: true }) {}
         }
         let destinations: HashSet<_> = replicated.destinations.iter().map(|known| &known.destination).collect();
@@ -125,7 +125,7 @@ impl OutboxService {
     }
 
     /// Returns the bucket and the destination to compare with each other.
-    pub async fn compared(&self, name: &BucketName, destination: &Destination) -> Result<Compared> {
+    pub async fn comparison_target(&self, name: &BucketName, destination: &Destination) -> Result<Compared> {
         let replicated = self.replicated(name, Some(&destination.region)).await?;
         let named = replicated.destinations.into_iter().find(|known| known.destination == *destination);
         let named = named.map(|known| (known.id, known.destination));
@@ -181,7 +181,7 @@ fn statuses(
     let status = |known: &RuleDestination| -> onggi_cluster::Result<_> {
         let number = known.id;
         let counts = counts.iter().find(|(known, _)| *known == number).map(|(_, counts)| counts.clone());
-        let letters = replication::query::dead_letters(view, space, number, LETTERS_SHOWN_MAX)?;
+        let letters = replication::query::dead_letters(view, space, number, DEAD_LETTERS_SHOWN_MAX)?;
         let oldest = replication::query::outbox(view, space, number, None, 1)?;
         Ok(OutboxStatus {
             owner: owner_name.to_owned(),

@@ -33,7 +33,7 @@ impl Store {
         let chunks = self.index.record(extent).map_or(0, |record| record.live_chunks);
         if chunks > 0 && !self.index.is_lost(extent) {
             tracing::error!(path = %self.files.path(extent).display(), chunks, "an extent is missing");
-            self.index.lose(extent);
+            self.index.mark_lost(extent);
             self.counters.extents_lost.add(1);
         }
         chunks
@@ -62,6 +62,6 @@ impl Store {
                 .map(|()| Vec::new()),
             listed => listed,
         };
-        Ok(paths.context("list extents")?.iter().filter_map(|path| OpenFiles::extent_of_path(path)).collect())
+        Ok(paths.context("list extents")?.iter().filter_map(|path| OpenFiles::parse_extent_id(path)).collect())
     }
 }

@@ -34,10 +34,10 @@ const GARBAGE_PAUSE: Duration = Duration::from_millis(100);
 const GARBAGE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Hole punching takes at most 1/N of the time. Each round flushes the index, so a slow disk does fewer rounds.
-const PUNCH_PART: u32 = 5;
+const PUNCH_TIME_DIVISOR: u32 = 5;
 
 /// Scans of all extent records that find nothing to do take at most 1/N of the time.
-const LOOK_PART: u32 = 100;
+const IDLE_SCAN_TIME_DIVISOR: u32 = 100;
 
 /// Holes are punched for dead frames after this time, however few there are.
 const PUNCH_AFTER: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ const PUNCH_AFTER: Duration = Duration::from_secs(30);
 const RETRY_WHEN_FULL: Duration = Duration::from_secs(5);
 
 /// The factor by which compaction speeds up while it is behind.
-const CATCH_UP: u64 = 4;
+const CATCH_UP_FACTOR: u64 = 4;
 
 /// How often the scrubber checks whether a scrub is due.
 const SCRUB_TICK: Duration = Duration::from_secs(60);
@@ -94,27 +94,28 @@ impl Background {
                 punched_at = Instant::now();
             }
             let begun = Instant::now();
-            let (returned, step) = step_of(collector, GarbageCollector::step).await;
+            let (returned, step) = run_blocking_step(collector, GarbageCollector::step).await;
             collector = returned;
             let pause = async {
                 match step {
                     Ok(GarbageStep::Moved { bytes, pace }) => {
                         let charged = match pace {
                             Pace::Usual => bytes,
-                            Pace::Behind => bytes / CATCH_UP,
+                            Pace::Behind => bytes / CATCH_UP_FACTOR,
                             Pace::Urgent => 0,
                         };
                         sleep_until(limit.charge(charged, Instant::now())).await;
                     }
                     Ok(GarbageStep::Punched { has_more: true }) => {}
                     Ok(GarbageStep::Punched { has_more: false }) => {
-                        sleep((begun.elapsed() * (PUNCH_PART - 1)).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX)).await;
+                        sleep((begun.elapsed() * (PUNCH_TIME_DIVISOR - 1)).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX))
+                            .await;
                     }
                     Ok(GarbageStep::Removed { extents }) => tracing::info!(extents, "removed dead extents"),
                     Ok(GarbageStep::Idle) => {
                         let looked = begun.elapsed();
                         let _ = timeout(options.garbage_interval, self.wake.garbage.notified()).await;
-                        sleep((looked * LOOK_PART).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX)).await;
+                        sleep((looked * IDLE_SCAN_TIME_DIVISOR).clamp(GARBAGE_PAUSE, GARBAGE_PAUSE_MAX)).await;
                     }
                     // `disk::Health` reports a full disk.
                     Err(error) if error.kind == ErrorKind::Full => sleep(RETRY_WHEN_FULL).await,
@@ -148,14 +149,14 @@ impl Background {
                     continue;
                 }
                 self.wake.was_read_by_repair.store(false, Ordering::Relaxed);
-                let (returned, begun) = step_of(scrubber, Scrubber::begin).await;
+                let (returned, begun) = run_blocking_step(scrubber, Scrubber::begin).await;
                 scrubber = returned;
                 if let Err(error) = begun {
                     tracing::warn!(%error, "could not start a scrub");
                     continue;
                 }
             }
-            let (returned, step) = step_of(scrubber, Scrubber::step).await;
+            let (returned, step) = run_blocking_step(scrubber, Scrubber::step).await;
             scrubber = returned;
             let next = match step {
                 Ok(ScrubStep::Read { bytes }) => {
@@ -180,7 +181,7 @@ impl Background {
         let interval_ms = u64::try_from(self.store.options.scrub_interval.as_millis()).unwrap_or(u64::MAX);
         let now_ms = self.store.environment.clock.unix_ms();
         // A scrub that a wrong clock dated in the future must not put off the next one.
-        now_ms.abs_diff(scrubber.position().rested_since_ms()) >= interval_ms
+        now_ms.abs_diff(scrubber.position().idle_since_ms()) >= interval_ms
     }
 
     async fn audit(&self, stop: &CancellationToken) {
@@ -222,7 +223,7 @@ impl Background {
 }
 
 /// Runs one step on a blocking thread, and returns the worker with the result.
-async fn step_of<W: Send + 'static, T: Send + 'static>(
+async fn run_blocking_step<W: Send + 'static, T: Send + 'static>(
     mut worker: W,
     step: impl FnOnce(&mut W) -> Result<T> + Send + 'static,
 ) -> (W, Result<T>) {

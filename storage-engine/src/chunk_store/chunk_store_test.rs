@@ -41,7 +41,7 @@ fn payload(seed: u32, bytes: usize) -> Bytes {
 }
 
 fn blob(number: u64) -> BlobId {
-    BlobId::new(OwnerKey::of_user(1), 1_790_000_000_000 + number, number)
+    BlobId::new(OwnerKey::for_user(1), 1_790_000_000_000 + number, number)
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn a_scrub_gives_way_to_clients_only_on_a_hard_disk() {
         store.sync(&[one]).await.expect("sync");
         let stop = CancellationToken::new();
         let background = tokio::spawn(store.background().run(stop.clone()));
-        let _reading = is_read.then(|| store.store.poison.reading());
+        let _reading = is_read.then(|| store.store.poison.track_read());
         store.scrub_now();
         let mut tenths = 0;
         while tenths == 0 || store.status().scrub.running {

@@ -40,7 +40,7 @@ fn a_flipped_byte_is_never_served() {
     let (mut served, mut refused) = (0, 0);
     for offset in offsets(file_bytes) {
         for mask in [0x01, 0x80, 0xff] {
-            bed.fs.flip(&path, offset, mask);
+            bed.fs.flip_bits(&path, offset, mask);
             for chunk in bed.model.keys() {
                 let expected = payload(*chunk, PAYLOAD_BYTES);
                 for range in [0..PAYLOAD_BYTES, 0..100, 65_536..PAYLOAD_BYTES, 65_000..66_000] {
@@ -56,7 +56,7 @@ fn a_flipped_byte_is_never_served() {
                     }
                 }
             }
-            bed.fs.flip(&path, offset, mask);
+            bed.fs.flip_bits(&path, offset, mask);
         }
     }
     assert!(served > 1000 && refused > 100, "{served} served, {refused} refused");
@@ -71,7 +71,7 @@ fn a_rebuild_past_damage_gives_right_bytes_or_none() {
         // A new index each time, so that everything must come from the extent.
         let index = Arc::new(MemoryIndexStore::new(Fuse::never()));
         let fs = bed.fs.after_crash(Crash::Kill, &mut || 0, Fuse::never());
-        fs.flip(&path, offset, 0x10);
+        fs.flip_bits(&path, offset, 0x10);
         let (store, _) = open(&fs, &index).expect("opens, damage or not");
         let mut lost = 0;
         for chunk in bed.model.keys() {
@@ -92,7 +92,7 @@ fn a_scrub_finds_each_damaged_chunk_and_a_new_copy_heals_it() {
     let mut bed = bed();
     let path = bed.extent_paths().remove(0);
     assert_eq!(bed.scrub().expect("scrub"), 0);
-    bed.fs.flip(&path, 4096 + 64 + 500, 0x04);
+    bed.fs.flip_bits(&path, 4096 + 64 + 500, 0x04);
     assert_eq!(bed.scrub().expect("scrub"), 1);
     let (chunk, _) = bed.model.iter().next().expect("a chunk");
     let chunk = *chunk;
@@ -111,7 +111,7 @@ fn a_scrub_finds_each_damaged_chunk_and_a_new_copy_heals_it() {
 fn a_damaged_header_hides_nothing_from_scrub_and_collector() {
     let bed = bed();
     let path = bed.extent_paths().remove(0);
-    bed.fs.flip(&path, 4096 + frame_bytes(PAYLOAD_BYTES) + 20, 0x04);
+    bed.fs.flip_bits(&path, 4096 + frame_bytes(PAYLOAD_BYTES) + 20, 0x04);
     assert_eq!(bed.scrub().expect("scrub"), 1, "the header is an error");
     assert!(bed.store.status().damaged.is_empty(), "the chunk behind it is intact");
     bed.verify();
@@ -133,7 +133,7 @@ fn the_collector_leaves_an_extent_with_damage_alone() {
     let bed = bed();
     let path = bed.extent_paths().remove(0);
     let chunks: Vec<_> = bed.model.keys().copied().collect();
-    bed.fs.flip(&path, 4096 + 64 + 500, 0x04);
+    bed.fs.flip_bits(&path, 4096 + 64 + 500, 0x04);
     let again: Vec<_> = [chunks[1], chunks[2]]
         .map(|chunk| bed.store.append(chunk, vec![payload(chunk, PAYLOAD_BYTES)]).expect("append"))
         .into();
@@ -176,7 +176,7 @@ fn a_file_that_was_cut_stops_neither_scrub_nor_collector() {
     // The cut is within the second chunk.
     let file = bed.fs.open(&cut, OpenMode::ReadWrite).expect("open");
     file.truncate(4096 + frame_bytes(PAYLOAD_BYTES) + 20_000).expect("truncate");
-    bed.fs.flip(&whole, 4096 + 64 + 500, 0x04);
+    bed.fs.flip_bits(&whole, 4096 + 64 + 500, 0x04);
 
     assert_eq!(
         bed.scrub().expect("the scrub ends"),
@@ -238,7 +238,7 @@ fn nothing_more_is_written_to_an_open_extent_that_was_removed() {
 fn a_chunk_that_was_repaired_is_whole_after_a_crash() {
     let bed = bed();
     let chunk = *bed.model.keys().next().expect("a chunk");
-    bed.fs.flip(&bed.extent_paths()[0], 4096 + 64 + 500, 0x04);
+    bed.fs.flip_bits(&bed.extent_paths()[0], 4096 + 64 + 500, 0x04);
     repair(&bed, &[chunk]);
     // The index was not flushed since, so it points at the damaged copy.
     let index = Arc::new(bed.index.after_crash(0, Fuse::never()));
@@ -257,12 +257,12 @@ fn what_the_disk_does_not_give_at_a_start_is_there_when_it_does() {
     let fs = bed.fs.after_crash(Crash::LoseAll, &mut || 0, Fuse::never());
     for hidden_from in [4096 + 30, 4096 + frame_bytes(PAYLOAD_BYTES) + 30, 4096 + 2 * frame_bytes(PAYLOAD_BYTES) + 5000]
     {
-        fs.hide(&path, Some(hidden_from));
+        fs.fail_reads_from(&path, Some(hidden_from));
         let (store, _) = open(&fs, &index).expect("opens");
         let read = bed.model.keys().filter(|chunk| store.read(**chunk, 0..PAYLOAD_BYTES).is_ok()).count() as u64;
         assert_eq!(read, (hidden_from - 4096) / frame_bytes(PAYLOAD_BYTES));
     }
-    fs.hide(&path, None);
+    fs.fail_reads_from(&path, None);
     (bed.store, bed.recovery) = open(&fs, &index).expect("opens");
     bed.verify();
 }

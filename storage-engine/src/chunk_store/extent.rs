@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use crate::chunk_store::Counters;
-use crate::chunk_store::index::{DurableFrame, Index, Place};
+use crate::chunk_store::index::{ChunkLocation, DurableFrame, Index};
 use crate::chunk_store::layout::{
     BLOCK_BYTES, BlockHasher, DiskId, EXTENT_HEADER_BYTES, ExtentId, FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader,
-    FramePlace, PAYLOAD_BYTES_MAX, block_count, frame_bytes, padding_bytes,
+    FramePosition, PAYLOAD_BYTES_MAX, block_count, frame_bytes, padding_bytes,
 };
 use crate::chunk_store::reader::{Caching, ReadFault, Verified, read_range};
 use crate::chunk_store::store::lock;
@@ -32,7 +32,7 @@ pub struct Extent {
     synced: AtomicU64,
     last_sync_bytes: AtomicU64,
     /// The write-back state that all extents of a hard disk share. `None` on other disks.
-    runs: Option<Arc<Runs>>,
+    runs: Option<Arc<WriteBackRuns>>,
     /// The offset at which the last write-back run ended.
     written_back: AtomicU64,
     /// Held during an fdatasync and the commit that follows. Only one sync runs at a time, so that frames are committed
@@ -50,14 +50,14 @@ struct Progress {
 /// Write-back for hard disks: long bodies are written in large sequential runs, without a sync. That keeps the disk
 /// busy from the start of a body, needs no commit of the file system's journal, and lets a sync of the log proceed
 /// after each run.
-pub struct Runs {
+pub struct WriteBackRuns {
     bytes: u64,
     /// Allows one run at a time on the whole disk. Otherwise the kernel would interleave runs, with a seek for each
     /// piece.
     turn: Mutex<()>,
 }
 
-impl Runs {
+impl WriteBackRuns {
     pub fn new(bytes: u64) -> Self {
         Self { bytes, turn: Mutex::new(()) }
     }
@@ -73,7 +73,7 @@ pub struct SyncContext<'a> {
 
 impl Extent {
     /// `file` must contain its header, which need not be durable yet.
-    pub fn new(id: ExtentId, file: Arc<dyn DiskFile>, runs: Option<Arc<Runs>>) -> Self {
+    pub fn new(id: ExtentId, file: Arc<dyn DiskFile>, runs: Option<Arc<WriteBackRuns>>) -> Self {
         let progress = Progress { written: EXTENT_HEADER_BYTES, frames: VecDeque::new() };
         Self {
             id,
@@ -89,7 +89,7 @@ impl Extent {
     }
 
     /// Records a frame that was written.
-    pub fn wrote(&self, frame: DurableFrame) {
+    pub fn record_write(&self, frame: DurableFrame) {
         let mut progress = lock(&self.progress);
         assert_eq!(frame.place.offset, progress.written, "frames are written in file order, without gaps");
         progress.written = frame.place.end();
@@ -110,13 +110,13 @@ impl Extent {
     }
 
     /// Returns the end of the bytes that were handed to the disk, whether or not they are durable.
-    pub fn handed_over(&self) -> u64 {
+    pub fn written_back_through(&self) -> u64 {
         self.written_back.load(Ordering::Relaxed).max(self.synced())
     }
 
     /// Returns whether the bytes before `end` that are only in the page cache are enough for a run.
     pub fn has_run_before(&self, end: u64) -> bool {
-        self.runs.as_ref().is_some_and(|runs| self.handed_over() + runs.bytes <= end)
+        self.runs.as_ref().is_some_and(|runs| self.written_back_through() + runs.bytes <= end)
     }
 
     /// Writes all complete runs before `end` from the page cache to the disk.
@@ -129,11 +129,11 @@ impl Extent {
         let Some(runs) = &self.runs else { return Ok(()) };
         while self.has_run_before(end) {
             // Runs end at aligned offsets, so that no page is written twice.
-            let start = self.handed_over();
+            let start = self.written_back_through();
             let run_end = (start + 1).next_multiple_of(runs.bytes);
             let _turn = lock(&runs.turn);
             poison.check()?;
-            let _pending = poison.pending();
+            let _pending = poison.track_write();
             self.file.write_back(start..run_end).map_err(|source| self.sync_failed(source, poison))?;
             self.written_back.store(run_end, Ordering::Relaxed);
         }
@@ -162,7 +162,7 @@ impl Extent {
             let progress = lock(&self.progress);
             (progress.frames.iter().copied().collect::<Vec<_>>(), progress.written)
         };
-        let pending = context.poison.pending();
+        let pending = context.poison.track_write();
         let synced = self.file.sync_data();
         drop(pending);
         synced.map_err(|source| self.sync_failed(source, context.poison))?;
@@ -193,7 +193,7 @@ pub struct FrameScan {
 
 pub struct ScannedFrame {
     pub header: FrameHeader,
-    pub place: Place,
+    pub place: ChunkLocation,
     /// Bytes before this frame that do not belong to any frame. Empty in an extent without damage.
     pub gap: Range<u64>,
 }
@@ -229,7 +229,7 @@ impl FrameScan {
             let mut window = vec![0; window_bytes as usize];
             self.read_or_skip(&mut window, at);
             if let Some((offset, header)) = self.header_within(&window, at) {
-                let place = Place { extent: self.extent, offset, payload_bytes: header.payload_bytes };
+                let place = ChunkLocation { extent: self.extent, offset, payload_bytes: header.payload_bytes };
                 self.position = place.end();
                 return Some(ScannedFrame { header, place, gap: start..offset });
             }
@@ -253,7 +253,7 @@ impl FrameScan {
         let last = window.len() - FRAME_HEADER_BYTES as usize;
         (0..=last).step_by(FRAME_ALIGNMENT as usize).find_map(|at| {
             let offset = window_offset + at as u64;
-            let place = FramePlace { disk: self.disk, extent: self.extent, offset };
+            let place = FramePosition { disk: self.disk, extent: self.extent, offset };
             let header = FrameHeader::decode(&window[at..], &place)?;
             (offset + frame_bytes(header.payload_bytes) <= self.end).then_some((offset, header))
         })
@@ -297,7 +297,7 @@ impl Frame {
         Ok(Self { header: FrameHeader { chunk, payload_bytes, created_ms }, payload, checksums })
     }
 
-    pub fn write(&self, file: &dyn DiskFile, place: &FramePlace) -> io::Result<()> {
+    pub fn write(&self, file: &dyn DiskFile, place: &FramePosition) -> io::Result<()> {
         let header = self.header.encode(place);
         let mut slices = Vec::with_capacity(self.payload.len() + 2 * self.checksums.len() + 2);
         slices.push(IoSlice::new(&header));

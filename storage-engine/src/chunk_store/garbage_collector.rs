@@ -16,7 +16,7 @@ use super::layout::{EXTENT_HEADER_BYTES, ExtentId, FRAME_ALIGNMENT};
 use super::reader::{Caching, Verified, read_range};
 use super::store::Store;
 use crate::chunk_store::extent::{Frame, FrameScan};
-use crate::chunk_store::index::{ExtentRecord, Place};
+use crate::chunk_store::index::{ChunkLocation, ExtentRecord};
 use crate::disk::tolerated_garbage;
 use crate::env::{DiskFile, OpenMode};
 use crate::error::{Context, Result};
@@ -26,14 +26,14 @@ use crate::id::ChunkId;
 const STEP_BYTES_MAX: u64 = 8 << 20;
 
 /// An extent is not compacted to free less than 1/N of its live bytes, however full the disk is.
-const GAIN_PART_MIN: u64 = 100;
+const MIN_GAIN_DIVISOR: u64 = 100;
 
 /// An extent is compacted if at most 1/N of it is live, so that sparse files do not pile up.
-const SPARSE_PART: u64 = 8;
+const SPARSE_DIVISOR: u64 = 8;
 
 pub struct GarbageCollector {
     store: Arc<Store>,
-    work: Option<Work>,
+    work: Option<ExtentCompaction>,
     /// Extents with chunks that cannot be copied. They are tried again after a restart.
     damaged: BTreeSet<ExtentId>,
     /// Whether to punch holes for dead frames now, however few there are. Set at startup, when they have not been
@@ -44,7 +44,7 @@ pub struct GarbageCollector {
 }
 
 /// The extent that is being emptied, from `start` to its end.
-struct Work {
+struct ExtentCompaction {
     extent: ExtentId,
     start: u64,
     scan: FrameScan,
@@ -118,7 +118,7 @@ impl GarbageCollector {
     pub fn step(&mut self) -> Result<GarbageStep> {
         self.store.poison.check()?;
         if let Some(work) = self.work.take() {
-            return self.move_some(work);
+            return self.compact_step(work);
         }
         let extents = self.remove_dead()?;
         if extents > 0 {
@@ -128,20 +128,20 @@ impl GarbageCollector {
         // Holes and compaction take turns, so that steady deletes do not starve either.
         let has_punched = std::mem::take(&mut self.has_punched);
         if self.is_punching || !has_punched && totals.noted_bytes > totals.tolerated_bytes / 2 {
-            let (notes, has_more) = self.store.punch_some()?;
+            let (notes, has_more) = self.store.punch_batch()?;
             self.is_punching = has_more;
             if notes > 0 {
                 self.has_punched = true;
                 return Ok(GarbageStep::Punched { has_more });
             }
         }
-        let Some(extent) = self.choose(&totals)? else { return Ok(GarbageStep::Idle) };
+        let Some(extent) = self.choose_extent(&totals)? else { return Ok(GarbageStep::Idle) };
         let nothing = GarbageStep::Moved { bytes: 0, pace: totals.pace() };
         let Some(record) = self.store.index.record(extent).filter(|record| record.live_chunks > 0) else {
             return Ok(nothing);
         };
         match self.store.files.get(extent) {
-            Ok(file) => self.move_some(self.begin(extent, record, file, &totals)?),
+            Ok(file) => self.compact_step(self.begin_compaction(extent, record, file, &totals)?),
             // The file may be missing, for example. The other extents must not wait for it.
             Err(error) => {
                 tracing::warn!(?extent, %error, "could not open an extent for garbage collection");
@@ -185,20 +185,20 @@ impl GarbageCollector {
     }
 
     /// Returns the extent whose compaction frees most for each byte that is copied, if that is worth it, and seals it.
-    fn choose(&self, totals: &Totals) -> Result<Option<ExtentId>> {
+    fn choose_extent(&self, totals: &Totals) -> Result<Option<ExtentId>> {
         let (options, open) = (&self.store.options, self.store.open_extents());
         let is_needed = totals.waste_bytes > totals.tolerated_bytes;
         let is_worth_it = |(id, record): &(ExtentId, ExtentRecord)| {
             let (waste, live) = (record.waste_bytes(), record.live_bytes);
             let is_mostly_dead = waste > 0 && waste * 100 >= (waste + live) * options.garbage_percent_min;
             let is_cheap = match record.sealed {
-                true => is_mostly_dead || live * SPARSE_PART <= record.frames_bytes(),
+                true => is_mostly_dead || live * SPARSE_DIVISOR <= record.frames_bytes(),
                 false => is_mostly_dead && record.frames_bytes() >= options.preallocation_bytes,
             };
             // An extent whose end could not be read at the start is neither open nor sealed.
             (record.sealed || open.contains(id))
                 && !self.damaged.contains(id)
-                && (is_cheap || is_needed && waste > live / GAIN_PART_MIN)
+                && (is_cheap || is_needed && waste > live / MIN_GAIN_DIVISOR)
         };
         let gain = |record: &ExtentRecord| (u128::from(record.waste_bytes()) << 32) / u128::from(record.live_bytes + 1);
         let best = self.store.index.records().into_iter().filter(is_worth_it).max_by_key(|(_, record)| gain(record));
@@ -209,7 +209,13 @@ impl GarbageCollector {
 
     /// Starts compacting the whole extent if the disk has plenty of space for its live chunks, and otherwise as much of
     /// its tail as fits.
-    fn begin(&self, extent: ExtentId, record: ExtentRecord, file: Arc<dyn DiskFile>, totals: &Totals) -> Result<Work> {
+    fn begin_compaction(
+        &self,
+        extent: ExtentId,
+        record: ExtentRecord,
+        file: Arc<dyn DiskFile>,
+        totals: &Totals,
+    ) -> Result<ExtentCompaction> {
         let (options, end) = (&self.store.options, record.indexed_through);
         let usable_bytes = self.store.free_bytes()?.saturating_sub(options.reserve_bytes / 2);
         let budget = (options.reserve_bytes / 8).max(totals.available_bytes / 4).min(usable_bytes / 2);
@@ -227,10 +233,10 @@ impl GarbageCollector {
             }
         };
         let scan = scan_from(start);
-        Ok(Work { extent, start, scan, file, hole_bytes: 0, has_damage: false, pace: totals.pace() })
+        Ok(ExtentCompaction { extent, start, scan, file, hole_bytes: 0, has_damage: false, pace: totals.pace() })
     }
 
-    fn move_some(&mut self, mut work: Work) -> Result<GarbageStep> {
+    fn compact_step(&mut self, mut work: ExtentCompaction) -> Result<GarbageStep> {
         let (begin, moved_before) = (work.scan.position(), self.store.counters.garbage_moved_bytes.get());
         let mut copies = Vec::new();
         let mut ended = false;
@@ -258,14 +264,14 @@ impl GarbageCollector {
         let bytes = self.store.counters.garbage_moved_bytes.get() - moved_before;
         let step = GarbageStep::Moved { bytes, pace: work.pace };
         match ended {
-            true => self.finish(&work)?,
+            true => self.finish_compaction(&work)?,
             false => self.work = Some(work),
         }
         Ok(step)
     }
 
     /// Cuts off a tail that was emptied. A whole extent is removed by the next step.
-    fn finish(&mut self, work: &Work) -> Result<()> {
+    fn finish_compaction(&mut self, work: &ExtentCompaction) -> Result<()> {
         let is_whole = work.start == EXTENT_HEADER_BYTES;
         let has_live = self.store.index.record(work.extent).is_some_and(|record| record.live_chunks > 0);
         if has_live && (is_whole || work.has_damage) {
@@ -285,7 +291,7 @@ impl GarbageCollector {
 
     /// Copies chunks whose frame header is damaged. The index still knows their position, and their blocks have their
     /// own checksums.
-    fn copy_from_gap(&self, work: &mut Work, gap: Range<u64>, copies: &mut Vec<Appended>) -> Result<()> {
+    fn copy_from_gap(&self, work: &mut ExtentCompaction, gap: Range<u64>, copies: &mut Vec<Appended>) -> Result<()> {
         let record = self.store.index.record(work.extent);
         if gap.is_empty() || record.is_none_or(|record| gap.start >= record.indexed_through) {
             return Ok(());
@@ -301,7 +307,7 @@ impl GarbageCollector {
     fn copy(
         &self,
         chunk: ChunkId,
-        place: Place,
+        place: ChunkLocation,
         created_ms: u64,
         payload: Verified,
         copies: &mut Vec<Appended>,

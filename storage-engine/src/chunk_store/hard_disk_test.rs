@@ -30,7 +30,7 @@ fn zeros_are_written_once_for_many_short_syncs_and_not_for_long_ones() {
         let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { rotates, lanes: 1, ..hard_disk() });
         let writes = Arc::new(AtomicU64::new(0));
         let counter = writes.clone();
-        bed.fs.witness.call(move |step| {
+        bed.fs.witness.set_callback(move |step| {
             counter.fetch_add(u64::from(step == "write to a file"), Ordering::Relaxed);
         });
         for _ in 0..3 {
@@ -47,10 +47,10 @@ fn a_long_body_is_written_in_runs_and_synced_once() {
     bed.append(&[120_000]).expect("appends");
     let steps = Arc::new(Mutex::new(Vec::new()));
     let seen = steps.clone();
-    bed.fs.witness.call(move |step| seen.lock().expect("steps").push(step));
+    bed.fs.witness.set_callback(move |step| seen.lock().expect("steps").push(step));
     let first = bed.unsynced[0].clone();
     first.extent.write_back(first.end, &bed.store.poison).expect("writes");
-    assert_eq!((first.extent.handed_over(), first.extent.synced()), (100_000, 0));
+    assert_eq!((first.extent.written_back_through(), first.extent.synced()), (100_000, 0));
 
     bed.append(&[40_000]).and_then(|()| bed.sync()).expect("stores");
     let (run, frame, sync) = ("write back a file", "write to a file", "sync a file");
@@ -76,7 +76,7 @@ fn only_a_new_hard_disk_puts_off_its_first_scrub() {
         }
         bed.append(&[5_000]).and_then(|()| bed.reopen()).expect("stores");
         let position = Scrubber::open(bed.store.clone()).expect("opens").position();
-        assert_eq!(position.rested_since_ms() > 0, expected, "{rotates}, {is_new}");
+        assert_eq!(position.idle_since_ms() > 0, expected, "{rotates}, {is_new}");
         assert_eq!(bed.store.scrub_status().started_ms, 0);
     }
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use super::index::Place;
-use super::layout::{ExtentId, FRAME_HEADER_BYTES, FrameHeader, FramePlace};
+use super::index::ChunkLocation;
+use super::layout::{ExtentId, FRAME_HEADER_BYTES, FrameHeader, FramePosition};
 use super::store::Store;
 use crate::env::{DiskFile, OpenMode};
 use crate::error::{Error, ErrorKind, Result};
@@ -23,48 +23,49 @@ const HOLE_BYTES_MIN: u64 = 32 << 10;
 const STEP_NOTES_MAX: usize = 4096;
 
 /// Returns the part of a dead frame that can become a hole. It is empty for a small frame.
-pub fn hole_of(place: Place) -> Range<u64> {
+pub fn punchable_range(place: ChunkLocation) -> Range<u64> {
     let start = (place.offset + FRAME_HEADER_BYTES).next_multiple_of(PAGE_BYTES);
     let end = place.end() / PAGE_BYTES * PAGE_BYTES;
     if end >= start + HOLE_BYTES_MIN { start..end } else { 0..0 }
 }
 
-pub fn hole_bytes(place: Place) -> u64 {
-    let hole = hole_of(place);
+pub fn hole_bytes(place: ChunkLocation) -> u64 {
+    let hole = punchable_range(place);
     hole.end - hole.start
 }
 
 impl Store {
     /// Punches holes for a batch of the frames that were noted as dead. Returns how many notes it handled, and whether
     /// there may be more. Blocks.
-    pub fn punch_some(&self) -> Result<(usize, bool)> {
+    pub fn punch_batch(&self) -> Result<(usize, bool)> {
         let notes = self.index.dead_frames(STEP_NOTES_MAX)?;
         if notes.is_empty() {
             return Ok((0, false));
         }
         // Each frame, and whether it is dead.
-        let mut extents: BTreeMap<ExtentId, Vec<(Place, bool)>> = BTreeMap::new();
+        let mut extents: BTreeMap<ExtentId, Vec<(ChunkLocation, bool)>> = BTreeMap::new();
         for place in &notes {
             extents.entry(place.extent).or_default().push((*place, self.is_dead(*place)?));
         }
         self.flush_index()?;
         for (extent, frames) in extents {
-            let dead: Vec<Place> = frames.iter().filter(|(_, is_dead)| *is_dead).map(|(place, _)| *place).collect();
+            let dead: Vec<ChunkLocation> =
+                frames.iter().filter(|(_, is_dead)| *is_dead).map(|(place, _)| *place).collect();
             let punched_bytes = self.punch(extent, &dead)?;
-            self.index.punched(extent, frames.iter().map(|(place, _)| *place), punched_bytes)?;
+            self.index.record_punched(extent, frames.iter().map(|(place, _)| *place), punched_bytes)?;
         }
         Ok((notes.len(), notes.len() == STEP_NOTES_MAX))
     }
 
     /// Verifies that a noted frame exists and is dead. A note may be older than its extent, because the number of the
     /// last extent is reused after a restart.
-    fn is_dead(&self, place: Place) -> Result<bool> {
+    fn is_dead(&self, place: ChunkLocation) -> Result<bool> {
         if self.index.record(place.extent).is_none_or(|record| place.end() > record.indexed_through) {
             return Ok(false);
         }
         let mut bytes = [0; FRAME_HEADER_BYTES as usize];
         let is_read = self.files.get(place.extent).is_ok_and(|file| file.read_at(&mut bytes, place.offset).is_ok());
-        let at = FramePlace { disk: self.options.disk, extent: place.extent, offset: place.offset };
+        let at = FramePosition { disk: self.options.disk, extent: place.extent, offset: place.offset };
         match FrameHeader::decode(&bytes, &at).filter(|header| is_read && header.payload_bytes == place.payload_bytes) {
             Some(header) => Ok(!self.index.points_at(header.chunk, place)?),
             None => Ok(false),
@@ -72,14 +73,14 @@ impl Store {
     }
 
     /// Punches holes for dead frames, and returns the bytes freed. Frames that get no hole are left to compaction.
-    fn punch(&self, extent: ExtentId, dead: &[Place]) -> Result<u64> {
+    fn punch(&self, extent: ExtentId, dead: &[ChunkLocation]) -> Result<u64> {
         if dead.is_empty() {
             return Ok(0);
         }
         let Ok(file) = self.environment.fs.open(&self.files.path(extent), OpenMode::ReadWrite) else { return Ok(0) };
         let mut punched_bytes = 0;
         for place in dead {
-            match file.punch_hole(hole_of(*place)) {
+            match file.punch_hole(punchable_range(*place)) {
                 Ok(()) => punched_bytes += hole_bytes(*place),
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => break,
                 Err(error) => {

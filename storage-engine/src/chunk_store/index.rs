@@ -20,7 +20,7 @@ use crate::id::{BlobId, ChunkId};
 pub struct Index {
     store: Arc<dyn IndexStore>,
     /// Chunks that are appended but not synced yet. They are readable, but in no batch.
-    pending: Mutex<HashMap<ChunkId, Place>>,
+    pending: Mutex<HashMap<ChunkId, ChunkLocation>>,
     /// Held during every change, so that records and entries stay consistent.
     changing: Mutex<()>,
     /// Locked only for a moment, so that readers do not wait for a write that RocksDB slows down.
@@ -33,7 +33,7 @@ pub struct Index {
 #[derive(Clone, Copy, Debug)]
 pub struct DurableFrame {
     pub chunk: ChunkId,
-    pub place: Place,
+    pub place: ChunkLocation,
     pub origin: Origin,
 }
 
@@ -45,7 +45,7 @@ pub enum Origin {
     Appended,
     /// Copied by the garbage collector, or found by recovery while the indexed copy is damaged. Counts only if the
     /// index still points at `from`.
-    Moved { from: Place },
+    Moved { from: ChunkLocation },
     /// Found by a scan. Counts only if the index has no copy.
     Recovered,
 }
@@ -55,7 +55,7 @@ impl Index {
         let mut extents = BTreeMap::new();
         let mut damage = Ok(());
         let keys = extent_keys();
-        store.scan(&keys.start, &keys.end, &mut |key, value| match extent_of_key(key)
+        store.scan(&keys.start, &keys.end, &mut |key, value| match parse_extent_key(key)
             .and_then(|extent| Ok((extent, ExtentRecord::from_bytes(value)?)))
         {
             Ok((extent, record)) => {
@@ -69,8 +69,8 @@ impl Index {
         })?;
         damage?;
         store.scan(&[TABLE_HOLES], &[TABLE_HOLES + 1], &mut |key, value| {
-            if let Some(record) = numbers(&key[1..]).and_then(|[extent]| extents.get_mut(&ExtentId(extent))) {
-                record.hole_bytes = numbers(value).map_or(0, |[bytes]| bytes);
+            if let Some(record) = decode_u64s(&key[1..]).and_then(|[extent]| extents.get_mut(&ExtentId(extent))) {
+                record.hole_bytes = decode_u64s(value).map_or(0, |[bytes]| bytes);
             }
             ControlFlow::Continue(())
         })?;
@@ -100,7 +100,7 @@ impl Index {
         }
     }
 
-    pub fn find(&self, chunk: ChunkId) -> Result<Option<Place>> {
+    pub fn find(&self, chunk: ChunkId) -> Result<Option<ChunkLocation>> {
         // `pending` comes first. A chunk leaves it only after its entry was written, so it is always found in one of
         // the two.
         if let Some(place) = lock(&self.pending).get(&chunk) {
@@ -110,22 +110,22 @@ impl Index {
     }
 
     /// Like `find`, but never waits for the disk. `None` does not mean that the chunk is missing.
-    pub fn find_in_memory(&self, chunk: ChunkId) -> Option<Place> {
+    pub fn find_in_memory(&self, chunk: ChunkId) -> Option<ChunkLocation> {
         let pending = lock(&self.pending).get(&chunk).copied();
-        pending.or_else(|| Place::from_bytes(&self.store.get_in_memory(&chunk_key(chunk))?).ok())
+        pending.or_else(|| ChunkLocation::from_bytes(&self.store.get_in_memory(&chunk_key(chunk))?).ok())
     }
 
     /// Whether the entry of a chunk points at `place`. A newer copy that is not durable yet does not count.
-    pub fn points_at(&self, chunk: ChunkId, place: Place) -> Result<bool> {
+    pub fn points_at(&self, chunk: ChunkId, place: ChunkLocation) -> Result<bool> {
         Ok(self.find_durable(chunk)? == Some(place))
     }
 
-    fn find_durable(&self, chunk: ChunkId) -> Result<Option<Place>> {
-        self.store.get(&chunk_key(chunk))?.map(|value| Place::from_bytes(&value)).transpose()
+    fn find_durable(&self, chunk: ChunkId) -> Result<Option<ChunkLocation>> {
+        self.store.get(&chunk_key(chunk))?.map(|value| ChunkLocation::from_bytes(&value)).transpose()
     }
 
     /// Makes an appended chunk readable before it is durable.
-    pub fn expect(&self, chunk: ChunkId, place: Place) {
+    pub fn add_pending(&self, chunk: ChunkId, place: ChunkLocation) {
         lock(&self.pending).insert(chunk, place);
     }
 
@@ -142,7 +142,7 @@ impl Index {
             let alive = match frame.origin {
                 Origin::Appended => lock(&self.pending).contains_key(&frame.chunk),
                 Origin::Moved { from } => current == Some(from),
-                Origin::Recovered => current.is_none_or(|place| !change.knows(place.extent)),
+                Origin::Recovered => current.is_none_or(|place| !change.has_extent(place.extent)),
             };
             if alive {
                 change.replace(frame.chunk, current, Some(frame.place));
@@ -188,24 +188,29 @@ impl Index {
     }
 
     /// Returns frames that were noted as dead and have no hole yet, in file order.
-    pub fn dead_frames(&self, limit: usize) -> Result<Vec<Place>> {
+    pub fn dead_frames(&self, limit: usize) -> Result<Vec<ChunkLocation>> {
         let mut places = Vec::new();
         self.store.scan(&[TABLE_DEAD], &[TABLE_DEAD + 1], &mut |key, _| {
-            places.extend(place_of_dead_key(key));
+            places.extend(parse_dead_key(key));
             if places.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         Ok(places)
     }
 
     /// Removes the dead-frame notes of an extent, and adds the punched bytes to its record.
-    pub fn punched(&self, extent: ExtentId, noted: impl Iterator<Item = Place>, punched_bytes: u64) -> Result<()> {
+    pub fn record_punched(
+        &self,
+        extent: ExtentId,
+        noted: impl Iterator<Item = ChunkLocation>,
+        punched_bytes: u64,
+    ) -> Result<()> {
         let _turn = lock(&self.changing);
         let (mut change, mut noted_bytes) = (Change::new(&self.extents), 0);
         for place in noted {
             noted_bytes += hole_bytes(place);
             change.notes.push(IndexWrite::Delete { key: dead_key(place) });
         }
-        if change.knows(extent) {
+        if change.has_extent(extent) {
             let record = change.record(extent);
             record.noted_bytes = record.noted_bytes.saturating_sub(noted_bytes);
             record.hole_bytes += punched_bytes;
@@ -233,7 +238,7 @@ impl Index {
 
     /// Marks an extent whose file has disappeared. Its entries stay, so that a read reports what happened, but its
     /// chunks do not count as stored.
-    pub fn lose(&self, extent: ExtentId) {
+    pub fn mark_lost(&self, extent: ExtentId) {
         lock(&self.missing).insert(extent);
     }
 
@@ -284,7 +289,7 @@ impl Index {
 
     /// Returns the chunks that the index has in a range of an extent. Reads the whole index, so use it only after
     /// damage.
-    pub fn chunks_within(&self, extent: ExtentId, range: Range<u64>) -> Result<Vec<(ChunkId, Place)>> {
+    pub fn chunks_within(&self, extent: ExtentId, range: Range<u64>) -> Result<Vec<(ChunkId, ChunkLocation)>> {
         let mut found = Vec::new();
         self.visit(chunk_keys(), &mut |chunk, place| {
             if place.extent == extent && range.contains(&place.offset) {
@@ -303,18 +308,22 @@ impl Index {
         self.store.unflushed_bytes()
     }
 
-    pub fn note(&self, key: Vec<u8>, value: bytes::Bytes) -> Result<()> {
+    pub fn put_raw(&self, key: Vec<u8>, value: bytes::Bytes) -> Result<()> {
         self.store.write(vec![IndexWrite::Put { key, value }])
     }
 
-    pub fn noted(&self, key: &[u8]) -> Result<Option<bytes::Bytes>> {
+    pub fn get_raw(&self, key: &[u8]) -> Result<Option<bytes::Bytes>> {
         self.store.get(key)
     }
 
-    fn visit(&self, keys: Range<Vec<u8>>, visit: &mut dyn FnMut(ChunkId, Place) -> ControlFlow<()>) -> Result<()> {
+    fn visit(
+        &self,
+        keys: Range<Vec<u8>>,
+        visit: &mut dyn FnMut(ChunkId, ChunkLocation) -> ControlFlow<()>,
+    ) -> Result<()> {
         let mut damage = Ok(());
-        self.store.scan(&keys.start, &keys.end, &mut |key, value| match chunk_of_key(key)
-            .and_then(|chunk| Ok((chunk, Place::from_bytes(value)?)))
+        self.store.scan(&keys.start, &keys.end, &mut |key, value| match parse_chunk_key(key)
+            .and_then(|chunk| Ok((chunk, ChunkLocation::from_bytes(value)?)))
         {
             Ok((chunk, place)) => visit(chunk, place),
             Err(error) => {
@@ -332,7 +341,7 @@ impl Index {
 pub struct Change<'a> {
     extents: &'a Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     records: BTreeMap<ExtentId, ExtentRecord>,
-    entries: BTreeMap<ChunkId, Option<Place>>,
+    entries: BTreeMap<ChunkId, Option<ChunkLocation>>,
     notes: Vec<IndexWrite>,
 }
 
@@ -341,7 +350,7 @@ impl<'a> Change<'a> {
         Self { extents, records: BTreeMap::new(), entries: BTreeMap::new(), notes: Vec::new() }
     }
 
-    pub fn knows(&self, extent: ExtentId) -> bool {
+    pub fn has_extent(&self, extent: ExtentId) -> bool {
         self.records.contains_key(&extent) || lock(self.extents).contains_key(&extent)
     }
 
@@ -352,13 +361,13 @@ impl<'a> Change<'a> {
     }
 
     /// Returns the new entry of a chunk, if this change affects it.
-    pub fn entry(&self, chunk: ChunkId) -> Option<Option<Place>> {
+    pub fn entry(&self, chunk: ChunkId) -> Option<Option<ChunkLocation>> {
         self.entries.get(&chunk).copied()
     }
 
-    pub fn replace(&mut self, chunk: ChunkId, old: Option<Place>, new: Option<Place>) {
+    pub fn replace(&mut self, chunk: ChunkId, old: Option<ChunkLocation>, new: Option<ChunkLocation>) {
         // If the old place is in an extent that is gone, there is no record to update.
-        if let Some(old) = old.filter(|old| self.knows(old.extent)) {
+        if let Some(old) = old.filter(|old| self.has_extent(old.extent)) {
             let record = self.record(old.extent);
             assert!(record.live_chunks > 0, "an entry points into an extent without live chunks");
             record.live_chunks -= 1;
@@ -373,8 +382,8 @@ impl<'a> Change<'a> {
     }
 
     /// Notes a frame that the index does not point at any more, if it is large enough for a hole.
-    pub fn note_dead(&mut self, place: Place) {
-        if hole_bytes(place) > 0 && self.knows(place.extent) {
+    pub fn note_dead(&mut self, place: ChunkLocation) {
+        if hole_bytes(place) > 0 && self.has_extent(place.extent) {
             self.record(place.extent).noted_bytes += hole_bytes(place);
             self.notes.push(IndexWrite::Put { key: dead_key(place), value: bytes::Bytes::new() });
         }
@@ -419,13 +428,13 @@ const TABLE_HOLES: u8 = 0x12;
 
 /// The position of a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct ChunkLocation {
     pub extent: ExtentId,
     pub offset: u64,
     pub payload_bytes: u32,
 }
 
-impl Record for Place {
+impl Record for ChunkLocation {
     const NAME: &'static str = "place of a chunk";
     const VERSION: u8 = 1;
 
@@ -441,7 +450,7 @@ impl Record for Place {
     }
 }
 
-impl Place {
+impl ChunkLocation {
     pub fn end(&self) -> u64 {
         self.offset + frame_bytes(self.payload_bytes)
     }
@@ -513,7 +522,7 @@ pub fn chunk_key(chunk: ChunkId) -> Vec<u8> {
     [&[TABLE_CHUNK], chunk.as_bytes().as_slice()].concat()
 }
 
-pub fn chunk_of_key(key: &[u8]) -> Result<ChunkId> {
+pub fn parse_chunk_key(key: &[u8]) -> Result<ChunkId> {
     let Some((&TABLE_CHUNK, chunk)) = key.split_first() else { return Err(Error::corrupt("invalid key of a chunk")) };
     chunk.try_into().map(ChunkId::from_bytes).map_err(|_| Error::corrupt("invalid key of a chunk"))
 }
@@ -534,7 +543,7 @@ pub fn extent_key(extent: ExtentId) -> Vec<u8> {
     [&[TABLE_EXTENT], extent.0.to_be_bytes().as_slice()].concat()
 }
 
-pub fn extent_of_key(key: &[u8]) -> Result<ExtentId> {
+pub fn parse_extent_key(key: &[u8]) -> Result<ExtentId> {
     let Some((&TABLE_EXTENT, id)) = key.split_first() else { return Err(Error::corrupt("invalid key of an extent")) };
     id.try_into().map(|id| ExtentId(u64::from_be_bytes(id))).map_err(|_| Error::corrupt("invalid key of an extent"))
 }
@@ -547,17 +556,17 @@ fn holes_key(extent: ExtentId) -> Vec<u8> {
     [&[TABLE_HOLES], extent.0.to_be_bytes().as_slice()].concat()
 }
 
-fn dead_key(place: Place) -> Vec<u8> {
+fn dead_key(place: ChunkLocation) -> Vec<u8> {
     let numbers = [place.extent.0, place.offset, place.payload_bytes.into()].map(u64::to_be_bytes);
     [&[TABLE_DEAD], numbers.as_flattened()].concat()
 }
 
-fn place_of_dead_key(key: &[u8]) -> Option<Place> {
-    let [extent, offset, payload_bytes] = numbers(key.get(1..)?)?;
-    Some(Place { extent: ExtentId(extent), offset, payload_bytes: payload_bytes.try_into().ok()? })
+fn parse_dead_key(key: &[u8]) -> Option<ChunkLocation> {
+    let [extent, offset, payload_bytes] = decode_u64s(key.get(1..)?)?;
+    Some(ChunkLocation { extent: ExtentId(extent), offset, payload_bytes: payload_bytes.try_into().ok()? })
 }
 
-fn numbers<const COUNT: usize>(bytes: &[u8]) -> Option<[u64; COUNT]> {
+fn decode_u64s<const COUNT: usize>(bytes: &[u8]) -> Option<[u64; COUNT]> {
     let numbers: &[[u8; 8]; COUNT] = bytes.as_chunks().0.try_into().ok()?;
     Some(numbers.map(u64::from_be_bytes))
 }

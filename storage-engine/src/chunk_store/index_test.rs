@@ -7,7 +7,7 @@ use expect_test::{Expect, expect};
 use super::index::{DurableFrame, Index, Origin};
 use super::index_store::MemoryIndexStore;
 use super::layout::{EXTENT_HEADER_BYTES, ExtentId, frame_bytes};
-use crate::chunk_store::index::Place;
+use crate::chunk_store::index::ChunkLocation;
 use crate::env::simulated_disk::Fuse;
 use crate::id::{BlobId, ChunkId, OwnerKey};
 
@@ -19,9 +19,9 @@ struct Bench {
 }
 
 /// Returns the position of frame `number` in an extent.
-fn place(extent: u64, number: u64) -> Place {
+fn place(extent: u64, number: u64) -> ChunkLocation {
     let offset = EXTENT_HEADER_BYTES + number * frame_bytes(PAYLOAD_BYTES);
-    Place { extent: ExtentId(extent), offset, payload_bytes: PAYLOAD_BYTES }
+    ChunkLocation { extent: ExtentId(extent), offset, payload_bytes: PAYLOAD_BYTES }
 }
 
 impl Bench {
@@ -33,12 +33,12 @@ impl Bench {
         bench
     }
 
-    fn append(&self, place: Place) {
-        self.index.expect(self.chunk, place);
+    fn append(&self, place: ChunkLocation) {
+        self.index.add_pending(self.chunk, place);
         self.commit(place, Origin::Appended);
     }
 
-    fn commit(&self, place: Place, origin: Origin) {
+    fn commit(&self, place: ChunkLocation, origin: Origin) {
         let frame = DurableFrame { chunk: self.chunk, place, origin };
         self.index.commit(place.extent, &[frame], place.end()).expect("commit");
     }
@@ -67,8 +67,8 @@ fn a_new_copy_replaces_the_old_one() {
 fn a_synced_copy_counts_until_a_newer_one_is_durable() {
     let bench = Bench::new();
     bench.index.free(bench.chunk.blob()).expect("free");
-    bench.index.expect(bench.chunk, place(2, 0));
-    bench.index.expect(bench.chunk, place(3, 0));
+    bench.index.add_pending(bench.chunk, place(2, 0));
+    bench.index.add_pending(bench.chunk, place(3, 0));
     bench.commit(place(2, 0), Origin::Appended);
     assert_eq!(bench.index.chunks_of(bench.chunk.blob()).expect("list"), [(0, PAYLOAD_BYTES)]);
     bench.commit(place(3, 0), Origin::Appended);
@@ -82,7 +82,7 @@ fn a_synced_copy_counts_until_a_newer_one_is_durable() {
 #[test]
 fn a_chunk_freed_before_it_was_durable_stays_free() {
     let bench = Bench::new();
-    bench.index.expect(bench.chunk, place(2, 0));
+    bench.index.add_pending(bench.chunk, place(2, 0));
     bench.index.free(bench.chunk.blob()).expect("free");
     bench.commit(place(2, 0), Origin::Appended);
     bench.check(expect![[r#"

@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use super::extent::Extent;
 use super::index::{DurableFrame, Origin};
-use super::layout::{EXTENT_HEADER_BYTES, ExtentHeader, ExtentId, FramePlace, frame_bytes};
+use super::layout::{EXTENT_HEADER_BYTES, ExtentHeader, ExtentId, FramePosition, frame_bytes};
 use super::store::Store;
 use crate::chunk_store::extent::Frame;
-use crate::chunk_store::index::Place;
+use crate::chunk_store::index::ChunkLocation;
 use crate::env::OpenMode;
 use crate::error::{Context, Error, ErrorKind, Result};
 use crate::id::ChunkId;
 
 /// A lane preallocates at most 1/N of the stored bytes and of the free space. Other lanes cannot use that space, so
 /// with more a disk would refuse bodies although it has space.
-const AHEAD_PART: u64 = 64;
+const PREALLOCATION_DIVISOR: u64 = 64;
 
 /// How many bytes of zeros are written at a time ahead of the frames while syncs are short.
 const ZEROS_BYTES: u64 = 4 << 20;
@@ -164,7 +164,9 @@ impl OpenExtent {
         let (most, available) = (store.options.preallocation_bytes, store.free_bytes()?.saturating_sub(reserve_bytes));
         // On a hard disk, each preallocated range may begin with a seek, for readers too.
         let least = if store.options.rotates { most } else { most / 8 };
-        let ahead = (store.index.live_bytes() / AHEAD_PART).clamp(least, most).min(available / AHEAD_PART);
+        let ahead = (store.index.live_bytes() / PREALLOCATION_DIVISOR)
+            .clamp(least, most)
+            .min(available / PREALLOCATION_DIVISOR);
         // One extra page lets a large frame be written with direct I/O up to its end.
         let step = (self.allocated + ahead).max(needed + ahead.min(4096));
         let end = step.min(store.options.extent_bytes_max).min(self.allocated.saturating_add(available)).max(needed);
@@ -181,14 +183,14 @@ impl OpenExtent {
     fn write(&mut self, store: &Store, frame: &Frame, origin: Origin) -> Result<Appended> {
         let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
         let (extent, offset) = (self.extent.id, self.extent.written());
-        let frame_place = FramePlace { disk: store.options.disk, extent, offset };
+        let frame_place = FramePosition { disk: store.options.disk, extent, offset };
         self.write_zeros_after(offset + frame_bytes(payload_bytes)).context("write zeros into extent")?;
         frame.write(&*self.extent.file, &frame_place).context("write chunk")?;
-        let place = Place { extent, offset, payload_bytes };
+        let place = ChunkLocation { extent, offset, payload_bytes };
         if matches!(origin, Origin::Appended) {
-            store.index.expect(chunk, place);
+            store.index.add_pending(chunk, place);
         }
-        self.extent.wrote(DurableFrame { chunk, place, origin });
+        self.extent.record_write(DurableFrame { chunk, place, origin });
         Ok(Appended { extent: self.extent.clone(), end: place.end(), chunk })
     }
 

@@ -82,7 +82,7 @@ impl ExtentHeader {
 /// The position of a frame header. The checksum of the header covers it, so a header that was copied elsewhere, or
 /// imitated by a payload, is not taken for a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FramePlace {
+pub struct FramePosition {
     pub disk: DiskId,
     pub extent: ExtentId,
     pub offset: u64,
@@ -96,7 +96,7 @@ pub struct FrameHeader {
 }
 
 impl FrameHeader {
-    pub fn encode(&self, place: &FramePlace) -> [u8; FRAME_HEADER_BYTES as usize] {
+    pub fn encode(&self, place: &FramePosition) -> [u8; FRAME_HEADER_BYTES as usize] {
         let mut bytes = [0; FRAME_HEADER_BYTES as usize];
         bytes[..4].copy_from_slice(&FRAME_MAGIC);
         bytes[4] = FRAME_VERSION;
@@ -110,7 +110,7 @@ impl FrameHeader {
     }
 
     /// Returns `None` unless `bytes` begin with a complete, undamaged header for this position.
-    pub fn decode(bytes: &[u8], place: &FramePlace) -> Option<Self> {
+    pub fn decode(bytes: &[u8], place: &FramePosition) -> Option<Self> {
         if bytes.len() < FRAME_HEADER_BYTES as usize || bytes[..4] != FRAME_MAGIC {
             return None;
         }
@@ -126,7 +126,7 @@ impl FrameHeader {
     }
 }
 
-fn frame_header_checksum(fields: &[u8], place: &FramePlace) -> u32 {
+fn frame_header_checksum(fields: &[u8], place: &FramePosition) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&place.disk);
     hasher.update(&place.extent.0.to_le_bytes());
@@ -216,8 +216,8 @@ mod tests {
         golden.assert_eq(&lines.join("\n"));
     }
 
-    fn place() -> FramePlace {
-        FramePlace { disk: DISK, extent: ExtentId(7), offset: 4096 }
+    fn place() -> FramePosition {
+        FramePosition { disk: DISK, extent: ExtentId(7), offset: 4096 }
     }
 
     fn frame() -> FrameHeader {
@@ -265,9 +265,9 @@ mod tests {
     #[test]
     fn a_header_of_another_place_is_not_a_frame() {
         let bytes = frame().encode(&place());
-        assert_eq!(FrameHeader::decode(&bytes, &FramePlace { offset: 8192, ..place() }), None);
-        assert_eq!(FrameHeader::decode(&bytes, &FramePlace { extent: ExtentId(8), ..place() }), None);
-        assert_eq!(FrameHeader::decode(&bytes, &FramePlace { disk: [0; 16], ..place() }), None);
+        assert_eq!(FrameHeader::decode(&bytes, &FramePosition { offset: 8192, ..place() }), None);
+        assert_eq!(FrameHeader::decode(&bytes, &FramePosition { extent: ExtentId(8), ..place() }), None);
+        assert_eq!(FrameHeader::decode(&bytes, &FramePosition { disk: [0; 16], ..place() }), None);
     }
 
     #[test]

@@ -44,7 +44,7 @@ impl OpenFiles {
             cache.removals
         };
         let file = self.fs.open(&self.path(extent), OpenMode::Read).context("open extent")?;
-        self.keep(extent, file.clone(), removals);
+        self.insert_unless_removed(extent, file.clone(), removals);
         Ok(file)
     }
 
@@ -55,11 +55,11 @@ impl OpenFiles {
     /// Adds the file of an extent that nobody can be removing yet.
     pub fn insert(&self, extent: ExtentId, file: Arc<dyn DiskFile>) {
         let removals = lock(&self.cache).removals;
-        self.keep(extent, file, removals);
+        self.insert_unless_removed(extent, file, removals);
     }
 
     /// Caches a file, unless any file was removed since `removals` was read, because it may have been this one.
-    fn keep(&self, extent: ExtentId, file: Arc<dyn DiskFile>, removals: u64) {
+    fn insert_unless_removed(&self, extent: ExtentId, file: Arc<dyn DiskFile>, removals: u64) {
         let mut cache = lock(&self.cache);
         if cache.removals != removals {
             return;
@@ -86,7 +86,7 @@ impl OpenFiles {
     }
 
     /// Returns the id in the name of an extent file, or `None` if the file is not an extent.
-    pub fn extent_of_path(path: &Path) -> Option<ExtentId> {
+    pub fn parse_extent_id(path: &Path) -> Option<ExtentId> {
         let id = path.file_name()?.to_str()?.strip_suffix(".extent")?;
         if id.len() != 16 { None } else { u64::from_str_radix(id, 16).ok().map(ExtentId) }
     }
@@ -122,7 +122,7 @@ mod tests {
         let file = fs.open(&files.path(extent), OpenMode::CreateNew).expect("creates");
         fs.remove(&files.path(extent)).expect("removes");
         files.remove(extent);
-        files.keep(extent, file, 0);
+        files.insert_unless_removed(extent, file, 0);
         assert!(files.get(extent).is_err());
     }
 }

@@ -44,7 +44,7 @@ impl ChunkStore {
     /// Reads chunks into the page cache, and returns when they are there. Returns at once if this is not a hard disk or
     /// too many runs are queued.
     pub async fn prefetch(&self, blob: BlobId, chunks: Range<u32>) {
-        if !self.rotates() {
+        if !self.is_rotational() {
             return;
         }
         let chunks = chunks.take(PREFETCH_CHUNKS_MAX as usize).map(|number| blob.chunk(number));
@@ -75,7 +75,7 @@ impl Store {
     }
 
     fn prefetch(&self, chunks: &[ChunkId]) {
-        let asking = self.poison.reading();
+        let asking = self.poison.track_read();
         // An index lookup may seek, so all lookups come before the reads.
         let places = chunks.iter().filter_map(|chunk| self.index.find(*chunk).ok().flatten());
         let frames: Vec<(Arc<dyn DiskFile>, Range<u64>)> =
@@ -90,7 +90,7 @@ impl Store {
         }
         drop(asking);
         for (file, frame) in &frames {
-            let _reading = self.poison.reading();
+            let _reading = self.poison.track_read();
             let _ = file.read_at(&mut [0], frame.end - 1);
         }
     }

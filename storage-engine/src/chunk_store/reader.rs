@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::chunk_store::index::Place;
+use crate::chunk_store::index::ChunkLocation;
 use crate::chunk_store::layout::{BLOCK_BYTES, BlockHasher, CHECKSUM_BYTES, block_offset, block_payload_bytes};
 use crate::chunk_store::store::{Store, lock};
 use crate::env::{Buffer, DIRECT_READ_BYTES_MIN, DiskFile};
-use crate::error::{Error, ErrorKind, Result, is_shortage};
+use crate::error::{Error, ErrorKind, Result, is_resource_exhaustion};
 use crate::id::{BlobId, ChunkId, mix64};
 
 /// The most attempts to find and read a chunk. The garbage collector may move a chunk between the lookup and the
@@ -80,8 +80,8 @@ impl RecentReads {
 
     /// Counts a read and returns how it should use the page cache. Small ranges, the first chunk of a body, and
     /// everything from a slow disk are cached at once. Any other range is cached when it is read often.
-    pub fn note(&self, chunk: ChunkId, range: &Range<u32>, now_ms: u64) -> Caching {
-        let (slot, tag) = slot_of(chunk, range.start);
+    pub fn record_and_choose_caching(&self, chunk: ChunkId, range: &Range<u32>, now_ms: u64) -> Caching {
+        let (slot, tag) = slot_and_tag(chunk, range.start);
         let mut reads = lock(&self.0);
         let is_slow = reads.rotates || reads.slow_at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < SLOW_FOR_MS);
         let is_kept = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || is_slow;
@@ -100,12 +100,12 @@ impl RecentReads {
         lock(&self.0).kept_time >= BUSY_READ
     }
 
-    fn note_kept(&self, took: Duration) {
+    fn record_buffered_read(&self, took: Duration) {
         let mut reads = lock(&self.0);
         reads.kept_time = (reads.kept_time * 7 + took) / 8;
     }
 
-    fn note_direct(&self, took: Duration, now_ms: u64) {
+    fn record_direct_read(&self, took: Duration, now_ms: u64) {
         let mut reads = lock(&self.0);
         reads.direct_time = (reads.direct_time * 7 + took) / 8;
         if reads.direct_time >= SLOW_READ {
@@ -114,7 +114,7 @@ impl RecentReads {
     }
 }
 
-fn slot_of(chunk: ChunkId, start: u32) -> (usize, u32) {
+fn slot_and_tag(chunk: ChunkId, start: u32) -> (usize, u32) {
     let key = mix64(u64::from(crc32fast::hash(chunk.as_bytes())) << 32 | u64::from(start));
     (key as usize % RECENT_READS_MAX * 2 + usize::from(chunk.number() == 0), (key >> 32) as u32)
 }
@@ -126,11 +126,11 @@ impl Store {
         let begun = clock.now();
         let keeps_much = caching == Caching::Keep && range.len() >= DIRECT_READ_BYTES_MIN;
         let caching = if keeps_much && self.recent_reads.is_busy() { Caching::KeepExactly } else { caching };
-        let bytes = self.read_of_place(chunk, caching, |_| range.clone())?;
+        let bytes = self.locate_and_read(chunk, caching, |_| range.clone())?;
         if caching == Caching::Bypass {
-            self.recent_reads.note_direct(clock.now() - begun, clock.unix_ms());
+            self.recent_reads.record_direct_read(clock.now() - begun, clock.unix_ms());
         } else if keeps_much {
-            self.recent_reads.note_kept(clock.now() - begun);
+            self.recent_reads.record_buffered_read(clock.now() - begun);
         }
         Ok(bytes)
     }
@@ -146,14 +146,19 @@ impl Store {
         let place =
             self.index.find_in_memory(chunk).filter(|place| !range.is_empty() && range.end <= place.payload_bytes)?;
         let bytes = read_range(&*self.files.get_if_open(place.extent)?, chunk, place, range, Caching::Only).ok()?;
-        Some(self.counted(bytes))
+        Some(self.count_read(bytes))
     }
 
     pub fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
-        self.read_of_place(chunk, Caching::Bypass, |place| start..place.payload_bytes)
+        self.locate_and_read(chunk, Caching::Bypass, |place| start..place.payload_bytes)
     }
 
-    fn read_of_place(&self, chunk: ChunkId, caching: Caching, range: impl Fn(Place) -> Range<u32>) -> Result<Bytes> {
+    fn locate_and_read(
+        &self,
+        chunk: ChunkId,
+        caching: Caching,
+        range: impl Fn(ChunkLocation) -> Range<u32>,
+    ) -> Result<Bytes> {
         let mut missing = None;
         for _ in 0..LOOKUPS_MAX {
             let Some(place) = self.index.find(chunk)? else {
@@ -181,7 +186,7 @@ impl Store {
         &self,
         file: &dyn DiskFile,
         chunk: ChunkId,
-        place: Place,
+        place: ChunkLocation,
         range: Range<u32>,
         caching: Caching,
     ) -> Result<Option<Bytes>> {
@@ -190,8 +195,8 @@ impl Store {
             return Err(Error::new(ErrorKind::Internal, context));
         }
         match read_range(file, chunk, place, range, caching) {
-            Ok(bytes) => Ok(Some(self.counted(bytes))),
-            Err(ReadFault::Unreadable(source)) if is_shortage(&source) => {
+            Ok(bytes) => Ok(Some(self.count_read(bytes))),
+            Err(ReadFault::Unreadable(source)) if is_resource_exhaustion(&source) => {
                 Err(Error::io(format!("read chunk {chunk:?}"), source))
             }
             Err(_) if self.index.find(chunk)? != Some(place) => Ok(None),
@@ -203,7 +208,7 @@ impl Store {
         }
     }
 
-    fn counted(&self, read: Bytes) -> Bytes {
+    fn count_read(&self, read: Bytes) -> Bytes {
         self.counters.reads.add(1);
         self.counters.read_bytes.add(read.len() as u64);
         read
@@ -223,7 +228,13 @@ pub enum ReadFault {
 pub type Verified = std::result::Result<Bytes, ReadFault>;
 
 /// Reads and verifies the blocks that cover `range`.
-pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Range<u32>, caching: Caching) -> Verified {
+pub fn read_range(
+    file: &dyn DiskFile,
+    chunk: ChunkId,
+    place: ChunkLocation,
+    range: Range<u32>,
+    caching: Caching,
+) -> Verified {
     if range.is_empty() {
         return Ok(Bytes::new());
     }
@@ -238,7 +249,7 @@ pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Rang
         file.prefetch(offset, stored_bytes);
     }
     let payload = match (caching == Caching::Bypass).then(|| file.read_direct_at(offset, stored_bytes)).flatten() {
-        Some(stored) => blocks.join(stored)?,
+        Some(stored) => blocks.verify_and_compact(stored)?,
         None => blocks.read(file, offset, caching)?,
     };
     let skip = (u64::from(range.start) % BLOCK_BYTES) as usize;
@@ -275,7 +286,7 @@ impl Blocks {
 
     /// Verifies blocks that were read with their checksums, and removes the checksums in place. Each block is moved
     /// right after it is verified, while it is in the processor's cache.
-    fn join(&self, mut stored: Buffer) -> std::result::Result<Buffer, ReadFault> {
+    fn verify_and_compact(&self, mut stored: Buffer) -> std::result::Result<Buffer, ReadFault> {
         for (at, number) in (0..self.count).zip(self.first..) {
             let to = at * BLOCK_BYTES as usize;
             let from = to + at * CHECKSUM_BYTES as usize;
@@ -283,7 +294,7 @@ impl Blocks {
             self.verify(number, &stored[from..end], std::array::from_fn(|byte| stored[end + byte]))?;
             stored.copy_within(from..end, to);
         }
-        Ok(stored.part(0..self.bytes))
+        Ok(stored.into_range(0..self.bytes))
     }
 
     fn verify(&self, number: u32, block: &[u8], checksum: [u8; 4]) -> std::result::Result<(), ReadFault> {
@@ -355,13 +366,18 @@ mod tests {
     #[test]
     fn a_large_body_is_cached_when_it_is_read_often() {
         let (reads, now) = (RecentReads::new(false), 1_790_000_000_000);
-        let thrice = |number, range: &Range<u32>| [(); 3].map(|()| reads.note(chunk(number), range, now));
+        let thrice =
+            |number, range: &Range<u32>| [(); 3].map(|()| reads.record_and_choose_caching(chunk(number), range, now));
         assert_eq!(thrice(0, &PIECE), [Keep, Only, Only], "the first chunk");
         assert_eq!(thrice(2, &(0..4096)), [Keep, Only, Only], "a small range");
-        assert!((0..DIRECT_READS_MAX).all(|_| reads.note(chunk(1), &PIECE, now) == Bypass));
+        assert!((0..DIRECT_READS_MAX).all(|_| reads.record_and_choose_caching(chunk(1), &PIECE, now) == Bypass));
         assert_eq!(thrice(1, &PIECE), [Keep, Only, Only]);
-        assert!((0..300).all(|_| reads.note(chunk(1), &PIECE, now) == Only));
-        assert!((3..20 * RECENT_READS_MAX as u32).all(|number| reads.note(chunk(number), &PIECE, now) == Bypass));
+        assert!((0..300).all(|_| reads.record_and_choose_caching(chunk(1), &PIECE, now) == Only));
+        assert!((3..20 * RECENT_READS_MAX as u32).all(|number| reads.record_and_choose_caching(
+            chunk(number),
+            &PIECE,
+            now
+        ) == Bypass));
         assert_eq!(thrice(0, &PIECE), [Only; 3], "first chunks have their own slots");
         assert_eq!(thrice(1, &PIECE), [Bypass; 3], "it was long ago");
     }
@@ -370,7 +386,7 @@ mod tests {
     fn a_disk_is_busy_while_most_large_reads_wait() {
         let reads = RecentReads::new(false);
         let after = |(count, took)| {
-            (0..count).for_each(|_| reads.note_kept(took));
+            (0..count).for_each(|_| reads.record_buffered_read(took));
             reads.is_busy()
         };
         let phases = [(1, 4 * BUSY_READ), (50, BUSY_READ / 2), (8, 2 * BUSY_READ), (8, BUSY_READ / 20)];
@@ -380,16 +396,23 @@ mod tests {
     #[test]
     fn a_slow_disk_is_read_through_the_cache_for_a_while() {
         let (reads, now) = (RecentReads::new(false), 1_790_000_000_000);
-        let time = |count, took| (0..count).for_each(|_| reads.note_direct(took, now));
+        let time = |count, took| (0..count).for_each(|_| reads.record_direct_read(took, now));
         time(100, SLOW_READ / 4);
         time(1, 4 * SLOW_READ);
-        assert_eq!(reads.note(chunk(1), &PIECE, now), Bypass, "a single read was late");
+        assert_eq!(reads.record_and_choose_caching(chunk(1), &PIECE, now), Bypass, "a single read was late");
         time(3, 4 * SLOW_READ);
         assert_eq!(
-            [1, 2, 2].map(|number| reads.note(chunk(number), &PIECE, now + SLOW_FOR_MS / 2)),
+            [1, 2, 2].map(|number| reads.record_and_choose_caching(chunk(number), &PIECE, now + SLOW_FOR_MS / 2)),
             [Keep, Keep, Only]
         );
-        assert_eq!([2, 3].map(|number| reads.note(chunk(number), &PIECE, now + 2 * SLOW_FOR_MS)), [Only, Bypass]);
-        assert_eq!(RecentReads::new(true).note(chunk(1), &PIECE, now), Keep, "a hard disk is not timed first");
+        assert_eq!(
+            [2, 3].map(|number| reads.record_and_choose_caching(chunk(number), &PIECE, now + 2 * SLOW_FOR_MS)),
+            [Only, Bypass]
+        );
+        assert_eq!(
+            RecentReads::new(true).record_and_choose_caching(chunk(1), &PIECE, now),
+            Keep,
+            "a hard disk is not timed first"
+        );
     }
 }

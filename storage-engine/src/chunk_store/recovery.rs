@@ -18,7 +18,7 @@ use super::reader::{Caching, read_range};
 use super::store::Store;
 use crate::chunk_store::ChunkStoreOptions;
 use crate::chunk_store::extent::FrameScan;
-use crate::chunk_store::index::{ExtentRecord, Place};
+use crate::chunk_store::index::{ChunkLocation, ExtentRecord};
 use crate::disk::Poison;
 use crate::env::{DiskFile, Environment, OpenMode};
 use crate::error::{Context, Error, ErrorKind, Result};
@@ -48,7 +48,7 @@ impl Store {
         fs.create_directory(&options.directory).context("create extent directory")?;
         fs.sync_directory(options.directory.parent().unwrap_or(Path::new("."))).context("sync data directory")?;
         let paths = fs.list(&options.directory).context("list extents")?;
-        let files: BTreeSet<ExtentId> = paths.iter().filter_map(|path| OpenFiles::extent_of_path(path)).collect();
+        let files: BTreeSet<ExtentId> = paths.iter().filter_map(|path| OpenFiles::parse_extent_id(path)).collect();
         let index = Index::open(index_store)?;
         let known = index.records().into_iter().map(|(extent, _)| extent);
         let last = files.iter().copied().chain(known).max();
@@ -86,7 +86,7 @@ impl Store {
                 recovery.extents_missing += 1;
                 self.counters.extents_lost.add(1);
                 tracing::error!(?extent, chunks = record.live_chunks, "an extent is missing");
-                self.index.lose(extent);
+                self.index.mark_lost(extent);
                 self.index.seal(extent)?;
             }
         }
@@ -174,7 +174,7 @@ impl Store {
         })
     }
 
-    fn is_intact(&self, chunk: ChunkId, place: Place) -> bool {
+    fn is_intact(&self, chunk: ChunkId, place: ChunkLocation) -> bool {
         let file = self.files.get(place.extent);
         file.is_ok_and(|file| read_range(&*file, chunk, place, 0..place.payload_bytes, Caching::Bypass).is_ok())
     }

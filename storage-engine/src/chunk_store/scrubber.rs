@@ -10,7 +10,7 @@ use super::reader::{Caching, Verified, read_range};
 use super::store::Store;
 use crate::chunk_store::ScrubStatus;
 use crate::chunk_store::extent::FrameScan;
-use crate::chunk_store::index::{Place, scrub_key};
+use crate::chunk_store::index::{ChunkLocation, scrub_key};
 use crate::env::DiskFile;
 use crate::error::{ErrorKind, Result};
 use crate::format::{Decoder, Encoder, Record};
@@ -48,7 +48,7 @@ pub struct ScrubPosition {
 
 impl ScrubPosition {
     /// Returns the time from which the interval to the next scrub counts.
-    pub fn rested_since_ms(&self) -> u64 {
+    pub fn idle_since_ms(&self) -> u64 {
         if self.finished_ms == 0 { self.started_ms } else { self.finished_ms }
     }
 }
@@ -62,7 +62,7 @@ pub enum ScrubStep {
 impl Scrubber {
     /// Loads the stored position, so that an interrupted scrub continues.
     pub fn open(store: Arc<Store>) -> Result<Self> {
-        let noted = store.index.noted(&scrub_key())?;
+        let noted = store.index.get_raw(&scrub_key())?;
         let is_new = noted.is_none() && store.index.records().is_empty();
         let position = noted.map(|bytes| ScrubPosition::from_bytes(&bytes)).transpose()?.unwrap_or_default();
         let mut scrubber = Self { store, position, rocks: None, verification: None };
@@ -172,7 +172,7 @@ impl Scrubber {
                 return Ok(end - begin);
             };
             self.scrub_gap(extent, &*file, frame.gap.clone())?;
-            self.judge(frame.header.chunk, frame.place, scan.payload(&frame))?;
+            self.record_result(frame.header.chunk, frame.place, scan.payload(&frame))?;
         }
         self.position.offset = scan.position();
         Ok(scan.position() - begin)
@@ -187,12 +187,12 @@ impl Scrubber {
         for (chunk, place) in self.store.index.chunks_within(extent, gap)? {
             tracing::warn!(?chunk, ?place, "the frame header of a chunk is damaged");
             self.position.errors += 1;
-            self.judge(chunk, place, read_range(file, chunk, place, 0..place.payload_bytes, Caching::Bypass))?;
+            self.record_result(chunk, place, read_range(file, chunk, place, 0..place.payload_bytes, Caching::Bypass))?;
         }
         Ok(())
     }
 
-    fn judge(&mut self, chunk: ChunkId, place: Place, verified: Verified) -> Result<()> {
+    fn record_result(&mut self, chunk: ChunkId, place: ChunkLocation, verified: Verified) -> Result<()> {
         // Damage in a dead frame does not matter.
         if !self.store.index.points_at(chunk, place)? {
             return Ok(());
@@ -214,7 +214,7 @@ impl Scrubber {
 
     fn save(&self) -> Result<()> {
         self.publish();
-        self.store.index.note(scrub_key(), self.position.to_bytes())
+        self.store.index.put_raw(scrub_key(), self.position.to_bytes())
     }
 
     fn publish(&self) {

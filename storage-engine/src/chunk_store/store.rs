@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-use crate::chunk_store::extent::{Frame, Runs, SyncContext};
+use crate::chunk_store::extent::{Frame, SyncContext, WriteBackRuns};
 use crate::chunk_store::index::{Index, Origin};
 use crate::chunk_store::lane::{Appended, Lane};
 use crate::chunk_store::layout::ExtentId;
@@ -31,7 +31,7 @@ pub struct Store {
     pub quarantine: Quarantine,
     pub recent_reads: RecentReads,
     /// The write-back state of a hard disk. `None` on other disks.
-    pub runs: Option<Arc<Runs>>,
+    pub runs: Option<Arc<WriteBackRuns>>,
     scrub: Mutex<ScrubStatus>,
     lanes: Vec<Mutex<Lane>>,
     /// The lane for chunks that compaction moves. They are likely to live long, so they are kept apart from new chunks.
@@ -57,7 +57,7 @@ impl Store {
             counters: Counters::default(),
             quarantine: Quarantine::default(),
             recent_reads: RecentReads::new(options.rotates),
-            runs: options.rotates.then(|| Arc::new(Runs::new(options.early_sync_bytes.div_ceil(2)))),
+            runs: options.rotates.then(|| Arc::new(WriteBackRuns::new(options.early_sync_bytes.div_ceil(2)))),
             scrub: Mutex::default(),
             options,
             environment,
@@ -69,8 +69,8 @@ impl Store {
 
     pub fn append(&self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<Appended> {
         let frame = Frame::new(chunk, payload, self.environment.clock.unix_ms())?;
-        let mut lane = lock(self.lane_of(&frame));
-        let _pending = self.poison.pending();
+        let mut lane = lock(self.choose_lane(&frame));
+        let _pending = self.poison.track_write();
         lane.append(self, &frame, Origin::Appended)
     }
 
@@ -197,7 +197,7 @@ impl Store {
     /// Chooses the lane for a frame. All chunks of a blob use one lane, so that the sync at the end covers one extent,
     /// or two if a new one was begun. A hard disk syncs one file at a time, so short bodies share its first lane. Long
     /// bodies are spread over the other lanes, so that they are read with few seeks.
-    fn lane_of(&self, frame: &Frame) -> &Mutex<Lane> {
+    fn choose_lane(&self, frame: &Frame) -> &Mutex<Lane> {
         let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
         let lanes = match &self.lanes[..] {
             [shared, others @ ..] if self.options.rotates && !others.is_empty() => {

@@ -13,7 +13,7 @@ use super::index_store::MemoryIndexStore;
 use super::layout::ExtentId;
 use super::test_bed::{TestBed, options, payload};
 use crate::chunk_store::Counters;
-use crate::chunk_store::index::Place;
+use crate::chunk_store::index::ChunkLocation;
 use crate::disk::{Health, Poison, Reserve};
 use crate::env::DiskFile;
 use crate::env::simulated_disk::Fuse;
@@ -82,9 +82,9 @@ impl Bench {
     /// Returns the end of the frame.
     fn write(&self, number: u32) -> u64 {
         let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(number);
-        let place = Place { extent: ExtentId(1), offset: self.extent.written(), payload_bytes: 1000 };
-        self.index.expect(chunk, place);
-        self.extent.wrote(DurableFrame { chunk, place, origin: Origin::Appended });
+        let place = ChunkLocation { extent: ExtentId(1), offset: self.extent.written(), payload_bytes: 1000 };
+        self.index.add_pending(chunk, place);
+        self.extent.record_write(DurableFrame { chunk, place, origin: Origin::Appended });
         place.end()
     }
 

@@ -115,7 +115,7 @@ impl TestBed {
 
     /// Appends chunks of a new blob.
     pub fn append(&mut self, sizes: &[u32]) -> Result<()> {
-        let blob = BlobId::new(OwnerKey::of_user(1), 1_790_000_000_000, self.next_blob);
+        let blob = BlobId::new(OwnerKey::for_user(1), 1_790_000_000_000, self.next_blob);
         self.next_blob += 1;
         for (number, bytes) in (0..).zip(sizes) {
             let chunk = blob.chunk(number);
@@ -269,7 +269,7 @@ impl TestBed {
 
 /// SplitMix64, so that a run can be repeated by its seed.
 fn next(state: &mut u64) -> u64 {
-    let value = OwnerKey::of_user(*state).0;
+    let value = OwnerKey::for_user(*state).0;
     *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
     value
 }

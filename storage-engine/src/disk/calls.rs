@@ -24,7 +24,7 @@ pub struct Activity {
 }
 
 #[derive(Default)]
-pub(super) struct Calls(Mutex<State>);
+pub(super) struct InFlightCalls(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -40,13 +40,13 @@ struct Call {
 }
 
 /// A guard that counts an I/O call as in flight until it is dropped.
-pub struct Pending<'a> {
-    calls: &'a Calls,
+pub struct IoGuard<'a> {
+    calls: &'a InFlightCalls,
     number: u64,
     begun: Instant,
 }
 
-impl Drop for Pending<'_> {
+impl Drop for IoGuard<'_> {
     fn drop(&mut self) {
         let (took, mut state) = (self.begun.elapsed(), self.calls.0.lock());
         if state.pending.remove(&self.number).is_some_and(|call| call.is_write) {
@@ -56,13 +56,13 @@ impl Drop for Pending<'_> {
     }
 }
 
-impl Calls {
-    pub fn begin(&self, is_write: bool) -> Pending<'_> {
+impl InFlightCalls {
+    pub fn begin(&self, is_write: bool) -> IoGuard<'_> {
         let (begun, mut state) = (Instant::now(), self.0.lock());
         let number = state.next;
         state.next += 1;
         state.pending.insert(number, Call { is_write, intervals: 0, samples: 0 });
-        Pending { calls: self, number, begun }
+        IoGuard { calls: self, number, begun }
     }
 
     pub fn are_pending(&self) -> bool {
@@ -102,7 +102,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_ages_by_samples_and_a_read_never_fails_the_disk() {
-        let (calls, minute) = (Calls::default(), Duration::from_secs(60));
+        let (calls, minute) = (InFlightCalls::default(), Duration::from_secs(60));
         let read = calls.begin(false);
         assert_eq!(calls.sample(), Activity { read_age: 1, ..Activity::default() });
         assert_eq!(calls.count_interval(), 0);

@@ -51,7 +51,7 @@ impl Default for Reserve {
 
 /// The purpose of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WriteFor {
+pub enum WritePurpose {
     /// Adds user data: a PUT or a part whose bytes are stored on this disk.
     Storing,
     /// Adds metadata that references bytes which are already stored, or are on other disks.
@@ -148,7 +148,7 @@ impl Health {
         self.journal.get().is_some()
     }
 
-    pub fn admit(&self, write: WriteFor) -> Result<()> {
+    pub fn admit(&self, write: WritePurpose) -> Result<()> {
         self.poison.check()?;
         if !self.has_space_for(write) {
             let free = self.free_bytes.load(Ordering::Relaxed);
@@ -156,7 +156,7 @@ impl Health {
             let context = format!("the disk is full: {free} bytes are free, and {reserve} are reserved");
             return Err(Error::new(ErrorKind::Full, context));
         }
-        if write == WriteFor::Storing && self.lacks_inodes.load(Ordering::Relaxed) {
+        if write == WritePurpose::Storing && self.lacks_inodes.load(Ordering::Relaxed) {
             return Err(Error::new(ErrorKind::Full, "the disk is full: it has hardly any free inodes"));
         }
         Ok(())
@@ -168,7 +168,7 @@ impl Health {
         self.poison.check()?;
         self.refresh()?;
         let free = self.free_bytes.load(Ordering::Relaxed);
-        if free < self.reserve.store_bytes.saturating_add(bytes) || !self.has_space_for(WriteFor::Storing) {
+        if free < self.reserve.store_bytes.saturating_add(bytes) || !self.has_space_for(WritePurpose::Storing) {
             self.refused_snapshot_bytes.fetch_max(bytes, Ordering::Relaxed);
             return Err(Error::new(
                 ErrorKind::Full,
@@ -185,7 +185,7 @@ impl Health {
 
     /// Records that user data was refused because it would have used the reserve. A disk that fills up ends just above
     /// its reserve, and would otherwise look as if it had space.
-    pub fn refused(&self, bytes: u64) {
+    pub fn record_refused_write(&self, bytes: u64) {
         self.refused_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
 
@@ -215,7 +215,7 @@ impl Health {
     /// Fails the disk if its directory is gone. Otherwise, open files would keep working for a while, and new ones
     /// would be created in the mount point. Also fails it if the file system became read-only, as Linux does when it
     /// finds damage. Blocks for a system call.
-    pub fn look(&self) {
+    pub fn check_mounted(&self) {
         if self.poison.cause().is_none() && self.fs.is_read_only(&self.directory).unwrap_or(false) {
             let context = format!(
                 "the file system of {} is read-only: the kernel's log says why; repair it, and restart the node",
@@ -235,11 +235,11 @@ impl Health {
 
     /// Writes a small file, syncs it and removes it, so that the caller can time the disk. Blocks.
     pub fn probe(&self) -> Result<()> {
-        self.admit(WriteFor::Voting)?;
+        self.admit(WritePurpose::Voting)?;
         if self.free_bytes.load(Ordering::Relaxed) < self.reserve.vote_bytes {
             return Err(Error::new(ErrorKind::Full, "the disk has no space for a probe"));
         }
-        let (path, _pending) = (self.directory.join(PROBE), self.poison.pending());
+        let (path, _pending) = (self.directory.join(PROBE), self.poison.track_write());
         // A crash may have left a probe file behind.
         let _ = self.fs.remove(&path);
         let file = self.fs.open(&path, OpenMode::CreateNew).context("create probe")?;
@@ -262,8 +262,8 @@ impl Health {
             if looking.as_ref().is_none_or(Task::is_finished) {
                 let health = self.clone();
                 looking = Some(spawn_blocking(move || {
-                    let _pending = health.poison.pending();
-                    health.look();
+                    let _pending = health.poison.track_write();
+                    health.check_mounted();
                     if let Err(error) = health.refresh() {
                         tracing::warn!(%error, "could not measure the free space of the disk");
                     }
@@ -274,7 +274,7 @@ impl Health {
 
     /// Sets whether other disks can take over if this one is marked failed. Without others, failing a hung disk gains
     /// nothing, so its writes have no timeout.
-    pub fn set_has_others(&self, has_others: bool) {
+    pub fn set_has_other_disks(&self, has_others: bool) {
         self.has_others.store(has_others, Ordering::Relaxed);
     }
 
@@ -287,9 +287,9 @@ impl Health {
             free_bytes,
             available_bytes: free_bytes.saturating_sub(self.store_bytes()),
             total_bytes: self.total_bytes.load(Ordering::Relaxed),
-            takes_objects: takes(WriteFor::Storing) && free_bytes >= self.store_bytes() && !lacks_inodes,
-            takes_changes: takes(WriteFor::Changing),
-            takes_entries: takes(WriteFor::Replicating),
+            takes_objects: takes(WritePurpose::Storing) && free_bytes >= self.store_bytes() && !lacks_inodes,
+            takes_changes: takes(WritePurpose::Changing),
+            takes_entries: takes(WritePurpose::Replicating),
             failed: self.poison.cause().map(ToString::to_string),
         }
     }
@@ -299,11 +299,13 @@ impl Health {
         self.reserve.store_bytes.saturating_add(self.refused_bytes.load(Ordering::Relaxed))
     }
 
-    fn has_space_for(&self, write: WriteFor) -> bool {
+    fn has_space_for(&self, write: WritePurpose) -> bool {
         match (self.journal.get(), write) {
-            (Some(JournalSpace::Standby), WriteFor::Changing | WriteFor::Voting) => true,
-            (Some(JournalSpace::InUse(left)), WriteFor::Changing) => left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES,
-            (Some(JournalSpace::InUse(left)), WriteFor::Voting) => {
+            (Some(JournalSpace::Standby), WritePurpose::Changing | WritePurpose::Voting) => true,
+            (Some(JournalSpace::InUse(left)), WritePurpose::Changing) => {
+                left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES
+            }
+            (Some(JournalSpace::InUse(left)), WritePurpose::Voting) => {
                 left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES / 16
             }
             (Some(JournalSpace::InUse(_)), _) => false,
@@ -311,13 +313,13 @@ impl Health {
         }
     }
 
-    fn reserve_for(&self, write: WriteFor) -> u64 {
+    fn reserve_for(&self, write: WritePurpose) -> u64 {
         match write {
-            WriteFor::Storing => self.reserve.store_bytes,
+            WritePurpose::Storing => self.reserve.store_bytes,
             // Deletes must still have space when new references have filled the disk.
-            WriteFor::Naming => self.reserve.change_bytes.midpoint(self.reserve.store_bytes),
-            WriteFor::Replicating | WriteFor::Changing => self.reserve.change_bytes,
-            WriteFor::Voting => self.reserve.vote_bytes,
+            WritePurpose::Naming => self.reserve.change_bytes.midpoint(self.reserve.store_bytes),
+            WritePurpose::Replicating | WritePurpose::Changing => self.reserve.change_bytes,
+            WritePurpose::Voting => self.reserve.vote_bytes,
         }
     }
 }

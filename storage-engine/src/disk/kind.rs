@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::env::system_files::{device_number, entries, resolved, text};
+use crate::env::system_files::{canonical_path, device_number, list_directory, read_text};
 
 /// The deepest stack of block devices that is followed. A loop device on a logical volume on encryption on an array has
 /// five layers.
@@ -10,17 +10,17 @@ const LAYERS_MAX: usize = 8;
 
 /// Returns whether `path` is on a hard disk, or `None` if the system does not report it, as for ZFS, memory, network
 /// file systems and virtio disks. Blocks.
-pub fn rotates(path: &Path) -> Option<bool> {
-    device_rotates(&device_of(path)?, LAYERS_MAX)
+pub fn is_rotational(path: &Path) -> Option<bool> {
+    is_device_rotational(&sysfs_device_path(path)?, LAYERS_MAX)
 }
 
 /// Returns the directory in sysfs of the block device that has the file.
-fn device_of(path: &Path) -> Option<PathBuf> {
-    let in_sysfs = |path: &Path| resolved(&Path::new("/sys/dev/block").join(device_number(path)?));
+fn sysfs_device_path(path: &Path) -> Option<PathBuf> {
+    let in_sysfs = |path: &Path| canonical_path(&Path::new("/sys/dev/block").join(device_number(path)?));
     // The files of btrfs have device numbers of their own.
     in_sysfs(path).or_else(|| {
-        let mounts = text(Path::new("/proc/self/mountinfo"))?;
-        in_sysfs(Path::new(mounted_device(&mounts, &resolved(path)?)?))
+        let mounts = read_text(Path::new("/proc/self/mountinfo"))?;
+        in_sysfs(Path::new(mounted_device(&mounts, &canonical_path(path)?)?))
     })
 }
 
@@ -37,18 +37,19 @@ fn mounted_device<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
 
 /// Returns whether a device is rotational. A stacked device is rotational if any device below it is. Its own flag
 /// counts only if none of them reports anything.
-fn device_rotates(device: &Path, layers_left: usize) -> Option<bool> {
+fn is_device_rotational(device: &Path, layers_left: usize) -> Option<bool> {
     let layers_left = layers_left.checked_sub(1)?;
-    let device = resolved(device)?;
-    let disk = if text(&device.join("partition")).is_some() { device.parent()? } else { device.as_path() };
+    let device = canonical_path(device)?;
+    let disk = if read_text(&device.join("partition")).is_some() { device.parent()? } else { device.as_path() };
     // Virtio disks claim to rotate, whatever is behind them.
     let is_virtual = disk.iter().any(|name| name.to_string_lossy().starts_with("virtio"));
-    let own = text(&disk.join("queue/rotational")).map(|flag| flag == "1").filter(|rotates| !(is_virtual && *rotates));
+    let own =
+        read_text(&disk.join("queue/rotational")).map(|flag| flag == "1").filter(|rotates| !(is_virtual && *rotates));
     // Before Linux 5.2, every loop device claims to rotate.
-    let image = text(&disk.join("loop/backing_file")).filter(|_| own != Some(false));
-    let mut below = entries(&disk.join("slaves"));
-    below.extend(image.and_then(|file| device_of(Path::new(&file))));
-    below.iter().filter_map(|other| device_rotates(other, layers_left)).max().or(own)
+    let image = read_text(&disk.join("loop/backing_file")).filter(|_| own != Some(false));
+    let mut below = list_directory(&disk.join("slaves"));
+    below.extend(image.and_then(|file| sysfs_device_path(Path::new(&file))));
+    below.iter().filter_map(|other| is_device_rotational(other, layers_left)).max().or(own)
 }
 
 #[cfg(test)]
@@ -77,7 +78,7 @@ mod tests {
             symlink(path(below), path(device).join("slaves").join(below.replace('/', "-"))).unwrap();
         }
         let found = ["sda/sda1", "nvme/p1", "dm-0", "md0", "loop0", "ring", "absent", "virtio1/vda"];
-        let found = found.map(|device| device_rotates(&path(device), LAYERS_MAX));
+        let found = found.map(|device| is_device_rotational(&path(device), LAYERS_MAX));
         assert_eq!(found, [Some(true), Some(false), Some(false), Some(true), Some(true), None, None, None]);
     }
 

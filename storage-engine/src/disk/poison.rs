@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::disk::calls::{Activity, Calls, Pending};
+use crate::disk::calls::{Activity, InFlightCalls, IoGuard};
 use crate::disk::health::REFRESH_INTERVAL;
-use crate::disk::threads::{Threads, Turn, Work};
+use crate::disk::threads::{DiskThreadLimits, DiskThreadPermit, DiskWorkKind};
 use crate::error::{DiskFault, Error, ErrorKind, Result};
 
 /// A write or sync counts as hung after this many intervals. Intervals are counted instead of measuring time, because
@@ -34,8 +34,8 @@ struct PoisonState {
     damage: OnceLock<Error>,
     /// Set by any cause that is a fault of the disk itself, except for a hang.
     has_error: AtomicBool,
-    calls: Calls,
-    threads: Threads,
+    calls: InFlightCalls,
+    threads: DiskThreadLimits,
     hangs: CancellationToken,
 }
 
@@ -68,7 +68,7 @@ impl Poison {
     }
 
     /// Returns `false` once the disk itself has failed. Until then, it may be closed and opened again.
-    pub fn is_curable(&self) -> bool {
+    pub fn is_recoverable(&self) -> bool {
         !self.inner.is_fault_of_disk.load(Ordering::SeqCst)
     }
 
@@ -107,18 +107,18 @@ impl Poison {
 
     /// Returns a guard that must be held during each write and sync that a caller waits for. The disk is marked failed
     /// if a guard is held too long.
-    pub fn pending(&self) -> Pending<'_> {
+    pub fn track_write(&self) -> IoGuard<'_> {
         self.inner.calls.begin(true)
     }
 
     /// Returns a guard that tracks a read. Unlike a write, a read has no timeout.
-    pub fn reading(&self) -> Pending<'_> {
+    pub fn track_read(&self) -> IoGuard<'_> {
         self.inner.calls.begin(false)
     }
 
     /// Waits for a permit to use one more blocking thread for this kind of work on this disk.
-    pub async fn turn(&self, work: Work) -> Turn {
-        self.inner.threads.turn(work).await
+    pub async fn acquire_thread(&self, work: DiskWorkKind) -> DiskThreadPermit {
+        self.inner.threads.acquire(work).await
     }
 
     /// Returns what the disk did since the last call. Only one task may call this, at regular intervals.
@@ -142,7 +142,7 @@ impl Poison {
     }
 
     pub(super) fn count_interval(&self) {
-        if self.inner.calls.count_interval() > INTERVALS_MAX && !self.hangs() {
+        if self.inner.calls.count_interval() > INTERVALS_MAX && !self.is_hung() {
             if self.cause().is_none() {
                 let context = format!("the disk has not ended a write or sync for {INTERVALS_MAX} seconds");
                 self.set(Error::new(ErrorKind::DiskFailed, context).with_fault(DiskFault::Hang));
@@ -152,7 +152,7 @@ impl Poison {
     }
 
     /// Returns whether the disk hangs. Threads may then be blocked for ever, so nothing may wait for them.
-    pub fn hangs(&self) -> bool {
+    pub fn is_hung(&self) -> bool {
         self.inner.hangs.is_cancelled()
     }
 
@@ -184,9 +184,9 @@ mod tests {
     fn a_sync_that_fails_after_a_shortage_is_not_forgotten() {
         let poison = Poison::default();
         poison.set(Error::new(ErrorKind::Exhausted, "create log"));
-        assert!(poison.check().is_err() && poison.is_curable());
+        assert!(poison.check().is_err() && poison.is_recoverable());
         poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
-        assert!(!poison.is_curable());
+        assert!(!poison.is_recoverable());
     }
 
     #[test]

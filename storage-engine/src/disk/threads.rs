@@ -11,7 +11,7 @@ pub(crate) const THREADS_MAX: usize = 64;
 
 /// A kind of blocking work. Each kind has its own threads, so that no write queues behind reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum DiskWorkKind {
     /// Chunk writes, and lookups in the chunk index, which writes need.
     ChunkWrite,
     ChunkRead,
@@ -20,21 +20,21 @@ pub enum Work {
 }
 
 /// A permit to use one blocking thread. Move it into the closure, so that it is held as long as the thread is busy.
-pub struct Turn {
+pub struct DiskThreadPermit {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-pub(super) struct Threads([Arc<Semaphore>; 4]);
+pub(super) struct DiskThreadLimits([Arc<Semaphore>; 4]);
 
-impl Default for Threads {
+impl Default for DiskThreadLimits {
     fn default() -> Self {
         Self(std::array::from_fn(|_| Arc::new(Semaphore::new(THREADS_MAX))))
     }
 }
 
-impl Threads {
-    pub async fn turn(&self, work: Work) -> Turn {
+impl DiskThreadLimits {
+    pub async fn acquire(&self, work: DiskWorkKind) -> DiskThreadPermit {
         // The semaphores are never closed.
-        Turn { _permit: self.0[work as usize].clone().acquire_owned().await.ok() }
+        DiskThreadPermit { _permit: self.0[work as usize].clone().acquire_owned().await.ok() }
     }
 }

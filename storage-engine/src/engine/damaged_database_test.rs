@@ -9,7 +9,7 @@ use crate::env::Environment;
 use crate::error::DiskFault;
 use crate::id::{BlobId, ChunkId, OwnerKey};
 use crate::log_store::LostLog;
-use crate::rocks::{has_replaced, remove_replaced};
+use crate::rocks::{remove_replaced, replaced_database_bytes};
 use crate::{EngineOptions, StorageEngine};
 
 fn chunk() -> ChunkId {
@@ -116,9 +116,9 @@ async fn a_new_database_has_the_promises_and_the_chunks() {
         assert_eq!(engine.metadata_store().get(&[0; 4]).await.expect("reads"), None);
         assert_eq!(engine.chunk_store().read(chunk(), 0..5).await.expect("reads"), "chunk");
         assert!(StorageEngine::replace_database(&options, &Environment::real(), &lost).is_err(), "it is open");
-        assert_eq!(has_replaced(directory.path()).is_some(), name != "all");
+        assert_eq!(replaced_database_bytes(directory.path()).is_some(), name != "all");
         remove_replaced(directory.path()).expect("removes");
-        assert_eq!(has_replaced(directory.path()), None);
+        assert_eq!(replaced_database_bytes(directory.path()), None);
         engine.close().await.expect("closes");
     }
 }

@@ -42,7 +42,7 @@ impl Bench {
         let (fs, database) = (SimulatedDisk::new(1 << 40, Fuse::never()), MemoryDatabase::default());
         let log_hangs = Arc::<AtomicBool>::default();
         let hangs = log_hangs.clone();
-        database.witness.call(move |step| {
+        database.witness.set_callback(move |step| {
             while step == "sync the log" && hangs.load(Ordering::SeqCst) {
                 std::thread::sleep(Duration::from_millis(1));
             }
@@ -50,7 +50,7 @@ impl Bench {
         let environment = Environment { fs: Arc::new(fs.clone()), clock: Arc::new(TokioClock), ..Environment::real() };
         let options = EngineOptions::new(PathBuf::from("/disk"));
         let engine = StorageEngine::open_simulated(options, environment, database).await.expect("opens");
-        engine.disk().health().set_has_others(true);
+        engine.disk().health().set_has_other_disks(true);
         Self { engine: Arc::new(engine), fs, log_hangs }
     }
 
@@ -130,7 +130,7 @@ async fn a_disk_may_return_from_a_hang_unless_a_sync_fails() {
 #[tokio::test(start_paused = true)]
 async fn the_only_disk_may_take_any_time() {
     let bench = Bench::new().await;
-    bench.engine.disk().health().set_has_others(false);
+    bench.engine.disk().health().set_has_other_disks(false);
     bench.log_hangs.store(true, Ordering::SeqCst);
     let result = bench.append(0);
     pass(Duration::from_secs(60)).await;

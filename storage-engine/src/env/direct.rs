@@ -53,7 +53,7 @@ impl DirectFile {
     }
 
     /// Records that the file was extended with zeros, or truncated.
-    pub fn resized(&self, bytes: u64) {
+    pub fn record_resize(&self, bytes: u64) {
         let mut state = self.state.lock();
         state.allocated = bytes;
         if bytes < state.written {
@@ -84,11 +84,12 @@ impl DirectFile {
         let is_direct = bytes >= WRITE_BYTES_MIN && !state.refused;
         let pages = if is_direct { self.write_pages(&slices, offset, &mut state.refused)? } else { 0..0 };
         if pages.end > bytes {
-            part(&slices, pages.end - PAGE_BYTES..bytes).for_each(|piece| state.last_page.extend_from_slice(piece));
+            slices_in_range(&slices, pages.end - PAGE_BYTES..bytes)
+                .for_each(|piece| state.last_page.extend_from_slice(piece));
         }
         for rest in [0..pages.start, pages.end..bytes].into_iter().filter(|rest| !rest.is_empty()) {
             let start = rest.start as u64;
-            buffered(part(&slices, rest).map(IoSlice::new).collect(), offset + start)?;
+            buffered(slices_in_range(&slices, rest).map(IoSlice::new).collect(), offset + start)?;
         }
         Ok(())
     }
@@ -132,12 +133,12 @@ pub fn read(path: &Path, offset: u64, bytes: usize) -> Option<Buffer> {
     let mut pages = Buffer::new((skip + bytes).next_multiple_of(PAGE_BYTES));
     // The last page of the file may be incomplete.
     let read = file.read_at(&mut pages, offset - skip as u64).ok()?;
-    (read >= skip + bytes).then(|| pages.part(skip..skip + bytes))
+    (read >= skip + bytes).then(|| pages.into_range(skip..skip + bytes))
 }
 
 /// Copies the bytes of `slices` from `start` on, until `target` is full.
 fn copy(slices: &[IoSlice<'_>], start: usize, mut target: &mut [u8]) {
-    for piece in part(slices, start..start + target.len()) {
+    for piece in slices_in_range(slices, start..start + target.len()) {
         let (now, later) = target.split_at_mut(piece.len());
         copy_for_disk(piece, now);
         target = later;
@@ -172,7 +173,7 @@ fn copy_for_disk(source: &[u8], target: &mut [u8]) {
 }
 
 /// Returns the pieces of `slices` that contain the bytes of `range`.
-fn part<'a>(slices: &'a [IoSlice<'_>], range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
+fn slices_in_range<'a>(slices: &'a [IoSlice<'_>], range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
     let mut end = 0;
     slices.iter().filter_map(move |slice| {
         let start = end;
@@ -189,7 +190,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{BUFFER_BYTES, DirectFile, PAGE_BYTES, READ_BYTES_MIN, WRITE_BYTES_MIN, part, read};
+    use super::{BUFFER_BYTES, DirectFile, PAGE_BYTES, READ_BYTES_MIN, WRITE_BYTES_MIN, read, slices_in_range};
     use crate::env::{FileSystem, OpenMode, RealDisk};
 
     fn pattern(bytes: usize, seed: usize) -> Vec<u8> {
@@ -271,7 +272,7 @@ mod tests {
             onggi_not_tested::not_tested!("the file system has no direct writes");
             return;
         };
-        direct.resized(4 * LARGE as u64);
+        direct.record_resize(4 * LARGE as u64);
         let mut end = 0;
         let buffered = [LARGE, LARGE, 5000, LARGE, LARGE].map(|bytes| {
             let mut found = Vec::new();
@@ -291,7 +292,7 @@ mod tests {
     fn without_direct_writes_the_page_cache_gets_everything() {
         let file = tempfile::NamedTempFile::new_in(env!("CARGO_MANIFEST_DIR")).expect("file");
         let Some(direct) = DirectFile::open(file.path()) else { return };
-        direct.resized(2 * LARGE as u64);
+        direct.record_resize(2 * LARGE as u64);
         direct.turn_off();
         let mut cached = 0;
         let count = |slices: Vec<IoSlice<'_>>, _| {
@@ -343,7 +344,7 @@ mod tests {
                 rest = later;
             }
             let range = start.min(whole.len())..(start + bytes).min(whole.len());
-            let found: Vec<u8> = part(&slices, range.clone()).flatten().copied().collect();
+            let found: Vec<u8> = slices_in_range(&slices, range.clone()).flatten().copied().collect();
             prop_assert_eq!(found, &whole[range]);
         }
     }

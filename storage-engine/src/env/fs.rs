@@ -232,13 +232,13 @@ impl DiskFile for RealFile {
             return Ok(());
         }
         rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), present, bytes - present)?;
-        self.direct.iter().for_each(|direct| direct.resized(bytes));
+        self.direct.iter().for_each(|direct| direct.record_resize(bytes));
         Ok(())
     }
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {
         self.file.set_len(bytes)?;
-        self.direct.iter().for_each(|direct| direct.resized(bytes));
+        self.direct.iter().for_each(|direct| direct.record_resize(bytes));
         Ok(())
     }
 

@@ -58,11 +58,11 @@ type Listen = dyn Fn(&'static str) + Send + Sync;
 
 impl StepListener {
     /// Sets the callback. There can be only one.
-    pub fn call(&self, listen: impl Fn(&'static str) + Send + Sync + 'static) {
+    pub fn set_callback(&self, listen: impl Fn(&'static str) + Send + Sync + 'static) {
         assert!(self.0.set(Box::new(listen)).is_ok(), "somebody listens already");
     }
 
-    pub(crate) fn tell(&self, step: &'static str) {
+    pub(crate) fn notify(&self, step: &'static str) {
         if let Some(listen) = self.0.get() {
             listen(step);
         }
@@ -180,7 +180,7 @@ impl SimulatedDisk {
     pub fn holds_durably(&self, bytes: &[u8]) -> bool {
         let state = self.state();
         let files = state.durable_names.values().filter_map(|inode| state.inodes.get(inode));
-        files.into_iter().any(|inode| has(&inode.durable, bytes))
+        files.into_iter().any(|inode| contains_bytes(&inode.durable, bytes))
     }
 
     pub fn content(&self, path: &Path) -> Vec<u8> {
@@ -189,7 +189,7 @@ impl SimulatedDisk {
     }
 
     /// Silently corrupts a byte for good, as a faulty disk does.
-    pub fn flip(&self, path: &Path, offset: u64, mask: u8) {
+    pub fn flip_bits(&self, path: &Path, offset: u64, mask: u8) {
         let mut state = self.state();
         let inode = state.names[path];
         let inode = state.inodes.get_mut(&inode).expect("a name has an inode");
@@ -207,12 +207,12 @@ impl SimulatedDisk {
 
     /// Begins a mutating operation: notifies the listener and counts down the fuse.
     fn begin(&self, step: &'static str) -> io::Result<()> {
-        self.witness.tell(step);
+        self.witness.notify(step);
         self.fuse.burn()
     }
 
     /// Makes reads of a file fail from `offset` on, or succeed again with `None`.
-    pub fn hide(&self, path: &Path, offset: Option<u64>) {
+    pub fn fail_reads_from(&self, path: &Path, offset: Option<u64>) {
         let mut state = self.state();
         let inode = state.names[path];
         state.inodes.get_mut(&inode).expect("a name has an inode").unreadable_from = offset;
@@ -281,7 +281,7 @@ impl FileSystem for SimulatedDisk {
 
 /// Returns whether `content` contains `bytes`. Simulations check whole disks after every write. Most blocks do not even
 /// contain the first byte, and skipping those takes a tenth of the time of comparing at each position.
-fn has(content: &[u8], bytes: &[u8]) -> bool {
+fn contains_bytes(content: &[u8], bytes: &[u8]) -> bool {
     const BLOCK_BYTES: usize = 256;
     (0..content.len()).step_by(BLOCK_BYTES).any(|begin| {
         let block = begin..content.len().min(begin + BLOCK_BYTES);
@@ -524,7 +524,13 @@ mod tests {
         let mut content = vec![b'a'; 1000];
         content[254..259].copy_from_slice(b"found");
         content[995..].copy_from_slice(b"last!");
-        assert!(has(&content, b"found") && has(&content, b"last!") && has(&content, b"aaaa"));
-        assert!(!has(&content, b"fount") && !has(&content, b"last!a") && !has(&[], b"a"));
+        assert!(
+            contains_bytes(&content, b"found")
+                && contains_bytes(&content, b"last!")
+                && contains_bytes(&content, b"aaaa")
+        );
+        assert!(
+            !contains_bytes(&content, b"fount") && !contains_bytes(&content, b"last!a") && !contains_bytes(&[], b"a")
+        );
     }
 }

@@ -19,7 +19,7 @@ thread_local! {
     static DICE: Cell<Option<u64>> = const { Cell::new(None) };
     /// Set on a helper thread that runs in lockstep with the simulation thread. It passes futures to the simulation
     /// thread.
-    static CALLER: RefCell<Option<Caller>> = const { RefCell::new(None) };
+    static CALLER: RefCell<Option<FutureSender>> = const { RefCell::new(None) };
 }
 
 /// Runs `work` on a new thread, so that thread-local state starts afresh. The same seed gives the same random numbers.
@@ -31,12 +31,12 @@ pub fn run<T: Send>(seed: u64, work: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| scope.spawn(simulated).join()).unwrap_or_else(|panic| resume_unwind(panic))
 }
 
-pub fn is_on() -> bool {
+pub fn is_simulated() -> bool {
     DICE.get().is_some()
 }
 
 /// Returns the next random number of this thread, or `None` if the thread is not simulated.
-pub fn roll() -> Option<u64> {
+pub fn next_random() -> Option<u64> {
     // SplitMix64. `try_with` fails while the thread ends, when no more numbers are needed.
     let state = DICE.try_with(Cell::get).ok().flatten()?.wrapping_add(0x9e37_79b9_7f4a_7c15);
     DICE.set(Some(state));
@@ -48,11 +48,11 @@ pub fn roll() -> Option<u64> {
 // The functions of `blocking`, which keep the work on this thread if it is simulated.
 
 pub(super) fn spawn_blocking(work: Work) -> JoinHandle<Output> {
-    if is_on() { tokio::spawn(async move { work() }) } else { blocking::spawn_blocking(work) }
+    if is_simulated() { tokio::spawn(async move { work() }) } else { blocking::spawn_blocking(work) }
 }
 
 pub(super) fn spawn_waiting(work: Work) -> JoinHandle<Output> {
-    if is_on() { tokio::spawn(in_turns(work)) } else { blocking::spawn_waiting(work) }
+    if is_simulated() { tokio::spawn(run_in_lockstep(work)) } else { blocking::spawn_waiting(work) }
 }
 
 pub(super) fn wait_for(runtime: &Handle, future: AsyncWork) -> Option<Output> {
@@ -65,7 +65,7 @@ pub(super) fn wait_for(runtime: &Handle, future: AsyncWork) -> Option<Output> {
 type PendingFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Why a helper thread has yielded to the simulation thread.
-enum Turn<T> {
+enum HelperYield<T> {
     /// The helper thread waits for this future, and then continues.
     Wait(PendingFuture),
     Done(thread::Result<T>),
@@ -73,9 +73,9 @@ enum Turn<T> {
 
 /// Passes futures to the simulation's own thread.
 #[derive(Clone)]
-struct Caller(Sender<PendingFuture>);
+struct FutureSender(Sender<PendingFuture>);
 
-impl Caller {
+impl FutureSender {
     fn wait_for<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> T {
         let (answer, answered) = channel();
         let errand: PendingFuture = Box::pin(async move {
@@ -92,14 +92,14 @@ impl Caller {
 
 /// Runs blocking work that waits for async code. It cannot run on the thread that runs the async code, so it gets a
 /// helper thread. The two run in lockstep: while one runs, the other waits.
-async fn in_turns<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+async fn run_in_lockstep<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let (errands, waiting) = channel();
-    let (dice, runtime) = (roll(), Handle::current());
+    let (dice, runtime) = (next_random(), Handle::current());
     let thread = thread::spawn(move || {
         DICE.set(dice);
         // Without this, the thread would use real time.
         let _entered = runtime.enter();
-        CALLER.set(Some(Caller(errands)));
+        CALLER.set(Some(FutureSender(errands)));
         let done = catch_unwind(AssertUnwindSafe(work));
         // This closes the channel, which tells the other thread that no more futures will come.
         CALLER.set(None);
@@ -107,24 +107,24 @@ async fn in_turns<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     });
     let mut thread = Some(thread);
     loop {
-        match next_turn(&waiting, &mut thread) {
-            Turn::Wait(errand) => errand.await,
-            Turn::Done(Ok(done)) => return done,
-            Turn::Done(Err(panic)) => resume_unwind(panic),
+        match next_yield(&waiting, &mut thread) {
+            HelperYield::Wait(errand) => errand.await,
+            HelperYield::Done(Ok(done)) => return done,
+            HelperYield::Done(Err(panic)) => resume_unwind(panic),
         }
     }
 }
 
-fn next_turn<T>(
+fn next_yield<T>(
     waiting: &Receiver<PendingFuture>,
     thread: &mut Option<thread::JoinHandle<thread::Result<T>>>,
-) -> Turn<T> {
+) -> HelperYield<T> {
     match (waiting.recv(), thread.take()) {
         (Ok(errand), running) => {
             *thread = running;
-            Turn::Wait(errand)
+            HelperYield::Wait(errand)
         }
-        (Err(_ended), Some(ended)) => Turn::Done(ended.join().unwrap_or_else(Err)),
+        (Err(_ended), Some(ended)) => HelperYield::Done(ended.join().unwrap_or_else(Err)),
         (Err(_ended), None) => unreachable!("it has ended once"),
     }
 }
@@ -145,10 +145,10 @@ mod tests {
 
     #[test]
     fn the_same_seed_rolls_the_same() {
-        let rolls = |seed| run(seed, || [(); 4].map(|()| roll()));
+        let rolls = |seed| run(seed, || [(); 4].map(|()| next_random()));
         assert_eq!(rolls(7), rolls(7));
         assert_ne!(rolls(7), rolls(8));
-        assert_eq!(roll(), None);
+        assert_eq!(next_random(), None);
     }
 
     #[test]

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{major, minor};
 
-pub(crate) fn text(path: &Path) -> Option<String> {
+pub(crate) fn read_text(path: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).trim_end().to_owned())
 }
 
-pub(crate) fn resolved(path: &Path) -> Option<PathBuf> {
+pub(crate) fn canonical_path(path: &Path) -> Option<PathBuf> {
     std::fs::canonicalize(path).ok()
 }
 
-pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn list_directory(directory: &Path) -> Vec<PathBuf> {
     std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
 

@@ -44,10 +44,10 @@ async fn crash_often(seeds: Range<u64>, rotates: bool) {
                 run.rocks.flush().expect("flushes");
             }
             let synced = run.sync_point().await;
-            let synced_image = Image::of(directory.path());
+            let synced_image = Image::from_directory(directory.path());
             run.work(20).await;
             let last = run.sync_point().await;
-            let image = Image::of(directory.path());
+            let image = Image::from_directory(directory.path());
             for crash in 0..CRASHES_PER_WINDOW {
                 let damaged = image.after_power_loss(&synced_image, &mut run.dice).restore();
                 let open = || open(damaged.path()).expect("opens after a power loss");
@@ -68,10 +68,10 @@ async fn damage_before_the_sync_mark_is_noticed() {
         let mut run = Run::start(seed, open_on(place.path(), seed % 2 == 0).expect("opens"));
         run.work(20).await;
         run.sync_point().await;
-        let early = Image::of(place.path());
+        let early = Image::from_directory(place.path());
         run.work(20).await;
         run.sync_point().await;
-        let image = Image::of(place.path());
+        let image = Image::from_directory(place.path());
         let mut damaged = image.after_power_loss(&early, &mut run.dice);
         // The mark is that of the end, but the log is an earlier one.
         damaged.files.insert("log-mark".into(), image.files[Path::new("log-mark")].clone());
@@ -294,7 +294,7 @@ struct Image {
 }
 
 impl Image {
-    fn of(directory: &Path) -> Self {
+    fn from_directory(directory: &Path) -> Self {
         let mut files = BTreeMap::new();
         for below in ["", "rocks"] {
             for entry in std::fs::read_dir(directory.join(below)).expect("lists") {

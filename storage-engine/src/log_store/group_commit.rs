@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 /// A round waits at most 1/N of the time of the last sync, which is all that a wrong guess costs.
-const WINDOW_PART: u32 = 4;
+const WINDOW_DIVISOR: u32 = 4;
 const WINDOW_MAX: Duration = Duration::from_millis(4);
 
 /// The state of group commit. Its numbers count entries since startup, over all groups.
@@ -30,7 +30,7 @@ impl GroupCommit {
     pub fn note_sync(&mut self, appended: u64, took: Duration) {
         self.expected = appended + (self.taken - self.synced);
         self.synced = self.taken;
-        self.window = (took / WINDOW_PART).min(WINDOW_MAX);
+        self.window = (took / WINDOW_DIVISOR).min(WINDOW_MAX);
     }
 
     /// Returns how long the current round may wait in total, or `None` if it should begin.

@@ -124,7 +124,7 @@ impl GroupLog {
     }
 
     /// Records that request `sequence`, and all before it, are in the database, so that their entries may leave memory.
-    pub fn written(&mut self, sequence: u64, tail_bytes_max: usize) {
+    pub fn mark_written(&mut self, sequence: u64, tail_bytes_max: usize) {
         self.written = self.written.max(sequence);
         self.tail.shrink(tail_bytes_max, self.written);
     }

@@ -14,7 +14,7 @@ pub struct LostLog {
     pub promised: Bytes,
 }
 
-pub(crate) fn write_lost(rocks: &Rocks, lost: &[LostLog]) -> Result<()> {
+pub(crate) fn write_lost_logs(rocks: &Rocks, lost: &[LostLog]) -> Result<()> {
     let mut batch = rocks.batch();
     for log in lost {
         batch.put(ColumnFamily::RaftState, &key::state(log.group, State::Vote), &log.vote);

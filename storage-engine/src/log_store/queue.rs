@@ -18,7 +18,7 @@ use crate::log_store::writer::Writer;
 
 const WRITER_JOB: &str = "log writer";
 
-/// The channel to the writer thread. Each request holds permits that bound its size (`LogStore::room`).
+/// The channel to the writer thread. Each request holds permits that bound its size (`LogStore::reserve_capacity`).
 pub(super) struct Queue {
     sender: Sender<Message>,
     /// The receiving end. The writer owns it, and keeps it locked until it has collected a round.
@@ -89,7 +89,7 @@ impl Drop for Queue {
         let _ = self.send(Message::Stop);
         // If the writer holds the last reference to the store, this runs on the writer's own thread.
         if let Some(thread) = self.writer.get_mut().take()
-            && !self.shared.poison.hangs()
+            && !self.shared.poison.is_hung()
             && thread.thread().id() != thread::current().id()
         {
             let _ = thread.join();

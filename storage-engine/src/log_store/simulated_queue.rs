@@ -18,7 +18,7 @@ pub(super) enum Queue {
 
 impl Queue {
     pub fn start(writer: Writer) -> Result<Self> {
-        if !simulation::is_on() {
+        if !simulation::is_simulated() {
             return queue::Queue::start(writer).map(Self::Thread);
         }
         let (sender, requests) = unbounded_channel();
@@ -68,7 +68,7 @@ async fn run(mut writer: Writer, mut queue: UnboundedReceiver<Message>) {
         let written = writer.write(&requests);
         if let (Ok(true), Some(time)) = (&written, writer.shared.rocks.simulated_sync_time()) {
             let poison = writer.shared.poison.clone();
-            let _pending = poison.pending();
+            let _pending = poison.track_write();
             tokio::time::sleep(time).await;
         }
         writer.end_round(written, &mut requests);

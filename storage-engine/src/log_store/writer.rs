@@ -94,7 +94,7 @@ impl Writer {
         waiting.extend(completions);
         drop(waiting);
         let poison = self.shared.poison.clone();
-        let _pending = poison.pending();
+        let _pending = poison.track_write();
         let written = self.write(requests);
         self.end_round(written, requests);
     }
@@ -106,7 +106,7 @@ impl Writer {
         let tail_bytes_max = self.shared.tail_bytes_max();
         for request in requests.drain(..) {
             if result.is_ok() {
-                self.shared.group(request.group).lock().written(request.sequence, tail_bytes_max);
+                self.shared.group(request.group).lock().mark_written(request.sequence, tail_bytes_max);
             }
             request.completion.complete(result.clone());
         }

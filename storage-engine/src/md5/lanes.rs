@@ -47,7 +47,7 @@ fn compress_avx2(states: &mut [[u32; 4]; LANES], blocks: [&[[u8; BLOCK_BYTES]]; 
     #[expect(clippy::needless_range_loop, reason = "each turn takes the same block of all lanes")]
     for number in 0..count {
         let block: [&[u8; BLOCK_BYTES]; LANES] = std::array::from_fn(|lane| &blocks[lane][number]);
-        let block = Block { low: words(block, 0), high: words(block, 32) };
+        let block = Block { low: load_transposed(block, 0), high: load_transposed(block, 32) };
         let before = (a, b, c, d);
         let mut state = [a, b, c, d];
         state = block.round::<0>(state);
@@ -60,7 +60,7 @@ fn compress_avx2(states: &mut [[u32; 4]; LANES], blocks: [&[[u8; BLOCK_BYTES]]; 
         d = _mm256_add_epi32(d, before.3);
     }
     for (word, of_lanes) in [a, b, c, d].into_iter().enumerate() {
-        states.iter_mut().zip(numbers(of_lanes)).for_each(|(state, number)| state[word] = number);
+        states.iter_mut().zip(extract_lanes(of_lanes)).for_each(|(state, number)| state[word] = number);
     }
 }
 
@@ -122,7 +122,7 @@ impl Block {
 /// Returns eight words of each block from byte `at` on, transposed: the first word of all blocks, then the second, and
 /// so on.
 #[target_feature(enable = "avx2")]
-fn words(block: [&[u8; BLOCK_BYTES]; LANES], at: usize) -> [__m256i; 8] {
+fn load_transposed(block: [&[u8; BLOCK_BYTES]; LANES], at: usize) -> [__m256i; 8] {
     let row = |lane: usize| {
         let bytes = &block[lane][at..at + 32];
         // SAFETY: the 32 bytes that this reads are those of the slice, at any alignment.
@@ -148,7 +148,7 @@ fn words(block: [&[u8; BLOCK_BYTES]; LANES], at: usize) -> [__m256i; 8] {
 }
 
 #[target_feature(enable = "avx2")]
-fn numbers(of_lanes: __m256i) -> [u32; LANES] {
+fn extract_lanes(of_lanes: __m256i) -> [u32; LANES] {
     [
         _mm256_extract_epi32::<0>(of_lanes),
         _mm256_extract_epi32::<1>(of_lanes),

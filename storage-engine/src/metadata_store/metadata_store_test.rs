@@ -40,9 +40,9 @@ async fn the_flushed_position_follows_a_flush() {
     let mut batch = store.batch();
     batch.put(b"applied", b"5");
     store.apply(batch).expect("applies");
-    assert_eq!(store.persisted(b"applied").await.expect("reads"), None);
+    assert_eq!(store.get_persisted(b"applied").await.expect("reads"), None);
     store.flush().await.expect("flushes");
-    assert_eq!(store.persisted(b"applied").await.expect("reads").as_deref(), Some(&b"5"[..]));
+    assert_eq!(store.get_persisted(b"applied").await.expect("reads").as_deref(), Some(&b"5"[..]));
 }
 
 #[tokio::test]

@@ -26,14 +26,14 @@ impl WriteBatch {
 
     pub fn put(&mut self, cf: ColumnFamily, key: &[u8], value: &[u8]) {
         self.mark(cf);
-        self.keep(|| Change::Put { cf, key: key.to_vec(), value: Bytes::copy_from_slice(value) });
+        self.copy_for_overlay(|| Change::Put { cf, key: key.to_vec(), value: Bytes::copy_from_slice(value) });
         self.rocks.inner.database.put(&mut self.changes, cf, key, value);
     }
 
     pub fn delete(&mut self, cf: ColumnFamily, key: &[u8]) {
         self.mark(cf);
         self.deletes[cf as usize].keys += 1;
-        self.keep(|| Change::Delete { cf, key: key.to_vec() });
+        self.copy_for_overlay(|| Change::Delete { cf, key: key.to_vec() });
         self.rocks.inner.database.delete(&mut self.changes, cf, key);
     }
 
@@ -41,7 +41,7 @@ impl WriteBatch {
     pub fn delete_range(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8]) {
         self.mark(cf);
         self.deletes[cf as usize].has_ranges = true;
-        self.keep(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
+        self.copy_for_overlay(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
@@ -49,7 +49,7 @@ impl WriteBatch {
     pub fn delete_keys(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8], keys: u64) {
         self.mark(cf);
         self.deletes[cf as usize].keys = self.deletes[cf as usize].keys.saturating_add(keys);
-        self.keep(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
+        self.copy_for_overlay(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
@@ -61,7 +61,7 @@ impl WriteBatch {
         self.changes.size_in_bytes()
     }
 
-    pub(super) fn checked(self, durability: Durability) -> (Changes, Vec<Change>) {
+    pub(super) fn into_checked_changes(self, durability: Durability) -> (Changes, Vec<Change>) {
         let wants_log = durability != Durability::Unlogged;
         assert!(
             if wants_log { !self.unlogged } else { !self.logged },
@@ -70,7 +70,7 @@ impl WriteBatch {
         (self.changes, self.for_overlay)
     }
 
-    fn keep(&mut self, change: impl FnOnce() -> Change) {
+    fn copy_for_overlay(&mut self, change: impl FnOnce() -> Change) {
         if self.rocks.is_degraded() {
             self.for_overlay.push(change());
         }

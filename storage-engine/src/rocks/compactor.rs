@@ -32,7 +32,7 @@ const GARBAGE_BYTES_MIN: u64 = 16 << 20;
 const FULL_GARBAGE_BYTES_MIN: u64 = 2 << 20;
 
 /// Nothing is rewritten to free less than 1/N of its size.
-const GAIN_PART_MIN: u64 = 100;
+const MIN_GAIN_DIVISOR: u64 = 100;
 
 /// Bytes of tables that one step compacts. A shutdown waits for the step to end.
 const SLICE_BYTES: u64 = 128 << 20;
@@ -59,7 +59,7 @@ pub struct Deletes {
 pub struct Activity(Mutex<Option<[Deletes; FAMILIES]>>);
 
 impl Activity {
-    pub fn wrote(&self, deletes: &[Deletes; FAMILIES]) {
+    pub fn record_write(&self, deletes: &[Deletes; FAMILIES]) {
         add(self.0.lock().get_or_insert_default(), deletes);
     }
 
@@ -243,7 +243,7 @@ impl Compactor {
     /// neither.
     fn next_round(&mut self, files: &Database, usages: &[Usage; FAMILIES], now: Pressure) -> Result<Option<Round>> {
         if !std::mem::take(&mut self.has_rewritten_blobs) || !self.has_due_tables(usages, now) {
-            let round = self.round_of_blob_files(files, &usages[ColumnFamily::InlinePayload as usize], now)?;
+            let round = self.next_blob_file_round(files, &usages[ColumnFamily::InlinePayload as usize], now)?;
             if round.is_some() {
                 self.has_rewritten_blobs = true;
                 return Ok(round);
@@ -266,10 +266,10 @@ impl Compactor {
     }
 
     fn is_due(&self, cf: ColumnFamily, usage: &Usage, now: Pressure) -> bool {
-        self.estimate(cf, usage, now) > now.tolerated_bytes.max(usage.table_bytes / GAIN_PART_MIN)
+        self.estimate_garbage_bytes(cf, usage, now) > now.tolerated_bytes.max(usage.table_bytes / MIN_GAIN_DIVISOR)
     }
 
-    fn round_of_blob_files(&self, files: &Database, usage: &Usage, now: Pressure) -> Result<Option<Round>> {
+    fn next_blob_file_round(&self, files: &Database, usage: &Usage, now: Pressure) -> Result<Option<Round>> {
         let cf = ColumnFamily::InlinePayload;
         if self.is_stuck || usage.blob_garbage_bytes <= now.tolerated_bytes {
             return Ok(None);
@@ -286,7 +286,7 @@ impl Compactor {
     }
 
     /// Returns how many bytes a round would probably free, or make known as garbage.
-    fn estimate(&self, cf: ColumnFamily, usage: &Usage, now: Pressure) -> u64 {
+    fn estimate_garbage_bytes(&self, cf: ColumnFamily, usage: &Usage, now: Pressure) -> u64 {
         let Deletes { keys, has_ranges } = self.deletes[cf as usize];
         // A log that is being written is purged all the time, and compacted by RocksDB.
         if (cf == ColumnFamily::RaftLog || has_ranges) && !now.is_quiet && !now.is_short {
@@ -353,7 +353,7 @@ pub(super) fn oldest_to_rewrite(files: &[BlobFile], budget: u64) -> Option<(u64,
     let (mut live_bytes, mut garbage_bytes, mut chosen, mut is_worth_it) = (0, 0, None, false);
     for file in files {
         (live_bytes, garbage_bytes) = (live_bytes + file.live_bytes, garbage_bytes + file.garbage_bytes);
-        is_worth_it |= garbage_bytes > live_bytes / GAIN_PART_MIN;
+        is_worth_it |= garbage_bytes > live_bytes / MIN_GAIN_DIVISOR;
         if chosen.is_none() || live_bytes <= budget {
             chosen = Some((file.number, live_bytes));
         }

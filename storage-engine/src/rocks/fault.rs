@@ -14,12 +14,12 @@ const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 const SHORTAGES: [&str; 3] = ["Too many open files", "Cannot allocate memory", "Resource temporarily unavailable"];
 
 pub(super) fn fault(context: &str, source: rocksdb::Error) -> Error {
-    Error::new(kind_of(&source.kind(), source.as_ref()), context).with_source(source)
+    Error::new(classify(&source.kind(), source.as_ref()), context).with_source(source)
 }
 
 /// Classifies an error by its text, because RocksDB's C interface has no sub-codes. All callers use the resulting kind
 /// instead of the text.
-fn kind_of(kind: &rocksdb::ErrorKind, text: &str) -> ErrorKind {
+fn classify(kind: &rocksdb::ErrorKind, text: &str) -> ErrorKind {
     let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
     match kind {
         _ if has_any(&SYNCS) => ErrorKind::DiskFailed,
@@ -34,7 +34,7 @@ fn kind_of(kind: &rocksdb::ErrorKind, text: &str) -> ErrorKind {
     }
 }
 
-pub(super) fn of_open(source: rocksdb::Error) -> Error {
+pub(super) fn classify_open_error(source: rocksdb::Error) -> Error {
     // A file that `CURRENT` or the manifest names is not there, or `CURRENT` itself is missing.
     let signs = ["No such file or directory", "wal_dir contains existing log file"];
     let lacks_file = signs.iter().any(|sign| source.as_ref().contains(sign));
@@ -108,7 +108,7 @@ mod tests {
     use rocksdb::ErrorKind::{Corruption, IOError};
 
     use crate::error::ErrorKind::{Corrupt, DiskFailed, Exhausted, Full};
-    use crate::rocks::fault::kind_of;
+    use crate::rocks::fault::classify;
 
     #[test]
     fn a_shortage_is_no_failed_disk_unless_a_sync_has_failed() {
@@ -122,7 +122,7 @@ mod tests {
             (IOError, "While fdatasync: 000012.log: No space left on device", DiskFailed),
             (Corruption, "block checksum mismatch", Corrupt),
         ] {
-            assert_eq!(kind_of(&kind, text), expected, "{text}");
+            assert_eq!(classify(&kind, text), expected, "{text}");
         }
     }
 }

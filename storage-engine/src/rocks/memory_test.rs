@@ -9,7 +9,7 @@ const META: ColumnFamily = ColumnFamily::Metadata;
 const LOG: ColumnFamily = ColumnFamily::RaftLog;
 
 fn roll(bound: u64) -> u64 {
-    simulation::roll().expect("a simulation") % bound
+    simulation::next_random().expect("a simulation") % bound
 }
 
 fn in_memory() -> (MemoryDatabase, Rocks) {

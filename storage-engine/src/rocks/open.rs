@@ -44,16 +44,16 @@ impl Degraded {
 
 impl Rocks {
     pub fn open(path: &Path, options: &RocksOptions, poison: Poison) -> Result<Self> {
-        Self::open_holding(path, options, poison, None)
+        Self::open_with_lock(path, options, poison, None)
     }
 
-    pub(crate) fn open_holding(
+    pub(crate) fn open_with_lock(
         path: &Path,
         options: &RocksOptions,
         poison: Poison,
         lock: Option<Arc<ProcessLock>>,
     ) -> Result<Self> {
-        wal_tail::cut(path)?;
+        wal_tail::truncate_damaged_logs(path)?;
         let contents = Contents::read(path).map_err(as_damage)?;
         // Without a write-ahead log there is no database yet.
         let logs = write_ahead_logs(path)?;
@@ -136,7 +136,7 @@ fn with_advice(error: Error, directory: &Path, free_bytes_needed: u64) -> Error 
 }
 
 fn open_writable(path: &Path, options: &RocksOptions, contents: &Contents) -> Result<Database> {
-    let database = Database::open(path, options).map_err(fault::of_open)?;
+    let database = Database::open(path, options).map_err(fault::classify_open_error)?;
     if contents.base_sequence.is_none() {
         return Ok(database);
     }
@@ -168,7 +168,7 @@ fn open_degraded(
     for log in write_ahead_logs(path)? {
         File::open(log).context("open write-ahead log")?.sync_data().map_err(journal::failed_sync)?;
     }
-    let database = Database::open_read_only(path, options).map_err(fault::of_open)?;
+    let database = Database::open_read_only(path, options).map_err(fault::classify_open_error)?;
     check_base(&database, &contents)?;
     let journal = Journal::open(path, &contents, capacity, database.last_sequence())?;
     let overlay = Overlay::default();

@@ -65,7 +65,7 @@ pub(crate) fn replace(data_dir: &Path, options: &RocksOptions, fill: impl FnOnce
 }
 
 /// Returns the size in bytes of the database that was replaced, if it is still there.
-pub fn has_replaced(data_dir: &Path) -> Option<u64> {
+pub fn replaced_database_bytes(data_dir: &Path) -> Option<u64> {
     let files = fs::read_dir(data_dir.join(REPLACED)).ok()?;
     Some(files.filter_map(|file| file.ok()?.metadata().ok()).map(|metadata| metadata.len()).sum())
 }
@@ -79,7 +79,7 @@ pub fn remove_replaced(data_dir: &Path) -> Result<()> {
 fn copy_chunk_index(from: &Path, options: &RocksOptions, to: &Rocks) -> Result<()> {
     // RocksDB would create the directory, and after a crash the disk would look as if it had lost nothing.
     fs::metadata(from).context(format!("look for {}", from.display()))?;
-    let old = database::Database::open_read_only(from, options).map_err(fault::of_open)?;
+    let old = database::Database::open_read_only(from, options).map_err(fault::classify_open_error)?;
     let mut scan = old.scan_past_cache(ColumnFamily::ChunkIndex, &KeyRange::all());
     let mut batch = to.batch();
     while let Some((key, value)) = scan.next_entry()? {

@@ -48,16 +48,16 @@ impl Snapshot {
 
     pub fn scan(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Scan<'_> {
         let stored = self.rocks.inner.database.scan_at(&self.moment, cf, range, direction, self.tier());
-        Scan::new(&self.rocks, stored, self.scan_changed(cf, range, direction))
+        Scan::new(&self.rocks, stored, self.scan_overlay(cf, range, direction))
     }
 
     /// Scans forward without filling the block cache. Blocks.
     pub fn scan_past_cache(&self, cf: ColumnFamily, range: &KeyRange) -> Scan<'_> {
         let stored = self.rocks.inner.database.scan_past_cache_at(&self.moment, cf, range);
-        Scan::new(&self.rocks, stored, self.scan_changed(cf, range, Direction::Forward))
+        Scan::new(&self.rocks, stored, self.scan_overlay(cf, range, Direction::Forward))
     }
 
-    fn scan_changed(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Option<OverlayScan<'_>> {
+    fn scan_overlay(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Option<OverlayScan<'_>> {
         self.rocks.overlay().map(|overlay| overlay.scan(cf, range, direction, self.version))
     }
 

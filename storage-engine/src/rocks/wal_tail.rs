@@ -26,14 +26,14 @@ const RECYCLED_KINDS: [u8; 6] = [5, 6, 7, 8, 11, 131];
 
 /// Truncates each write-ahead log at its first invalid header. Must be called before the database in `directory` is
 /// opened.
-pub(super) fn cut(directory: &Path) -> Result<()> {
+pub(super) fn truncate_damaged_logs(directory: &Path) -> Result<()> {
     if !directory.is_dir() {
         return Ok(());
     }
     for entry in std::fs::read_dir(directory).context("list rocksdb directory")? {
         let path = entry.context("list rocksdb directory")?.path();
         if path.extension().is_some_and(|extension| extension == "log") {
-            cut_file(&path).context(format!("check {}", path.display()))?;
+            truncate_damaged_log(&path).context(format!("check {}", path.display()))?;
         }
     }
     Ok(())
@@ -41,8 +41,8 @@ pub(super) fn cut(directory: &Path) -> Result<()> {
 
 /// Truncates the log at its first invalid header. Unless only zeros follow, a copy of the whole file is kept for
 /// analysis.
-fn cut_file(path: &Path) -> Result<()> {
-    let Some(end) = false_header(path)? else { return Ok(()) };
+fn truncate_damaged_log(path: &Path) -> Result<()> {
+    let Some(end) = find_invalid_header(path)? else { return Ok(()) };
     if !has_only_zeros(path, end).context("read log")? {
         tracing::warn!(path = %path.display(), offset = end, "cut a damaged write-ahead log, and kept a copy of it");
         match std::fs::copy(path, path.with_extension("log.damaged")) {
@@ -67,7 +67,7 @@ fn has_only_zeros(path: &Path, from: u64) -> io::Result<bool> {
 /// Returns the offset of the first header of zeros or of a recycled kind. This visits every header that RocksDB may
 /// visit. It also continues after a record with a wrong checksum, where RocksDB skips to the next block, but replay has
 /// ended there already.
-fn false_header(path: &Path) -> Result<Option<u64>> {
+fn find_invalid_header(path: &Path) -> Result<Option<u64>> {
     let mut file = File::open(path).context("open log")?;
     let mut block = Vec::with_capacity(BLOCK_BYTES);
     let mut block_start = 0;
@@ -77,14 +77,14 @@ fn false_header(path: &Path) -> Result<Option<u64>> {
         if block.is_empty() {
             return Ok(None);
         }
-        if let Some(offset) = false_header_in(&block) {
+        if let Some(offset) = find_invalid_header_in_block(&block) {
             return Ok(Some(block_start + offset as u64));
         }
         block_start += block.len() as u64;
     }
 }
 
-fn false_header_in(block: &[u8]) -> Option<usize> {
+fn find_invalid_header_in_block(block: &[u8]) -> Option<usize> {
     let mut offset = 0;
     while let Some(header) = block.get(offset..offset + HEADER_BYTES) {
         let length = usize::from(u16::from_le_bytes([header[4], header[5]]));

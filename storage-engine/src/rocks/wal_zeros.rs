@@ -28,7 +28,7 @@ impl WalZeros {
 
     /// Accounts for a logged write, and appends more zeros if needed. Must be called after each logged write. RocksDB's
     /// next sync makes the zeros durable, or reports the disk's error.
-    pub fn wrote(&mut self, batch_bytes: usize) {
+    pub fn record_write(&mut self, batch_bytes: usize) {
         // A record has a header of 7 bytes in each block of 32 KiB.
         self.ahead = self.ahead.saturating_sub(batch_bytes + 7 + batch_bytes / 4096);
         // The size changes if the records have passed the zeros, or if RocksDB has begun another log.

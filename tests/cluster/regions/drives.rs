@@ -33,7 +33,7 @@ async fn a_drive_in_two_regions_loses_nothing() {
     let mut random = seeded();
     // A single group, whose leader merges the drives.
     let options = FleetOptions { groups: 1, ..FleetOptions::EQUIPPED };
-    let mut home = block_in_place(|| Fleet::of_three(options));
+    let mut home = block_in_place(|| Fleet::three_nodes(options));
     let mut away = block_in_place(|| Fleet::beside(&home, options).grown_to_three());
     let at_home = Client::sign_up(&home, USER).await;
     block_in_place(|| send_users(&home, &away));

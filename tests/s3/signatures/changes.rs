@@ -13,12 +13,12 @@ pub struct Changes<'a> {
 /// A correctly signed request with each change applied. None of the results may be accepted.
 pub fn changes(signed: &Wire, framed: Option<&Framed>, proof: Proof, other_access_key: &str) -> Vec<(String, Wire)> {
     let mut changes = Changes { signed, proof, all: Vec::new() };
-    changes.of_the_request_line();
-    changes.of_headers();
-    changes.of_the_proof(other_access_key);
+    changes.change_request_line();
+    changes.change_headers();
+    changes.change_signature(other_access_key);
     match framed {
-        Some(framed) => changes.of_chunks(framed),
-        None => changes.of_the_body(),
+        Some(framed) => changes.change_chunks(framed),
+        None => changes.change_body(),
     }
     changes.all
 }
@@ -33,7 +33,7 @@ impl Changes<'_> {
         }
     }
 
-    fn of_the_request_line(&mut self) {
+    fn change_request_line(&mut self) {
         for method in ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH"] {
             self.add(format!("method {method}"), |wire| wire.method = method.to_owned());
         }
@@ -68,7 +68,7 @@ impl Changes<'_> {
         }
     }
 
-    fn of_headers(&mut self) {
+    fn change_headers(&mut self) {
         for (name, value) in [
             ("x-amz-meta-evil", "1"),
             ("x-amz-copy-source", "/bucket-one/dir/key"),
@@ -79,7 +79,7 @@ impl Changes<'_> {
         ] {
             self.add(format!("unsigned {name}"), |wire| wire.headers.push((name.to_owned(), value.to_owned())));
         }
-        // These headers are always present; `of_the_proof` and the lines below change them.
+        // These headers are always present; `change_signature` and the lines below change them.
         let own = ["host", "authorization", "x-amz-content-sha256"];
         for (at, (name, _)) in self.signed.headers.clone().into_iter().enumerate() {
             if own.contains(&name.as_str()) || (self.proof == Proof::QueryV2 && name == "content-encoding") {
@@ -102,7 +102,7 @@ impl Changes<'_> {
         }
     }
 
-    fn of_the_proof(&mut self, other_access_key: &str) {
+    fn change_signature(&mut self, other_access_key: &str) {
         let signature = self.signature();
         let (first, rest) = signature.split_at(1);
         let flipped = if first == "0" { "1" } else { "0" };
@@ -181,7 +181,7 @@ impl Changes<'_> {
         });
     }
 
-    fn of_the_body(&mut self) {
+    fn change_body(&mut self) {
         if self.proof != Proof::Header || self.signed.body.is_empty() {
             return;
         }
@@ -192,7 +192,7 @@ impl Changes<'_> {
         self.add("no body", |wire| wire.body.clear());
     }
 
-    fn of_chunks(&mut self, framed: &Framed) {
+    fn change_chunks(&mut self, framed: &Framed) {
         let reframed = |change: &dyn Fn(&mut Framed)| {
             let mut framed = framed.clone();
             change(&mut framed);

@@ -4,7 +4,7 @@
 use onggi_cluster::id::UserId;
 use onggi_s3::router::Operation;
 use onggi_s3::router::operation::Support;
-use onggi_services::access::key_limits::Reach;
+use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::accounts::identity::KeyTerms;
 
 use super::routes::Fixture;
@@ -23,7 +23,7 @@ pub async fn limited(world: &World, policy: String) -> Signer {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_reaches_nothing_else() {
     let world = World::new().await;
-    let reach = Reach::new(&["bucket-elsewhere".to_owned()], String::new(), false).unwrap();
+    let reach = AccessKeyScope::new(&["bucket-elsewhere".to_owned()], String::new(), false).unwrap();
     let signer = limited(&world, reach.to_policy()).await;
     let before = world.state();
     let mut connection = Connection::new(world.server.address);

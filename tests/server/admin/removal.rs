@@ -30,7 +30,7 @@ fn refused(node: &Node, command: &[&str], reason: &str) {
 #[tokio::test]
 async fn a_user_goes_with_all_files_and_the_name_is_free() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a file").await.ok();
     let key = key_of(&node, "ana");
     assert_eq!(s3_as(&node, &key, Method::PUT, "/anas", b"").await, StatusCode::OK);
@@ -46,7 +46,7 @@ async fn a_user_goes_with_all_files_and_the_name_is_free() {
     assert_eq!(ana.get("/a.txt").await.status, 401);
     assert_eq!(node.admin_json(&["bucket", "list"])["buckets"], json!([]));
 
-    let another = Client::of(&node, "ana").await;
+    let another = Client::for_user(&node, "ana").await;
     assert_eq!(another.paths("/").await, Vec::<String>::new());
     another.put("/b.txt", "", b"of somebody else").await.ok();
     assert_eq!(node.admin_json(&["bucket", "list"])["buckets"][0]["name"], "ana--drive");
@@ -55,7 +55,7 @@ async fn a_user_goes_with_all_files_and_the_name_is_free() {
 #[tokio::test]
 async fn who_only_looked_at_a_drive_can_be_deleted() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     assert_eq!(ana.paths("/").await, Vec::<String>::new());
     node.admin_ok(&["user", "delete", "ana"]);
 }
@@ -65,7 +65,7 @@ async fn files_go_to_somebody_else_though_the_node_dies_meanwhile() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     let mut expected = vec!["/Files of ana/empty/".to_owned(), "/Files of ana/year/".to_owned()];
     ana.call("/files/create_folder", json!({"path": "/empty"})).await.ok();
     for number in 0..300 {
@@ -99,7 +99,7 @@ async fn files_go_to_somebody_else_though_the_node_dies_meanwhile() {
 #[tokio::test]
 async fn what_cannot_be_given_away_stays() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a file").await.ok();
     node.admin_ok(&["user", "create", "ben", "--quota", "3"]);
     let give = |to| ["user", "delete", "ana", "--give-files-to", to];
@@ -154,7 +154,7 @@ async fn no_text_is_stored_that_is_too_long() {
     let url = format!("https://localhost:1/{}", "x".repeat(3_000));
     let output = node.admin(&["notification-target", "add", "here", &url]);
     assert!(!output.status.success());
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let typed = ana.put("/a.txt", &format!("&mime_type=text/{}", "x".repeat(2_000)), b"1").await;
     assert_eq!(typed.status, 400, "{}", typed.text());
 }

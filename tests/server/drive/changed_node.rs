@@ -40,7 +40,7 @@ async fn uploads_go_on_at_another_node() {
     let ([place, ..], [first, second, third]) = three_nodes(&directory);
     let bytes = pattern(BYTES, 9);
     let (in_order, side_by_side, token) = {
-        let ana = Client::of(&first, "ana").await;
+        let ana = Client::for_user(&first, "ana").await;
         let in_order = at_any_node(&ana.begin_upload("resumable", BYTES, json!({ "path": "/in order.bin" })).await);
         assert_eq!(ana.put_piece(&in_order, &bytes, 0, BLOCK + 1).await.status.as_u16(), 308);
         let side_by_side =

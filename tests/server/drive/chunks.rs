@@ -32,7 +32,7 @@ async fn finishes_as(ana: &Client<'_>, whole: &[u8]) {
 #[tokio::test]
 async fn chunks_count_as_last_sent_in_the_order_of_their_names() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for (sent, whole) in [
         ("1=a 2=b 2=b 1=a 3=c", "abc"),
         ("1=a 2=b 2=x 3=c", "axc"),
@@ -52,7 +52,7 @@ async fn chunks_count_as_last_sent_in_the_order_of_their_names() {
 #[tokio::test]
 async fn chunks_that_come_at_once_need_the_quota_once() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     node.admin_ok(&["user", "quota", "ana", "3MiB"]);
     let chunks: Vec<(String, Vec<u8>)> =
         (1..=8).map(|number: u8| (number.to_string(), vec![number; 300_000])).collect();
@@ -66,7 +66,7 @@ async fn chunks_that_come_at_once_need_the_quota_once() {
 #[tokio::test]
 async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for (method, name, body, status) in [
         ("MKCOL", "", "", 201),
         ("PUT", "1", "a", 201),

@@ -28,7 +28,7 @@ pub struct Client<'n> {
 
 impl<'n> Client<'n> {
     /// Creates a user and signs in.
-    pub async fn of(node: &'n Node, user: &str) -> Self {
+    pub async fn for_user(node: &'n Node, user: &str) -> Self {
         node.admin_with_input(&["user", "create", user, "--password-stdin"], PASSWORD);
         Self::sign_in(node, user).await
     }

@@ -65,7 +65,7 @@ async fn ask_and_leave(client: &Client<'_>, name: &str) -> String {
 #[tokio::test]
 async fn a_folder_of_any_size_is_copied() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     big_folder(&ana).await;
     let big = below(&ana, "/big").await;
     assert_eq!(big.len(), ENTRIES);
@@ -96,7 +96,7 @@ async fn a_folder_of_any_size_is_copied() {
 async fn a_copy_is_whole_or_not_there() {
     let directory = TempDir::new().unwrap();
     let node = Node::start_in(directory.path(), &[]);
-    let mut ana = Client::of(&node, "ana").await;
+    let mut ana = Client::for_user(&node, "ana").await;
     big_folder(&ana).await;
     let left = ask_and_leave(&ana, "left").await;
     until("the copy is complete", async || is_there(&ana, &left).await).await;

@@ -30,7 +30,7 @@ async fn copy(ana: &Client<'_>, session: &str, file: &Value, first: usize, bytes
 #[tokio::test]
 async fn what_is_stored_is_not_sent_again() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let (file, session) = begin(&ana, BYTES + 4, json!({})).await;
     // Four bytes are inserted at 7,000,000: everything after them moves.
     let first = copy(&ana, &session, &file, 0, 7_000_000, 0).await;
@@ -52,7 +52,7 @@ async fn what_is_stored_is_not_sent_again() {
 #[tokio::test]
 async fn only_what_is_there_can_be_copied() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let (file, session) = begin(&ana, BYTES, json!({})).await;
     let behind_the_end = copy(&ana, &session, &file, BYTES - 1, 2, 0).await;
     assert_eq!(behind_the_end.error(), (416, "range_not_satisfiable".into()));
@@ -62,7 +62,7 @@ async fn only_what_is_there_can_be_copied() {
     assert_eq!(copy(&ana, &session, &file, 0, 5, 9).await.error(), (409, "incorrect_offset".into()));
     let other = json!({ "id": file["id"], "rev": "00000000000ffff" });
     assert_eq!(copy(&ana, &session, &other, 0, 1, 0).await.error(), (404, "not_found".into()));
-    let bob = Client::of(&node, "bob").await;
+    let bob = Client::for_user(&node, "bob").await;
     let (_, of_bob) = begin(&bob, BYTES, json!({})).await;
     bob.call("/files/move", json!({ "from": "/big.bin", "to": "/mine.bin" })).await.ok();
     let by_path = json!({ "path": "/secret.bin", "rev": file["rev"], "first": 0, "bytes": 1, "at": 0 });
@@ -74,7 +74,7 @@ async fn only_what_is_there_can_be_copied() {
 #[tokio::test]
 async fn a_file_is_what_its_upload_said_or_nothing() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let (file, session) = begin(&ana, BYTES, json!({ "content_hash": "ab".repeat(32) })).await;
     let refused = copy(&ana, &session, &file, 0, BYTES, 0).await;
     assert_eq!(refused.error(), (400, "invalid".into()));

@@ -20,7 +20,7 @@ async fn preflight(nobody: &Client<'_>, origin: (&str, &str), path: &str, method
 #[tokio::test]
 async fn pages_that_are_named_call_the_drive_with_a_token() {
     let node = Node::start(&["--set", "web.origins=https://app.example"]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let nobody = Client { node: &node, token: String::new() };
     ana.put("/a.txt", "", b"abc").await.ok();
 
@@ -57,7 +57,7 @@ async fn pages_that_are_named_call_the_drive_with_a_token() {
 #[tokio::test]
 async fn no_cookie_helps_a_page_of_another_origin() {
     let node = Node::start(&["--set", "web.origins=https://app.example"]);
-    Client::of(&node, "ana").await.put("/a.txt", "", b"abc").await.ok();
+    Client::for_user(&node, "ana").await.put("/a.txt", "", b"abc").await.ok();
     let nobody = Client { node: &node, token: String::new() };
     let sign_in = json!({ "user": "ana", "password": PASSWORD }).to_string();
     let json = ("content-type", "application/json");

@@ -157,7 +157,7 @@ async fn what_ends_early_replaces_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let truncations = [("length", Truncation::Length), ("chunks", Truncation::Chunks), ("reset", Truncation::Reset)];
     for (folder, how) in truncations {
         for upload in uploads(&ana, folder).await {
@@ -180,7 +180,7 @@ async fn what_ends_early_replaces_nothing() {
 #[tokio::test]
 async fn a_form_without_its_last_boundary_is_no_file() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", GOOD).await.ok();
     let headers = [("content-type", "multipart/form-data; boundary=b")];
     let document = json!({ "path": "/a.txt", "mode": "overwrite" });
@@ -198,7 +198,7 @@ async fn a_form_without_its_last_boundary_is_no_file() {
 #[tokio::test]
 async fn a_part_that_breaks_off_never_becomes_a_file() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", GOOD).await.ok();
     let asked = json!({ "path": "/a.txt", "mode": "overwrite", "size": HALF.len() * 2 });
     let begun = ana.call("/files/upload?uploadType=presigned", asked).await.ok();

@@ -50,8 +50,8 @@ async fn people_leave_a_team_while_its_space_is_unavailable_and_lose_their_share
     let doomed = [of_space[0], of_space[1]].map(|number| nodes.remove(&number).unwrap());
     let node = &nodes[&of_space[2]];
 
-    let mia = Client::of(node, "mia").await;
-    let ed = Client::of(node, "ed").await;
+    let mia = Client::for_user(node, "mia").await;
+    let ed = Client::for_user(node, "ed").await;
     node.admin_ok(&["team", "create", "sales"]);
     node.admin_ok(&["space", "add", &space, "mia", "--role", "manager"]);
     node.admin_ok(&["space", "add", &space, "sales", "--team"]);

@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 #[tokio::test]
 async fn a_listing_and_its_changes_are_the_state() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for number in 0..20 {
         ana.put(&format!("/F{}/{number}.txt", number % 3), "", b"x").await.ok();
     }
@@ -58,7 +58,7 @@ async fn a_listing_and_its_changes_are_the_state() {
 #[tokio::test]
 async fn who_waits_is_woken() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let cursor = ana.call("/files/list/latest_cursor", json!({})).await.ok()["cursor"].clone();
     let begun = Instant::now();
     assert_eq!(ana.call("/files/wait", json!({ "cursor": cursor, "timeout": 1 })).await.ok()["changes"], false);
@@ -76,7 +76,7 @@ async fn who_waits_is_woken() {
 #[tokio::test]
 async fn a_cursor_is_for_one_user() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
     let cursor = ana.call("/files/list", json!({})).await.ok()["cursor"].clone();
     for call in ["/files/list/continue", "/files/wait"] {
         assert_eq!(bob.call(call, json!({ "cursor": cursor })).await.error(), (410, "cursor_reset".into()));
@@ -88,7 +88,7 @@ async fn a_cursor_is_for_one_user() {
 #[tokio::test]
 async fn who_is_disabled_is_told_nothing_more() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let cursor = ana.call("/files/list/latest_cursor", json!({})).await.ok()["cursor"].as_str().unwrap().to_owned();
     let mut events = ana.begin_download(&format!("/files/events?cursor={cursor}")).await;
     ana.put("/seen", "", b"x").await.ok();

@@ -10,7 +10,7 @@ use crate::node::Node;
 #[tokio::test]
 async fn a_file_and_its_revisions() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let first = ana.put("/A/b.txt", "", b"one").await.ok();
     assert_eq!((first["path"].as_str(), first["size"].as_u64()), (Some("/A/b.txt"), Some(3)));
     assert_eq!((first["author"].as_str(), first["device"].as_str()), (Some("ana"), Some("laptop")));
@@ -50,7 +50,7 @@ async fn a_file_and_its_revisions() {
 #[tokio::test]
 async fn a_deleted_file_has_its_revisions_still() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let first = ana.put("/A/b.txt", "", b"one").await.ok();
     let second = ana.put("/A/b.txt", "&mode=overwrite", b"two").await.ok();
     ana.call("/files/delete", json!({ "path": "/A/b.txt" })).await.ok();
@@ -76,7 +76,7 @@ async fn a_deleted_file_has_its_revisions_still() {
 #[tokio::test]
 async fn downloads_of_ranges_and_of_what_is_known() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let bytes: Vec<u8> = (0..3_000_000u32).map(|at| (at / 7) as u8).collect();
     ana.put("/Größe.bin", "", &bytes).await;
     ana.put("/empty", "", b"").await.ok();
@@ -103,7 +103,7 @@ async fn downloads_of_ranges_and_of_what_is_known() {
 #[tokio::test]
 async fn no_door_lets_a_file_run_in_the_pages_name() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let page = ana.put("/page.html", "", b"<script src=/page.js></script>").await.ok();
     let (id, rev) = (page["id"].as_str().unwrap(), page["rev"].as_str().unwrap());
     let link = ana.call("/links/create", json!({ "path": "/page.html" })).await.ok();
@@ -131,7 +131,7 @@ async fn no_door_lets_a_file_run_in_the_pages_name() {
 #[tokio::test]
 async fn a_browser_asks_again_and_is_not_told_that_another_file_is_the_one_it_knows() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
     let get = async |client: &Client<'_>, path: &str, headers: &[(&str, &str)]| {
         client.send(Method::GET, &format!("/files/download?inline=1&path={path}"), headers, "".into()).await
     };
@@ -166,7 +166,7 @@ async fn a_browser_asks_again_and_is_not_told_that_another_file_is_the_one_it_kn
 #[tokio::test]
 async fn two_parts_in_one_body() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let body = "--b\r\nContent-Type: application/json\r\n\r\n{\"path\":\"/x/y.txt\",\"client_modified\":\"2020-01-02T03:04:05Z\"}\r\n--b\r\nContent-Type: text/x-y\r\n\r\nbytes\r\n--b--";
     let headers = [("content-type", "multipart/related; boundary=b")];
     let sent = ana.send(Method::POST, "/files/upload?uploadType=multipart", &headers, body.into()).await.ok();
@@ -180,7 +180,7 @@ async fn two_parts_in_one_body() {
 #[tokio::test]
 async fn names_and_claims_that_are_refused() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for (path, rule) in [
         ("/a%3Ab", "character"),
         ("/a.", "ending"),

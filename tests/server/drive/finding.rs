@@ -31,7 +31,7 @@ async fn activity(client: &Client<'_>, query: &str, asked: Value) -> Vec<String>
 #[tokio::test]
 async fn activity_tells_what_happened_in_a_folder_and_nothing_else() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     let go = async |from: &str, to: &str| ana.call("/files/move", json!({ "from": from, "to": to })).await.ok();
     let delete = async |path: &str| ana.call("/files/delete", json!({ "path": path })).await.ok();
     for path in ["/in/a", "/in/b", "/in/c", "/in/d", "/in/e", "/in/f", "/in/g", "/out/secret", "/out/hidden", "/other"]
@@ -77,7 +77,7 @@ async fn activity_tells_what_happened_in_a_folder_and_nothing_else() {
 #[tokio::test]
 async fn a_star_stays_with_its_entry() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let star = async |path: &str, on: bool| ana.call("/files/star", json!({ "path": path, "starred": on })).await.ok();
     let starred =
         async || all(&ana, "/files/list_starred", json!({}), "entries").await.iter().map(path_of).collect::<Vec<_>>();
@@ -119,7 +119,7 @@ async fn a_star_stays_with_its_entry() {
 #[tokio::test]
 async fn a_search_takes_kinds_and_dates() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for (path, year) in
         [("/jar/a.jpg", 2001), ("/jar.png", 2002), ("/jar.mp4", 2003), ("/jar.docx", 2004), ("/jar.pdf", 2005)]
     {

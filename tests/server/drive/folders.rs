@@ -10,7 +10,7 @@ use crate::node::Node;
 #[tokio::test]
 async fn folders_move_copy_and_come_back_whole() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for path in ["/A/1.txt", "/A/B/2.txt", "/A/B/3.txt"] {
         ana.put(path, "", path.as_bytes()).await.ok();
     }
@@ -49,7 +49,7 @@ async fn folders_move_copy_and_come_back_whole() {
 #[tokio::test]
 async fn a_folder_is_deleted_as_it_was_seen() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/A/B/1.txt", "", b"1").await.ok();
     let seen = ana.call("/files/metadata", json!({ "path": "/A" })).await.ok();
     ana.put("/A/B/2.txt", "", b"2").await.ok();

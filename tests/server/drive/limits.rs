@@ -14,7 +14,7 @@ const LARGE_BYTES: usize = 48 << 20;
 #[tokio::test]
 async fn archives_that_nobody_reads_are_limited_in_number() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
     ana.put("/f/large", "", &vec![b'0'; LARGE_BYTES]).await.ok();
     bob.put("/f/small", "", b"small").await.ok();
     let before = node.resident_mib();
@@ -43,7 +43,7 @@ async fn archives_that_nobody_reads_are_limited_in_number() {
 #[tokio::test]
 async fn texts_have_their_limits_at_every_door() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let long = "x".repeat(1000);
     let related = [("content-type", "multipart/related; boundary=b")];
     for (path, metadata) in [

@@ -19,7 +19,7 @@ pub struct Visitor<'n> {
 }
 
 impl<'n> Visitor<'n> {
-    pub fn of(node: &'n Node, link: &Value) -> Self {
+    pub fn for_link(node: &'n Node, link: &Value) -> Self {
         let url = link["url"].as_str().unwrap();
         let base = url[url.find("/s/").unwrap()..].to_owned();
         Self { client: Client { node, token: String::new() }, base, cookie: String::new() }
@@ -71,12 +71,12 @@ pub async fn share(client: &Client<'_>, asked: Value) -> Value {
 #[tokio::test]
 async fn a_link_shows_what_was_shared_and_nothing_else() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for (path, body) in [("/shared/a.txt", "a"), ("/shared/sub/b.txt", "b"), ("/private.txt", "private")] {
         ana.put(path, "", body.as_bytes()).await.ok();
     }
     let link = share(&ana, json!({ "path": "/shared" })).await;
-    let visitor = Visitor::of(&node, &link);
+    let visitor = Visitor::for_link(&node, &link);
 
     assert_eq!(visitor.paths("").await, ["/a.txt", "/sub"]);
     assert_eq!(visitor.paths("/sub").await, ["/sub/b.txt"]);
@@ -100,7 +100,7 @@ async fn a_link_shows_what_was_shared_and_nothing_else() {
     ana.call("/files/undelete", json!({ "trashed": trashed["trashed"] })).await.ok();
     assert_eq!(visitor.get("/a.txt", &[]).await.body, "a");
 
-    let bob = Client::of(&node, "bob").await;
+    let bob = Client::for_user(&node, "bob").await;
     assert_eq!(bob.call("/links/list", json!({})).await.ok()["links"], json!([]));
     for call in ["/links/revoke", "/links/update"] {
         assert_eq!(bob.call(call, json!({ "id": link["id"] })).await.error(), (404, "not_found".into()));
@@ -115,26 +115,26 @@ async fn a_link_shows_what_was_shared_and_nothing_else() {
 #[tokio::test]
 async fn each_role_may_what_it_says() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/f/a.txt", "", b"first").await.ok();
     let denied = (403, "denied".to_owned());
 
-    let viewer = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "view" })).await);
+    let viewer = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "view" })).await);
     assert_eq!(viewer.put("/new.txt", "x").await.error(), denied);
 
-    let editor = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "edit" })).await);
+    let editor = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "edit" })).await);
     assert_eq!(editor.put("/a.txt", "second").await.ok()["path"], "/a.txt");
     assert_eq!(editor.put("/deep/new.txt", "new").await.ok()["size"], 3);
     assert_eq!(editor.put("", "x").await.status, 400);
     let revisions = ana.call("/files/list_revisions", json!({ "path": "/f/a.txt" })).await.ok();
     assert_eq!(revisions["entries"][0]["device"], "share link");
     assert_eq!(revisions["entries"].as_array().unwrap().len(), 2, "the first revision is kept");
-    let file = Visitor::of(&node, &share(&ana, json!({ "path": "/f/a.txt", "role": "edit" })).await);
+    let file = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f/a.txt", "role": "edit" })).await);
     assert_eq!(file.get("", &[]).await.body, "second");
     file.put("", "third").await.ok();
     assert_eq!(ana.get("/f/a.txt").await.body, "third");
 
-    let dropper = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
+    let dropper = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
     for body in ["one", "two"] {
         assert_eq!(dropper.put("/a.txt", body).await.ok(), json!({}));
     }
@@ -151,11 +151,11 @@ async fn each_role_may_what_it_says() {
 #[tokio::test]
 async fn a_password_is_asked_for_and_cannot_be_guessed() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a").await.ok();
     let link = share(&ana, json!({ "path": "/a.txt", "password": "open sesame" })).await;
-    let other = Visitor::of(&node, &share(&ana, json!({ "path": "/a.txt", "password": "another one" })).await);
-    let mut visitor = Visitor::of(&node, &link);
+    let other = Visitor::for_link(&node, &share(&ana, json!({ "path": "/a.txt", "password": "another one" })).await);
+    let mut visitor = Visitor::for_link(&node, &link);
     let required = (401, "password_required".to_owned());
 
     assert_eq!(visitor.list("").await.error(), required);
@@ -189,17 +189,17 @@ async fn a_password_is_asked_for_and_cannot_be_guessed() {
 #[tokio::test]
 async fn a_link_ends_with_its_time_its_downloads_and_its_owner() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"0123456789").await.ok();
     let range = [("range", "bytes=2-3")];
     let link = share(&ana, json!({ "path": "/a.txt" })).await;
-    let visitor = Visitor::of(&node, &link);
+    let visitor = Visitor::for_link(&node, &link);
     assert_eq!(visitor.get("", &[]).await.body, "0123456789");
     assert_eq!(visitor.get("", &range).await.body, "23");
     let listed = ana.call("/links/list", json!({})).await.ok();
     assert_eq!(listed["links"][0]["downloads"], 1, "a range does not count as a download");
 
-    let limited = Visitor::of(&node, &share(&ana, json!({ "path": "/a.txt", "max_downloads": 2 })).await);
+    let limited = Visitor::for_link(&node, &share(&ana, json!({ "path": "/a.txt", "max_downloads": 2 })).await);
     assert_eq!(limited.get("", &range).await.body, "0123456789", "ranges are ignored if downloads are limited");
     assert_eq!(
         limited.send(Method::HEAD, "/download", &[], Bytes::new()).await.status,
@@ -211,7 +211,7 @@ async fn a_link_ends_with_its_time_its_downloads_and_its_owner() {
 
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let until_then = async |seconds: u64| {
-        Visitor::of(&node, &share(&ana, json!({ "path": "/a.txt", "expires": seconds.to_string() })).await)
+        Visitor::for_link(&node, &share(&ana, json!({ "path": "/a.txt", "expires": seconds.to_string() })).await)
     };
     assert_eq!(until_then(seconds + 3600).await.get("", &[]).await.status, 200);
     // Clocks differ a little, so an expiry that has just passed is accepted, but no earlier one.
@@ -229,10 +229,10 @@ async fn a_link_ends_with_its_time_its_downloads_and_its_owner() {
 #[tokio::test]
 async fn a_visitor_sends_a_large_file_in_pieces() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.call("/files/create_folder", json!({ "path": "/f" })).await.ok();
     let link = share(&ana, json!({ "path": "/f", "role": "edit" })).await;
-    let visitor = Visitor::of(&node, &link);
+    let visitor = Visitor::for_link(&node, &link);
     let bytes: Vec<u8> = (0..9_000_000).map(|at: usize| (at / 1000) as u8).collect();
     let session = visitor.begin_upload("/sub/big.bin", &bytes).await;
     let first = visitor.client.put_piece(&session, &bytes, 0, 5_000_000).await;
@@ -240,7 +240,7 @@ async fn a_visitor_sends_a_large_file_in_pieces() {
     assert_eq!(ana.call("/files/metadata", json!({ "path": "/f/sub/big.bin" })).await.error().0, 404);
 
     // An upload belongs to its link: other links do not accept it, and this one does not accept the owner's.
-    let other = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "edit" })).await);
+    let other = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "edit" })).await);
     let id = session.rsplit_once('/').unwrap().1;
     let elsewhere = format!("{}/upload/{id}", other.base);
     assert_eq!(other.client.put_piece(&elsewhere, &bytes, 5_000_000, 9_000_000).await.error().0, 404);
@@ -268,15 +268,15 @@ async fn a_visitor_sends_a_large_file_in_pieces() {
 #[tokio::test]
 async fn a_visitors_pieces_keep_to_the_role_and_the_quota() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/f/a.bin", "", b"of ana").await.ok();
     let bytes = vec![7; 3_000_000];
     let begin = "/upload?uploadType=resumable&path=/a.bin";
-    let viewer = Visitor::of(&node, &share(&ana, json!({ "path": "/f" })).await);
+    let viewer = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f" })).await);
     let refused = viewer.send(Method::POST, begin, &[], Bytes::new()).await;
     assert_eq!(refused.error(), (403, "denied".into()));
 
-    let dropper = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
+    let dropper = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
     let session = dropper.begin_upload("/a.bin", &bytes).await;
     assert_eq!(dropper.client.put_piece(&session, &bytes, 0, 3_000_000).await.ok(), json!({}));
     assert_eq!(ana.paths("/f").await, ["/f/a (1).bin", "/f/a.bin"]);

@@ -45,7 +45,7 @@ async fn held(ana: &Client<'_>) -> Value {
 async fn what_deletes_most_of_a_drive_is_held_and_undone() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_in(directory.path(), &[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     fill(&ana).await;
     assert_eq!(folders(&ana).await, 1377);
     assert_eq!(held(&ana).await, json!([]));

@@ -60,7 +60,7 @@ fn because(status: u16, code: &str) -> (u16, String) {
 #[tokio::test]
 async fn a_shared_folder_has_what_roles_allow() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     for (path, body) in [("/desk/plans/a.txt", "a"), ("/desk/secret.txt", "secret"), ("/b.txt", "b")] {
         ana.put(path, "", body.as_bytes()).await.ok();
     }
@@ -123,8 +123,11 @@ async fn a_shared_folder_has_what_roles_allow() {
 #[tokio::test]
 async fn nobody_gets_further_than_they_were_let_in() {
     let node = Node::start(&[]);
-    let (ana, ben, eve) =
-        (Client::of(&node, "ana").await, Client::of(&node, "ben").await, Client::of(&node, "eve").await);
+    let (ana, ben, eve) = (
+        Client::for_user(&node, "ana").await,
+        Client::for_user(&node, "ben").await,
+        Client::for_user(&node, "eve").await,
+    );
     ana.put("/in/a.txt", "", b"a").await.ok();
     ana.put("/secret.txt", "", b"secret").await.ok();
     let_in(&ana, "/in", "ben", "editor").await;
@@ -214,7 +217,7 @@ async fn nobody_gets_further_than_they_were_let_in() {
 #[tokio::test]
 async fn members_hear_of_changes_and_of_nothing_else() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     ana.put("/in/a.txt", "", b"a").await.ok();
     let_in(&ana, "/in", "ben", "viewer").await;
     let member = enter(&ben, "in").await;
@@ -241,7 +244,7 @@ async fn members_hear_of_changes_and_of_nothing_else() {
 #[tokio::test]
 async fn a_shared_file_opens_nothing_beside_it() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     let first = ana.put("/desk/plan.txt", "", b"first").await.ok();
     let secret = ana.put("/desk/secret.txt", "", b"secret").await.ok();
     ana.put("/desk/old.txt", "", b"old").await.ok();
@@ -299,7 +302,7 @@ async fn a_shared_file_opens_nothing_beside_it() {
 async fn other_users_are_suggested_unless_the_operator_says_no() {
     for (setting, expected) in [("true", json!(["Anton"])), ("false", json!([]))] {
         let node = Node::start(&["--set", &format!("drive.suggest_users={setting}")]);
-        let ana = Client::of(&node, "ana").await;
+        let ana = Client::for_user(&node, "ana").await;
         for arguments in [["create", "Anton"], ["create", "ivan"], ["create", "andy"], ["disable", "andy"]] {
             node.admin_ok(&["user", arguments[0], arguments[1]]);
         }
@@ -310,8 +313,8 @@ async fn other_users_are_suggested_unless_the_operator_says_no() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_folder_from_a_terminal() {
     let node = Node::start(&[]);
-    let _users = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
-    let (ana, ben) = (Machine::of(&node, "ana", "laptop"), Machine::of(&node, "ben", "desk"));
+    let _users = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let (ana, ben) = (Machine::for_user(&node, "ana", "laptop"), Machine::for_user(&node, "ben", "desk"));
     let run = |machine: &Machine, arguments: &[&str]| {
         let output = machine.command().args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", error_of(&output));

@@ -19,8 +19,8 @@ struct Dav<'n> {
 }
 
 impl<'n> Dav<'n> {
-    async fn of(node: &'n Node, name: &'static str) -> Self {
-        Self { name, client: Client::of(node, name).await }
+    async fn for_user(node: &'n Node, name: &'static str) -> Self {
+        Self { name, client: Client::for_user(node, name).await }
     }
 
     /// `~` stands for the folder of what ana shares, and `@` for the folders beside `files`.
@@ -79,13 +79,13 @@ impl<'n> Dav<'n> {
 #[tokio::test]
 async fn the_matrix_of_roles() {
     let node = Node::start(&[]);
-    let ana = Dav::of(&node, "ana").await;
+    let ana = Dav::for_user(&node, "ana").await;
     ana.has(&["/desk/in/a", "/desk/in/sub/b", "/desk/one", "/desk/secret"]).await;
     let mut users = Vec::new();
     for (name, role) in
         [("stranger", None), ("former", Some("editor")), ("viewer", Some("viewer")), ("editor", Some("editor"))]
     {
-        let user = Dav::of(&node, name).await;
+        let user = Dav::for_user(&node, name).await;
         user.has(&["/own"]).await;
         for (path, role) in ["/desk/in", "/desk/one"].into_iter().zip(role.into_iter().cycle()) {
             ana.share(path, name, role).await;
@@ -154,7 +154,7 @@ async fn the_matrix_of_roles() {
 #[tokio::test]
 async fn a_save_through_other_names_keeps_the_file_and_its_members() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     ana.has(&["/own.txt", "/in/a.txt", "/one.txt"]).await;
     for path in ["/own.txt", "/in", "/one.txt"] {
         ana.share(path, "ben", "editor").await;
@@ -197,7 +197,7 @@ async fn a_save_through_other_names_keeps_the_file_and_its_members() {
 #[tokio::test]
 async fn a_save_through_a_random_name_keeps_the_file_in_each_api() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     let client = &ana.client;
     let id = client.put("/a.txt", "", b"first").await.ok()["id"].as_str().unwrap().to_owned();
     ana.share("/a.txt", "ben", "editor").await;
@@ -237,7 +237,7 @@ async fn a_save_through_a_random_name_keeps_the_file_in_each_api() {
 #[tokio::test]
 async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     ana.has(&["/one"]).await;
     ana.share("/one", "ben", "editor").await;
     let windows = "Sat, 14 Jul 2012 10:00:00 GMT";
@@ -261,7 +261,7 @@ async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
 #[tokio::test]
 async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     ana.has(&["/x/in/sub/a", "/y/IN/b"]).await;
     let mut last = String::new();
     let mut has_changed = async || {
@@ -309,7 +309,7 @@ async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
 #[tokio::test]
 async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     ana.has(&["/desk/in/a", "/desk/one", "/desk/other"]).await;
     ana.share("/desk/in", "ben", "editor").await;
     ana.share("/desk/one", "ben", "editor").await;
@@ -347,7 +347,7 @@ async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
 #[tokio::test]
 async fn an_infinite_depth_goes_into_shares() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     ana.has(&["/in/sub/a", "/secret"]).await;
     ana.share("/in", "ben", "viewer").await;
     ben.has(&["/own/deep/b"]).await;
@@ -366,7 +366,7 @@ async fn an_infinite_depth_goes_into_shares() {
 #[tokio::test]
 async fn a_date_or_another_server_stops_a_change() {
     let node = Node::start(&[]);
-    let ana = Dav::of(&node, "ana").await;
+    let ana = Dav::for_user(&node, "ana").await;
     assert_eq!(ana.with("PUT /a", &[("x-oc-mtime", "1000000000")], "first").await.status, 201);
     assert_eq!([ana.status("MKCOL @uploads/t").await, ana.status("PUT @uploads/t/1").await], [201; 2]);
     let before = [("if-unmodified-since", "Sun, 09 Sep 2001 01:46:39 GMT")];
@@ -396,7 +396,7 @@ async fn a_date_or_another_server_stops_a_change() {
 #[tokio::test]
 async fn chunks_and_moves_respect_the_owner() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
     node.admin_ok(&["user", "quota", "ana", "1MiB"]);
     ana.has(&["/in/sub/a"]).await;
     ana.share("/in", "ben", "editor").await;

@@ -102,7 +102,7 @@ async fn share(owner: &Client<'_>, member: &Client<'_>, path: &str, role: &str) 
 #[tokio::test]
 async fn a_save_replaces_only_what_the_editor_has_seen() {
     let node = with_editor().await;
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     assert_eq!(get(&ana, "/files/office/types").await.ok(), json!({ "endings": ["odt", "pages"] }));
     ana.put("/a.ODT", "", b"first").await.ok();
     let mut open = Open::new(&ana, "path=/a.ODT").await;
@@ -144,7 +144,7 @@ async fn a_save_replaces_only_what_the_editor_has_seen() {
 #[tokio::test]
 async fn a_token_opens_one_file_and_ends_with_the_rights_of_its_user() {
     let node = with_editor().await;
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     for path in ["/f/a.odt", "/f/b.pages", "/f/c.zip", "/secret.odt"] {
         ana.put(path, "", b"text").await.ok();
     }
@@ -194,7 +194,7 @@ async fn a_token_opens_one_file_and_ends_with_the_rights_of_its_user() {
 #[tokio::test]
 async fn without_an_editor_nothing_is_offered() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.odt", "", b"text").await.ok();
     assert_eq!(get(&ana, "/files/office/types").await.ok(), json!({ "endings": [] }));
     assert_eq!(get(&ana, "/files/office?path=/a.odt").await.status, 501);

@@ -28,7 +28,7 @@ async fn pieces_in_any_order_make_a_file_once_also_over_a_crash() {
     let node = Node::start_in(&data_dir, &[]);
     let bytes = pattern(BYTES, 1);
     let (session, token) = {
-        let ana = Client::of(&node, "ana").await;
+        let ana = Client::for_user(&node, "ana").await;
         let session = ana
             .begin_upload("parallel", BYTES, json!({ "path": "/big.bin", "content_hash": content_hash(&bytes) }))
             .await;
@@ -67,7 +67,7 @@ async fn pieces_in_any_order_make_a_file_once_also_over_a_crash() {
 #[tokio::test]
 async fn pieces_that_come_last_together_make_one_file() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
     let session = ana.begin_upload("parallel", BYTES, json!({ "path": "/big.bin" })).await;
     let cuts: Vec<usize> = (0..=5).map(|block| block * BLOCK).chain([BYTES]).collect();
@@ -88,7 +88,7 @@ async fn pieces_that_come_last_together_make_one_file() {
 #[tokio::test]
 async fn pieces_that_come_twice_at_once_are_none_too_many() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
     for round in 0..10 {
         let path = format!("/{round}.bin");
@@ -105,7 +105,7 @@ async fn pieces_that_come_twice_at_once_are_none_too_many() {
 #[tokio::test]
 async fn what_cannot_be_put_together_is_refused_at_once() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
     let body = Bytes::from(json!({ "path": "/big.bin" }).to_string());
     let unknown = ana.send(Method::POST, "/files/upload?uploadType=parallel", &[], body).await;

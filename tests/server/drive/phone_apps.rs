@@ -47,7 +47,7 @@ fn values(answer: &Answer, name: &str) -> String {
 
 /// Ana has three pictures of the years 2001 to 2008 and a text, and shares `/trip` with ben.
 async fn ana_and_ben(node: &Node) -> (Client<'_>, Client<'_>) {
-    let (ana, ben) = (Client::of(node, "ana").await, Client::of(node, "ben").await);
+    let (ana, ben) = (Client::for_user(node, "ana").await, Client::for_user(node, "ben").await);
     let mut picture = Cursor::new(Vec::new());
     RgbImage::new(200, 100).write_to(&mut picture, ImageFormat::Png).unwrap();
     ana.put("/trip/notes.txt", "", b"notes").await.ok();
@@ -151,7 +151,7 @@ async fn a_preview_needs_the_rights_of_its_file() {
 async fn strangers_and_former_members_get_nothing() {
     let node = Node::start(&[]);
     let (ana, ben) = ana_and_ben(&node).await;
-    let cy = Client::of(&node, "cy").await;
+    let cy = Client::for_user(&node, "cy").await;
     let everything = clause("like", "d:displayname", "%");
     ana.put("/trip/gone.png", "", &ana.get("/old.png").await.body).await.ok();
     let own = values(&search(&ana, "ana", &clause("like", "d:displayname", "%.png")).await, "oc:fileid");

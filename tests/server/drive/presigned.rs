@@ -32,7 +32,7 @@ fn numbers(parts: &Value) -> Vec<u64> {
 #[tokio::test]
 async fn parts_go_to_s3_and_become_a_file() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
     ana.put("/made/file%20%231.bin", "", b"an older revision").await.ok();
     let body: Vec<u8> = (0..11 * MIB).map(|at| (at / 1000) as u8).collect();
     let asked = json!({ "path": "/made/file #1.bin", "size": body.len(), "part_size": 5 * MIB, "mode": "overwrite" });
@@ -73,7 +73,7 @@ async fn parts_go_to_s3_and_become_a_file() {
 #[tokio::test]
 async fn addresses_come_in_pages() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let asked = json!({ "path": "/a.bin", "size": 1002 * 5 * MIB, "part_size": 5 * MIB });
     let begun = ana.call(UPLOAD, asked).await.ok();
     assert_eq!((numbers(&begun["missing"]), &begun["has_more"]), ((1..=1000).collect(), &json!(true)));
@@ -85,7 +85,7 @@ async fn addresses_come_in_pages() {
 #[tokio::test]
 async fn what_is_given_up_takes_no_part_and_what_does_not_fit_is_not_begun() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a").await.ok();
     let begin = |more: Value| {
         let mut asked = json!({ "path": "/a.txt", "size": 10 });

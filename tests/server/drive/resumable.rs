@@ -26,7 +26,7 @@ async fn stored(client: &Client<'_>, session: &str) -> usize {
 #[tokio::test]
 async fn pieces_make_a_file_once() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
     let session = ana.begin_upload("resumable", BYTES, json!({ "path": "/big.bin" })).await;
     let none = status(&ana, &session).await;
@@ -52,7 +52,7 @@ async fn pieces_make_a_file_once() {
 #[tokio::test]
 async fn an_upload_that_is_given_up_is_gone() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let session = ana.begin_upload("resumable", BYTES, json!({ "path": "/big.bin" })).await;
     ana.put_piece(&session, &pattern(BYTES, 1), 0, 5_000_000).await;
     assert_eq!(ana.send(Method::DELETE, &session, &[], Bytes::new()).await.status.as_u16(), 499);
@@ -66,7 +66,7 @@ async fn bytes_before_a_break_count_and_survive_a_crash() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let bytes = pattern(BYTES, 1);
     let session = ana.begin_upload("resumable", BYTES, json!({ "path": "/big.bin" })).await;
     break_off(&ana, &session, &bytes[..6_000_000]).await;

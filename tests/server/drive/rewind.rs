@@ -33,7 +33,7 @@ async fn rewind(ana: &Client<'_>, mut asked: Value) -> Value {
 async fn a_drive_goes_back_to_how_it_was_and_forth_again() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_in(directory.path(), &[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for path in ["/A/kept.txt", "/A/changed.txt", "/A/gone.txt", "/B/moved.txt", "/B/old.txt"] {
         ana.put(path, "", b"of then").await.ok();
     }
@@ -69,7 +69,7 @@ async fn a_drive_goes_back_to_how_it_was_and_forth_again() {
 #[tokio::test]
 async fn what_cannot_be_rewound_is_said() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a").await.ok();
     let refused = |document: Value| async { ana.call("/files/rewind", document).await.error() };
     assert_eq!(refused(json!({ "to": "2001-01-01T00:00:00Z" })).await, (409, "too_far_back".into()));

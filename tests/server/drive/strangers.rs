@@ -65,7 +65,7 @@ struct Things {
 }
 
 impl Things {
-    async fn of(ana: &Client<'_>) -> Self {
+    async fn for_owner(ana: &Client<'_>) -> Self {
         let file = ana.put("/secret.txt", "", SECRET).await.ok();
         ana.call("/files/create_folder", json!({ "path": "/folder" })).await.ok();
         ana.put("/old.txt", "", b"thrown away").await.ok();
@@ -166,7 +166,7 @@ impl Things {
 #[tokio::test]
 async fn every_route_asks_for_a_proof() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let over = Client::sign_in(&node, "ana").await;
     form(&node, "/oauth2/revoke", &[("token", &over.token)]).await;
     let (dropbox, google) = (door(DROPBOX), door(GOOGLE));
@@ -201,8 +201,8 @@ async fn every_route_asks_for_a_proof() {
 #[tokio::test]
 async fn nobody_gets_at_a_tree_that_is_not_theirs() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
-    let things = Things::of(&ana).await;
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let things = Things::for_owner(&ana).await;
     let is_of_accounts = |path: &str| path.starts_with("/account/") || path.starts_with("/console/");
     let mut described = operations(&node, "token", false).await;
     described.retain(|operation| !is_of_accounts(&operation.path));
@@ -241,8 +241,8 @@ async fn nobody_gets_at_a_tree_that_is_not_theirs() {
 #[tokio::test]
 async fn no_other_door_leads_to_a_tree_that_is_not_theirs() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
-    let things = Things::of(&ana).await;
+    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let things = Things::for_owner(&ana).await;
     let mut routes = door(GOOGLE);
     // This route would end bob's session.
     routes.extend(door(DROPBOX).into_iter().filter(|(_, path)| path != "/2/auth/token/revoke"));
@@ -272,7 +272,7 @@ async fn no_other_door_leads_to_a_tree_that_is_not_theirs() {
 #[tokio::test]
 async fn a_link_with_a_password_is_closed_at_each_of_its_routes() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/f/a.txt", "", b"a").await.ok();
     let asked = json!({ "path": "/f", "role": "edit", "password": "open sesame" });
     let link = ana.call("/links/create", asked).await.ok();

@@ -71,7 +71,7 @@ fn found(folder: &Path, is_it: impl Fn(&str) -> bool) -> Option<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_file_goes_and_comes_also_when_the_command_is_killed() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
     let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 4);
@@ -115,7 +115,7 @@ async fn a_large_file_goes_and_comes_also_when_the_command_is_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_file_whose_name_is_taken_is_sent_once_at_most() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
     let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 5);
@@ -155,7 +155,7 @@ async fn a_large_file_whose_name_is_taken_is_sent_once_at_most() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_that_ended_before_does_not_stand_for_a_file_that_is_gone() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let proxy = LimitedProxy::to(node.web.trim_start_matches("https://"));
     let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 6);
@@ -175,8 +175,8 @@ async fn an_upload_that_ended_before_does_not_stand_for_a_file_that_is_gone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn into_the_trash_and_back_and_shared_with_others() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let machine = Machine::of(&node, "ana", "laptop");
+    let ana = Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "laptop");
     ana.put("/f/a.txt", "", b"of ana").await.ok();
 
     let removed = answer(&machine, &["rm", "/f/a.txt"]);

@@ -61,7 +61,7 @@ fn is_on_disk(folder: &Path, bytes: &[u8]) -> bool {
 async fn pictures_are_made_small_and_upright() {
     let directory = TempDir::new().unwrap();
     let node = Node::start_in(&directory.path().join("data"), &[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let of = async |name: &str, bytes: &[u8]| {
         ana.put(&format!("/{name}"), "&mode=overwrite", bytes).await.ok();
         get(&ana, &format!("/files/thumbnail?path=/{name}")).await
@@ -103,7 +103,7 @@ async fn pictures_are_made_small_and_upright() {
 #[tokio::test]
 async fn a_kept_thumbnail_needs_the_rights_of_its_file() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
     let visitor = Client { node: &node, token: String::new() };
     let old = ana.put("/in/a.png", "", &flag(20, ImageFormat::Png)).await.ok();
     ana.put("/in/a.png", "&mode=overwrite", &flag(40, ImageFormat::Png)).await.ok();
@@ -150,7 +150,7 @@ fn lacks_landlock(answer: &Answer) -> bool {
 #[tokio::test]
 async fn pdfs_and_videos_show_their_beginning() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let paper = "%PDF-1.4\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj\n2 0 obj<</Type/Pages/Kids[3 0 R]/Count 1>>endobj\n\
         3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 480 240]/Contents 4 0 R>>endobj\n\
         4 0 obj<</Length 53>>stream\n1 0 0 rg 0 0 240 240 re f 0 0 1 rg 240 0 240 240 re f\nendstream endobj\n\
@@ -195,7 +195,7 @@ const HEIC: &str = "\
 #[tokio::test]
 async fn a_photo_of_an_iphone_becomes_a_jpeg() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     let photo = STANDARD.decode(HEIC).unwrap();
     ana.put("/a.HEIC", "", &photo).await.ok();
     let answer = get(&ana, "/files/thumbnail?path=/a.HEIC").await;
@@ -228,7 +228,7 @@ async fn a_program_gets_the_bytes_and_nothing_else() {
     command.env("ONGGI_MEMORY_BYTES", "64GiB");
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
     let node = Node::run(command, &at("data"));
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.pdf", "", b"its own\n").await.ok();
     let ask = || get(&ana, "/files/thumbnail?path=/a.pdf");
     let (first, second) = tokio::join!(ask(), ask());
@@ -253,7 +253,7 @@ async fn a_thumbnail_outlasts_a_restart_but_not_its_file() {
         files.filter_map(|file| Some((file.path(), std::fs::read(file.path()).ok()?))).collect()
     };
     let node = Node::start_in(&data, &[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for name in ["a", "b"] {
         ana.put(&format!("/{name}.png"), "", &flag(600, ImageFormat::Png)).await.ok();
     }

@@ -51,8 +51,8 @@ fn run_while(machine: &Machine, arguments: &[&str], mut write: impl FnMut(u64) +
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_stored_of_a_file_is_what_it_held_at_one_moment() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let machine = Machine::of(&node, "ana", "laptop");
+    let ana = Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "laptop");
     let (image, log) = (machine.at("machine.img"), machine.at("all.log"));
     // Both ends of the file have the same number, except for the moment between two writes.
     let file = File::create(&image).unwrap();
@@ -95,8 +95,8 @@ async fn what_is_stored_of_a_file_is_what_it_held_at_one_moment() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sync_stores_no_mixture_of_a_file_that_is_being_written() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let machine = Machine::of(&node, "ana", "laptop");
+    let ana = Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "laptop");
     let file = File::create(machine.at("machine.img")).unwrap();
     file.set_len(BYTES).unwrap();
     // Sync waits a minute for a file to come to rest, so the writing ends earlier.
@@ -122,8 +122,8 @@ async fn sync_stores_no_mixture_of_a_file_that_is_being_written() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_has_its_own_date_and_replaces_nothing_unasked() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let machine = Machine::of(&node, "ana", "laptop");
+    let ana = Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "laptop");
     let then = SystemTime::UNIX_EPOCH + Duration::from_secs(1_100_000_000);
     machine.write("photo.jpg", b"picture");
     File::options().write(true).open(machine.at("photo.jpg")).unwrap().set_modified(then).unwrap();
@@ -160,8 +160,8 @@ async fn a_download_has_its_own_date_and_replaces_nothing_unasked() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_file_that_cannot_be_taken_does_not_stop_a_folder() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let machine = Machine::of(&node, "ana", "laptop");
+    let ana = Client::for_user(&node, "ana").await;
+    let machine = Machine::for_user(&node, "ana", "laptop");
     let long = "가".repeat(83) + ".txt";
     for path in
         ["music/1/a.mp3", "music/1/Who Are You?.mp3", "music/con/b.mp3", "music/2/c.mp3", &format!("music/{long}")]

@@ -49,7 +49,7 @@ async fn large_folder(client: &Client<'_>) {
 #[tokio::test]
 async fn a_folder_is_one_archive() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/A/b/c.txt", "", b"text").await.ok();
     ana.call("/files/create_folder", json!({ "path": "/A/empty" })).await.ok();
     let expected = [("A/", ""), ("A/b/", ""), ("A/b/c.txt", "text"), ("A/empty/", "")];
@@ -69,7 +69,7 @@ async fn a_folder_is_one_archive() {
 #[tokio::test]
 async fn an_archive_is_of_the_moment_when_it_was_asked_for() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     large_folder(&ana).await;
     let archive = ana.begin_download("/files/download_zip?path=/f").await;
     ana.put("/f/z", "&mode=overwrite", b"new").await.ok();
@@ -84,7 +84,7 @@ async fn an_archive_is_of_the_moment_when_it_was_asked_for() {
 #[tokio::test]
 async fn what_is_gone_for_good_breaks_an_archive_off() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     large_folder(&ana).await;
     let archive = ana.begin_download("/files/download_zip?path=/f").await;
     let trashed = ana.call("/files/delete", json!({ "path": "/f/z" })).await.ok();
@@ -95,24 +95,24 @@ async fn what_is_gone_for_good_breaks_an_archive_off() {
 #[tokio::test]
 async fn a_visitor_gets_a_folder_as_one_download() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     ana.put("/f/sub/a.txt", "", b"a").await.ok();
     ana.put("/private.txt", "", b"private").await.ok();
     let zip = async |visitor: &Visitor<'_>, path: &str| -> Answer {
         visitor.send(Method::GET, &format!("/download_zip?path={path}"), &[], Bytes::new()).await
     };
-    let visitor = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "max_downloads": 2 })).await);
+    let visitor = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "max_downloads": 2 })).await);
     assert_eq!(members(&zip(&visitor, "").await.body), pairs(&[("f/", ""), ("f/sub/", ""), ("f/sub/a.txt", "a")]));
     assert_eq!(members(&zip(&visitor, "/sub").await.body), pairs(&[("sub/", ""), ("sub/a.txt", "a")]));
     assert_eq!(zip(&visitor, "").await.error(), (410, "link_expired".into()));
-    let dropper = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
+    let dropper = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
     assert_eq!(zip(&dropper, "").await.error(), (403, "denied".into()));
 }
 
 #[tokio::test]
 async fn chosen_entries_are_one_archive() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
+    let ana = Client::for_user(&node, "ana").await;
     for path in ["/f/a.txt", "/f/b.txt", "/f/Sub/c.txt", "/f/other/d.txt", "/f/other/e.txt", "/private.txt"] {
         ana.put(path, "", b"x").await.ok();
     }
@@ -125,7 +125,7 @@ async fn chosen_entries_are_one_archive() {
     let of_root = ana.call("/files/download_zip", json!({ "path": "", "only": ["f/b.txt"] })).await;
     assert_eq!(members(&of_root.body), pairs(&[("Drive/", ""), ("Drive/f/b.txt", "x")]));
 
-    let visitor = Visitor::of(&node, &share(&ana, json!({ "path": "/f" })).await);
+    let visitor = Visitor::for_link(&node, &share(&ana, json!({ "path": "/f" })).await);
     let zip =
         async |query: &str| visitor.send(Method::GET, &format!("/download_zip?path={query}"), &[], Bytes::new()).await;
     assert_eq!(members(&zip(&query).await.body), expected);

@@ -35,7 +35,7 @@ async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
     for piece in &pieces {
         assert_eq!(put(&client, &key(piece), *piece).await, 200);
     }
-    let ana = DriveClient::of(&node, "ana").await;
+    let ana = DriveClient::for_user(&node, "ana").await;
     ana.put("/before.txt", "", b"before").await.ok();
     // With less than 768 MiB free, nothing is stored or copied; the space from there down to 512 MiB is for deletes.
     let ballast = disk.path().join("ballast");
@@ -207,8 +207,8 @@ async fn a_leader_with_free_space_spares_the_reserve_of_a_follower_that_it_needs
 async fn a_transfer_says_that_it_waits_for_space_and_goes_on_when_there_is_some() {
     let Some(disk) = Disk::new(2 << 30) else { return };
     let node = Node::start_in(&disk.path().join("data"), &FLAGS);
-    let ana = DriveClient::of(&node, "ana").await;
-    let ben = DriveClient::of(&node, "ben").await;
+    let ana = DriveClient::for_user(&node, "ana").await;
+    let ben = DriveClient::for_user(&node, "ben").await;
     ana.put("/plans/kiln.bin", "", &vec![7; 300_000]).await.ok();
     let offer = ana.call("/transfers/create", json!({ "path": "/plans", "user": "ben" })).await.ok();
     let ballast = disk.path().join("ballast");
@@ -216,7 +216,7 @@ async fn a_transfer_says_that_it_waits_for_space_and_goes_on_when_there_is_some(
     until("writes are refused", async || ana.put("/probe", "&mode=overwrite", b"a").await.status == 503).await;
 
     ben.call("/transfers/accept", json!({ "transfer": offer["id"] })).await.ok();
-    let machine = Machine::of(&node, "ana", "laptop");
+    let machine = Machine::for_user(&node, "ana", "laptop");
     until("the list says why it waits", async || {
         let listed = machine.command().arg("transfers").output().unwrap().stdout;
         let listed: serde_json::Value = serde_json::from_slice(&listed).unwrap();

@@ -80,7 +80,7 @@ async fn what_is_lost_is_named_left_out_of_a_backup_and_given_up() {
     let place = Place::new(&directory, &["a", "b", "c", "d"]);
     let node = place.start();
     wait_until_safe(&node);
-    let (client, ana) = (patient(&node.s3_client()), DriveClient::of(&node, "ana").await);
+    let (client, ana) = (patient(&node.s3_client()), DriveClient::for_user(&node, "ana").await);
     client.create_bucket().bucket("bucket").send().await.unwrap();
     for number in 0..COUNT {
         put(&client, number).await;

@@ -29,7 +29,7 @@ async fn people_go_on_elsewhere_and_come_back() {
     introduce(&here, &there);
     let large = pattern(20 << 20, 3);
     {
-        let ana = Client::of(&here, "ana").await;
+        let ana = Client::for_user(&here, "ana").await;
         ana.put("/plan.txt", "", b"one").await.ok();
         ana.put("/film.bin", "", &large).await.ok();
         ana.put("/old/gone.txt", "", b"two").await.ok();

@@ -337,7 +337,7 @@ async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over
 async fn the_status_names_a_clash_of_users_until_it_is_resolved() {
     let (here, there) = (cluster("here"), cluster("there"));
     create_user(&there, "ben");
-    DriveClient::of(&here, "ben").await.put("/plan.txt", "", b"1").await.ok();
+    DriveClient::for_user(&here, "ben").await.put("/plan.txt", "", b"1").await.ok();
     replicated_owner(&here, &there).await;
     let status = || here.admin_ok(&["region", "status"]);
     let clash = "the user is not replicated: the name belongs to another user";

@@ -56,7 +56,7 @@ async fn metrics_and_status_say_how_far_each_rule_is_behind() {
 /// The drive of a user whose home is `here`, seen in both regions. It has one file.
 async fn drive_in_both<'a>(here: &'a Node, there: &'a Node) -> (Client<'a>, Client<'a>) {
     introduce(here, there);
-    let ana = Client::of(here, "ana").await;
+    let ana = Client::for_user(here, "ana").await;
     ana.put("/first", "", b"1").await.ok();
     here.admin_ok(&["region", "accounts", "there", "send"]);
     there.admin_ok(&["region", "accounts", "home", "take"]);

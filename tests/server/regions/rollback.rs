@@ -99,7 +99,7 @@ async fn a_region_that_was_rolled_back_gets_what_it_lost_and_nothing_else() {
     at_home.put_object_tagging().bucket("photos").key("old").tagging(tags.clone()).send().await.unwrap();
     at_home.put_bucket_tagging().bucket("photos").tagging(tags).send().await.unwrap();
     here.admin_ok(&["key", "delete", &leaked[0]]);
-    DriveClient::of(&here, "ben").await.put("/plan.txt", "", b"6").await.ok();
+    DriveClient::for_user(&here, "ben").await.put("/plan.txt", "", b"6").await.ok();
     wait_until_in_sync(&here).await;
     wait_until_told(&here).await;
     wait_for_file(&here, &there).await;

@@ -16,7 +16,7 @@ fn set(path: &Path, (seconds, is_executable): (i64, bool)) {
     fs::set_permissions(path, Permissions::from_mode(if is_executable { 0o755 } else { 0o644 })).unwrap();
 }
 
-fn of(path: &Path) -> (i64, bool) {
+fn attributes_of(path: &Path) -> (i64, bool) {
     let found = path.metadata().unwrap();
     (found.mtime(), found.mode() & 0o100 != 0)
 }
@@ -24,8 +24,8 @@ fn of(path: &Path) -> (i64, bool) {
 #[tokio::test]
 async fn a_date_and_the_executable_bit_follow_without_new_contents() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    let ana = Client::for_user(&node, "ana").await;
+    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
     // The second one goes through an upload session when it changes.
     let names = ["small", "large"];
     one.write("small", b"#!/bin/sh");
@@ -36,7 +36,7 @@ async fn a_date_and_the_executable_bit_follow_without_new_contents() {
         names.iter().for_each(|name| set(&from.at(name), wanted));
         from.sync();
         to.sync();
-        assert_eq!(names.map(|name| of(&to.at(name))), [wanted; 2]);
+        assert_eq!(names.map(|name| attributes_of(&to.at(name))), [wanted; 2]);
     }
     one.sync();
     two.sync();
@@ -47,26 +47,26 @@ async fn a_date_and_the_executable_bit_follow_without_new_contents() {
     one.sync();
     ana.put("/Docs/small", "&mode=overwrite", b"edited on the page").await.ok();
     one.sync();
-    assert_eq!((one.read("small"), of(&one.at("small")).1), (b"edited on the page".to_vec(), true));
+    assert_eq!((one.read("small"), attributes_of(&one.at("small")).1), (b"edited on the page".to_vec(), true));
 }
 
 #[tokio::test]
 async fn put_and_get_carry_them_too() {
     let node = Node::start(&[]);
-    let _ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let _ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     one.write("tool", b"#!/bin/sh");
     set(&one.at("tool"), (-400_000_000, true));
     assert!(one.command().arg("put").arg(one.at("tool")).output().unwrap().status.success());
     assert!(one.command().args(["get", "/tool", "--to"]).arg(one.at("got")).output().unwrap().status.success());
-    assert_eq!(of(&one.at("got/tool")), (-400_000_000, true));
+    assert_eq!(attributes_of(&one.at("got/tool")), (-400_000_000, true));
 }
 
 #[tokio::test]
 async fn a_private_file_stays_private() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    let ana = Client::for_user(&node, "ana").await;
+    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
     one.write("key", b"secret");
     fs::set_permissions(one.at("key"), Permissions::from_mode(0o600)).unwrap();
     one.write("ssh/key", b"secret");

@@ -22,8 +22,8 @@ fn succeeds(output: &Output) {
 #[tokio::test]
 async fn a_running_sync_follows_its_ignore_file() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     ana.put("/Docs/there.log", "", b"there").await.ok();
     one.write(".onggiignore", b"*.log\n");
     one.write("here.log", b"here");
@@ -41,8 +41,8 @@ async fn a_running_sync_follows_its_ignore_file() {
 #[tokio::test]
 async fn the_ignore_file_of_the_drive_arrives_before_anything_is_uploaded() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     ana.put("/Docs/.onggiignore", "", b"*.env\n").await.ok();
     one.write("keys.env", b"secret");
     one.write("notes.txt", b"notes");
@@ -53,8 +53,8 @@ async fn the_ignore_file_of_the_drive_arrives_before_anything_is_uploaded() {
 #[tokio::test]
 async fn the_ignore_file_of_a_subfolder_counts_there_even_after_the_folder_is_deleted() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     one.write("app/.onggiignore", b"*.env\n/build\n");
     for name in ["a.env", "app/build", "app/src/b.env", "app/src/build"] {
         one.write(name, b"text");
@@ -73,8 +73,8 @@ async fn the_ignore_file_of_a_subfolder_counts_there_even_after_the_folder_is_de
 #[tokio::test]
 async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let one = Machine::of(&node, "ana", "one");
+    let ana = Client::for_user(&node, "ana").await;
+    let one = Machine::for_user(&node, "ana", "one");
     for path in ["Photos/2025/a.jpg", "Photos/2026/b.jpg", "Work/c.txt"] {
         ana.put(&format!("/Docs/{path}"), "", b"x").await.ok();
     }
@@ -94,8 +94,8 @@ async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
 #[tokio::test]
 async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     let node = Node::start(&[]);
-    let (ana, _bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
-    let bobs = Machine::of(&node, "bob", "laptop");
+    let (ana, _bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let bobs = Machine::for_user(&node, "bob", "laptop");
     ana.put("/Team/Docs/plan.txt", "", b"plan").await.ok();
     let set_role =
         async |role: &str| ana.call("/members/set", json!({ "path": "/Team", "user": "bob", "role": role })).await.ok();

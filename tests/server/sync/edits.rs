@@ -113,8 +113,8 @@ async fn two_machines_converge_and_nothing_is_lost() {
     println!("seed {seed} (ONGGI_TEST_SEED)");
     let mut random = SeededRandom(seed);
     let node = Node::start(&[]);
-    let ana = Client::of(&node, "ana").await;
-    let machines = [Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two")];
+    let ana = Client::for_user(&node, "ana").await;
+    let machines = [Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two")];
     let mut written = Written::default();
     let mut kills = 0;
     for _ in 0..ROUNDS {

@@ -22,7 +22,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn of(node: &Node, user: &str, name: &str) -> Self {
+    pub fn for_user(node: &Node, user: &str, name: &str) -> Self {
         Self::through(&node.web, node, user, name)
     }
 

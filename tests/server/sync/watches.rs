@@ -31,7 +31,7 @@ async fn runs_out_of(what: &str, limit: usize, held: usize) {
         return onggi_not_tested::not_tested!("a sync without inotify {what} (needs user namespaces)");
     }
     let node = Node::start(&[]);
-    let (ana, laptop) = (Client::of(&node, "ana").await, Machine::of(&node, "ana", "laptop"));
+    let (ana, laptop) = (Client::for_user(&node, "ana").await, Machine::for_user(&node, "ana", "laptop"));
     (1..=FOLDERS).for_each(|number| fs::create_dir(laptop.at(&format!("{number:02}"))).unwrap());
     let (plain, log) = (laptop.sync_command(), laptop.home().join("log"));
     let mut command = in_a_namespace(&format!("{}; exec \"$@\"", set_limit(what, limit)));

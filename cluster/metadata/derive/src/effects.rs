@@ -8,12 +8,12 @@ use crate::attribute;
 
 /// The contents of `#[effects(…)]`.
 #[derive(Clone, Default)]
-struct Stated {
+struct EffectsAttribute {
     regions: Option<Ident>,
     quota: Option<Ident>,
 }
 
-impl Stated {
+impl EffectsAttribute {
     fn extended_by(mut self, attributes: &[Attribute]) -> Result<Self> {
         let Some(effects) = attribute(attributes, "effects") else { return Ok(self) };
         effects.parse_nested_meta(|item| {
@@ -34,13 +34,13 @@ pub(crate) fn derive(input: &DeriveInput) -> Result<TokenStream> {
     let Data::Enum(data) = &input.data else {
         return Err(Error::new_spanned(input, "only an enum of commands has effects"));
     };
-    let for_all = Stated::default().extended_by(&input.attrs)?;
+    let for_all = EffectsAttribute::default().extended_by(&input.attrs)?;
     let mut effects_arms = Vec::new();
     let mut quota_arms = Vec::new();
     for variant in &data.variants {
         let ident = &variant.ident;
         let stated = for_all.clone().extended_by(&variant.attrs)?;
-        let Stated { regions: Some(regions), quota: Some(quota) } = stated else {
+        let EffectsAttribute { regions: Some(regions), quota: Some(quota) } = stated else {
             let advice = "say what regions and quota do with this command: `#[effects(regions = …, quota = …)]`";
             return Err(Error::new_spanned(ident, advice));
         };

@@ -1,5 +1,5 @@
 //! Decides changes of users, access keys, passwords and grants.
-//! Cost: DeleteUser is linear in the user's keys and IAM identities, up to a step of each (`Draft::step`). CreateGrant
+//! Cost: DeleteUser is linear in the user's keys and IAM identities, up to a step of each (`Draft::batch_size`). CreateGrant
 //! reads the owner's grants, 320 at most.
 
 use crate::account::iam::{KeyRights, LimitedKeyRecord};
@@ -38,7 +38,7 @@ pub(crate) fn create_user(
 }
 
 pub(crate) fn add_user(draft: &mut Draft<'_>, name: &str, admin: bool, quota_bytes: Option<u64>) -> Decision<UserId> {
-    backup::check_idle(draft)?;
+    backup::check_not_restoring(draft)?;
     if draft.exists(&SystemSpace.user_name(name))? {
         return Err(Refusal::UserExists.into());
     }
@@ -62,11 +62,11 @@ pub(crate) fn update_user(
         return Err(Refusal::RootUser.into());
     }
     if enabled.is_some() {
-        person::overrule(draft, user)?;
+        person::record_operator_override(draft, user)?;
     }
     // Revoke mailed links, so that they do not work again when the user is enabled.
     if enabled == Some(false) {
-        crate::mail::apply::end_links(draft, user)?;
+        crate::mail::apply::revoke_links(draft, user)?;
     }
     record.enabled = enabled.unwrap_or(record.enabled);
     record.quota_bytes = quota_bytes.unwrap_or(record.quota_bytes);
@@ -104,11 +104,11 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     Ok(Outcome::Done)
 }
 
-/// Deletes one batch (`Draft::step`) of the user's unrestricted access keys. Returns true if none is left.
+/// Deletes one batch (`Draft::batch_size`) of the user's unrestricted access keys. Returns true if none is left.
 fn delete_keys(draft: &mut Draft<'_>, user: UserId) -> Decision<bool> {
-    let keys = query::first_access_keys(draft.view(), user, draft.step())?;
+    let keys = query::first_access_keys(draft.view(), user, draft.batch_size())?;
     keys.iter().for_each(|key| remove_key(draft, key));
-    Ok(keys.len() < draft.step())
+    Ok(keys.len() < draft.batch_size())
 }
 
 pub(crate) fn create_access_key(draft: &mut Draft<'_>, key: &AccessKeyRecord) -> Decision<Outcome> {
@@ -212,21 +212,21 @@ const CODES_MAX: usize = 20;
 const ACCESS_TOKENS_MAX: usize = 8;
 
 /// How long a replaced refresh token is still accepted, for a client that did not get the answer.
-const REPLACED_TAKEN_MS: u64 = 30_000;
+const REPLACED_TOKEN_GRACE_MS: u64 = 30_000;
 
 pub(crate) fn create_grant(draft: &mut Draft<'_>, owner: OwnerKey, grant: &GrantRecord) -> Decision<Outcome> {
     let key = OwnerSpace(owner).grant(grant.grant);
     if draft.exists(&key)? {
         return Err(Refusal::GrantExists.into());
     }
-    make_room(draft, owner, &grant.kind)?;
+    evict_grants(draft, owner, &grant.kind)?;
     draft.put(key, grant);
     Ok(Outcome::Done)
 }
 
 pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &RenewGrant) -> Decision<Outcome> {
     let key = OwnerSpace(owner).grant(change.grant);
-    let mut grant = standing_grant(draft, owner, change.grant)?;
+    let mut grant = unexpired_grant(draft, owner, change.grant)?;
     let rotates = match &grant.kind {
         GrantKind::SignIn { rotates } => *rotates,
         GrantKind::Code(terms) => terms.rotates,
@@ -248,7 +248,7 @@ pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &Renew
     }
     if let Some(token) = change.token {
         if is_current && was_a_sign_in {
-            let until_ms = time_ms + REPLACED_TAKEN_MS;
+            let until_ms = time_ms + REPLACED_TOKEN_GRACE_MS;
             grant.replaced = Some(ReplacedToken { token: change.presented, until_ms });
         }
         grant.token = token;
@@ -265,7 +265,7 @@ pub(crate) fn renew_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &Renew
 }
 
 pub(crate) fn touch_grant(draft: &mut Draft<'_>, owner: OwnerKey, change: &TouchGrant) -> Decision<Outcome> {
-    let mut grant = standing_grant(draft, owner, change.grant)?;
+    let mut grant = unexpired_grant(draft, owner, change.grant)?;
     grant.used_ms = grant.used_ms.max(draft.time_ms);
     grant.expires_ms = change.expires_ms.or(grant.expires_ms);
     grant.under = change.under.unwrap_or(grant.under);
@@ -282,7 +282,7 @@ pub(crate) fn revoke_grant(draft: &mut Draft<'_>, owner: OwnerKey, grant: GrantI
     Ok(Outcome::Done)
 }
 
-fn standing_grant(draft: &Draft<'_>, owner: OwnerKey, grant: GrantId) -> Decision<GrantRecord> {
+fn unexpired_grant(draft: &Draft<'_>, owner: OwnerKey, grant: GrantId) -> Decision<GrantRecord> {
     let grant: GrantRecord = draft.get(&OwnerSpace(owner).grant(grant))?.ok_or(Refusal::NoSuchGrant)?;
     if grant.expires_ms.is_some_and(|expires_ms| expires_ms <= draft.time_ms) {
         return Err(Refusal::GrantExpired.into());
@@ -292,14 +292,15 @@ fn standing_grant(draft: &Draft<'_>, owner: OwnerKey, grant: GrantId) -> Decisio
 
 /// Deletes expired grants and, if the limit of its class is reached, the least recently used ones to make room for a
 /// new one.
-fn make_room(draft: &mut Draft<'_>, owner: OwnerKey, kind: &GrantKind) -> Decision<()> {
-    let class = Class::of(kind);
+fn evict_grants(draft: &mut Draft<'_>, owner: OwnerKey, kind: &GrantKind) -> Decision<()> {
+    let class = GrantClass::from_kind(kind);
     let (expired, standing_grant): (Vec<_>, Vec<_>) = query::grants(draft.view(), owner)?
         .into_iter()
         .partition(|grant| grant.expires_ms.is_some_and(|expires_ms| expires_ms <= draft.earliest_ms));
-    let mut alike: Vec<_> = standing_grant.into_iter().filter(|grant| Class::of(&grant.kind) == class).collect();
+    let mut alike: Vec<_> =
+        standing_grant.into_iter().filter(|grant| GrantClass::from_kind(&grant.kind) == class).collect();
     let too_many = (alike.len() + 1).saturating_sub(class.max());
-    if too_many > 0 && class == Class::AppPasswords {
+    if too_many > 0 && class == GrantClass::AppPasswords {
         return Err(Refusal::TooManyGrants { max: class.max() as u64 }.into());
     }
     alike.sort_by_key(|grant| (grant.used_ms, grant.grant));
@@ -311,14 +312,14 @@ fn make_room(draft: &mut Draft<'_>, owner: OwnerKey, kind: &GrantKind) -> Decisi
 
 /// Grants that share a limit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
+enum GrantClass {
     SignIns,
     AppPasswords,
     Codes,
 }
 
-impl Class {
-    fn of(kind: &GrantKind) -> Self {
+impl GrantClass {
+    fn from_kind(kind: &GrantKind) -> Self {
         match kind {
             GrantKind::SignIn { .. } | GrantKind::Console => Self::SignIns,
             GrantKind::AppPassword => Self::AppPasswords,

@@ -1,7 +1,7 @@
 //! Second factors of users, and the requirement to have one (docs/internals/second-factor.md). This module ensures that
 //! a code or a challenge works once, limits wrong codes, and decides which changes revoke sign-ins. The services
 //! compute codes and verify signatures.
-//! Cost: `RequireOfAll` is linear in the users, up to a step (`Draft::step`).
+//! Cost: `RequireOfAll` is linear in the users, up to a step (`Draft::batch_size`).
 //! Invariant: no password-only sign-in outlasts the command after which its user has or must have a factor.
 
 use bytes::Bytes;
@@ -262,7 +262,7 @@ fn require_of_all(draft: &mut Draft<'_>, is_required: bool) -> Decision<Outcome>
     }
     let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::NoSuchUser)?;
     let before = draft.get::<FactorDemandRecord>(&SystemSpace.factor_demand())?.unwrap_or_default().ended_through;
-    let ended_through = cluster.last_user.min(before.saturating_add(draft.step() as u64));
+    let ended_through = cluster.last_user.min(before.saturating_add(draft.batch_size() as u64));
     for user in (before + 1..=ended_through).map(UserId) {
         if !factors(draft.view(), user)?.has_factor() {
             end_sign_ins(draft, user)?;

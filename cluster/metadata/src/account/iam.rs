@@ -411,15 +411,15 @@ pub(super) fn delete_limited_key(draft: &mut Draft<'_>, access_key: &str) -> Dec
 pub(super) fn delete_account(draft: &mut Draft<'_>, account: UserId) -> Decision<bool> {
     let is_index_gone = index::delete(draft, account)?;
     let mut deleted = 0;
-    for access_key in limited_key_names(draft.view(), account, draft.step())? {
+    for access_key in limited_key_names(draft.view(), account, draft.batch_size())? {
         deleted += usize::from(delete_limited_key(draft, &access_key)?);
     }
-    Ok(deleted < draft.step() && draft.delete_step(&SystemSpace.iam_users(account))? && is_index_gone)
+    Ok(deleted < draft.batch_size() && draft.delete_batch(&SystemSpace.iam_users(account))? && is_index_gone)
 }
 
 impl LimitedKeyRecord {
     /// Returns whether the key belongs to this IAM user.
-    pub fn is_of(&self, iam_user: &str) -> bool {
+    pub fn belongs_to(&self, iam_user: &str) -> bool {
         self.rights.iam_user() == Some(iam_user)
     }
 }

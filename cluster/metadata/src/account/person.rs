@@ -121,7 +121,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             // A token that was issued before the provider's last verdict may still be valid, and must not override the
             // verdict.
             if *issued_ms > person.heard_ms {
-                follow(draft, &mut person, Word::In { admin: *admin }, *issued_ms)?;
+                apply_verdict(draft, &mut person, Word::In { admin: *admin }, *issued_ms)?;
             }
             if sealed_token.is_some() {
                 person.sealed_token.clone_from(sealed_token);
@@ -139,7 +139,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             let mut person = at_step(draft, *user, *step)?;
             person.sealed_token = sealed_token.clone().or(person.sealed_token);
             let said_ms = draft.latest.unix_ms;
-            follow(draft, &mut person, *word, said_ms)?;
+            apply_verdict(draft, &mut person, *word, said_ms)?;
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
@@ -222,7 +222,7 @@ fn at_step(draft: &Draft<'_>, user: UserId, step: u64) -> Decision<PersonRecord>
 }
 
 /// Changes the user according to the verdict that the provider gave at `said_ms`.
-fn follow(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms: u64) -> Decision<()> {
+fn apply_verdict(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms: u64) -> Decision<()> {
     let before: UserRecord = draft.get(&SystemSpace.user(person.user))?.ok_or(Refusal::NoSuchUser)?;
     let mut user = before.clone();
     match word {
@@ -258,7 +258,7 @@ pub(super) fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> 
 }
 
 /// Records that an operator has enabled or disabled the user, so that no sign-in undoes it.
-pub(super) fn overrule(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+pub(super) fn record_operator_override(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     if let Some(person) = draft.get::<PersonRecord>(&SystemSpace.person(user))? {
         draft.put(SystemSpace.person(user), &PersonRecord { is_out: false, heard_ms: draft.latest.unix_ms, ..person });
     }
@@ -266,7 +266,7 @@ pub(super) fn overrule(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
 }
 
 /// Returns whether the user is disabled because of the provider.
-pub(crate) fn is_out(draft: &Draft<'_>, user: UserId) -> Decision<bool> {
+pub(crate) fn is_disabled_by_provider(draft: &Draft<'_>, user: UserId) -> Decision<bool> {
     Ok(draft.get::<PersonRecord>(&SystemSpace.person(user))?.is_some_and(|person| person.is_out))
 }
 

@@ -3,7 +3,7 @@
 //! which members find shared folders. The member records of trees and bucket policies decide what a team may access.
 //! Cost: creating a team is linear in all teams, changing a user's teams is linear in that user's teams, and
 //! `NoteShare` is linear in the user's notes for the team. `DeleteTeam` handles one batch of members and of notes
-//! (`Draft::step`). Lists are linear.
+//! (`Draft::batch_size`). Lists are linear.
 //! Invariant: no user ever has the number of a team. `team_member`, `user_team` and the count of members agree.
 
 use std::collections::BTreeMap;
@@ -218,7 +218,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TeamChange) -> Decision<Out
             join(draft, *team, *user, false)?;
         }
         TeamChange::RemoveFromTeam { team, user } => leave(draft, *team, *user)?,
-        TeamChange::FollowGroups { user, groups } => follow(draft, *user, groups)?,
+        TeamChange::FollowGroups { user, groups } => sync_with_groups(draft, *user, groups)?,
         TeamChange::NoteShare { team, by, folder } => note_share(draft, *team, *by, *folder)?,
         TeamChange::ForgetShare { team, by, folder, noted_ms } => {
             let key = SystemSpace.team_share(*team, *by, *folder);
@@ -277,7 +277,7 @@ fn existing(draft: &Draft<'_>, id: UserId) -> Decision<TeamRecord> {
 }
 
 fn create(draft: &mut Draft<'_>, name: &TeamName, is_from_group: bool) -> Decision<UserId> {
-    backup::check_idle(draft)?;
+    backup::check_not_restoring(draft)?;
     let mut cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::NoSuchUser)?;
     cluster.last_user += 1;
     draft.put(SystemSpace.cluster(), &cluster);
@@ -290,11 +290,11 @@ fn create(draft: &mut Draft<'_>, name: &TeamName, is_from_group: bool) -> Decisi
 /// Deletes a team in batches. The members are removed first, so that access ends before the share notes are deleted.
 fn delete(draft: &mut Draft<'_>, id: UserId) -> Decision<Outcome> {
     let key = existing(draft, id)?.key;
-    let some = members(draft.view(), id, draft.step())?;
+    let some = members(draft.view(), id, draft.batch_size())?;
     for user in &some {
         leave(draft, id, *user)?;
     }
-    if some.len() == draft.step() || !draft.delete_step(&SystemSpace.team_shares(id))? {
+    if some.len() == draft.batch_size() || !draft.delete_batch(&SystemSpace.team_shares(id))? {
         return Ok(Outcome::Unfinished);
     }
     draft.delete(SystemSpace.team_name(&key));
@@ -326,7 +326,7 @@ fn leave(draft: &mut Draft<'_>, id: UserId, user: UserId) -> Decision<()> {
     Ok(())
 }
 
-fn follow(draft: &mut Draft<'_>, user: UserId, groups: &[TeamName]) -> Decision<()> {
+fn sync_with_groups(draft: &mut Draft<'_>, user: UserId, groups: &[TeamName]) -> Decision<()> {
     check_user(draft, user)?;
     let plan = plan(draft.view(), user, groups)?;
     for team in plan.leave {

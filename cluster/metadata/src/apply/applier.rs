@@ -52,13 +52,13 @@ impl Applier {
         level: Level,
         command: &Command,
     ) -> Result<Applied> {
-        if self.is_elsewhere(&command.change) {
+        if self.is_for_other_group(&command.change) {
             // Neither remember nor answer the request: the group that decides for this owner remembers requests itself,
             // and knows which ones it has forgotten.
             return Ok(Applied { writes: Vec::new(), outcome: Outcome::Refused(Refusal::OwnerElsewhere) });
         }
         let mut decisions: DecisionsRecord = record(view, &self.space.decisions())?.unwrap_or_default();
-        if let Some(outcome) = self.ring.answer(view, command, &decisions)? {
+        if let Some(outcome) = self.ring.previous_outcome(view, command, &decisions)? {
             return Ok(Applied { writes: Vec::new(), outcome });
         }
         // A proposer that is behind must not bring back older forms, which lack fields that stored records may have.
@@ -75,7 +75,7 @@ impl Applier {
         Ok(Applied { writes, outcome: decided.outcome })
     }
 
-    fn is_elsewhere(&self, change: &Change) -> bool {
+    fn is_for_other_group(&self, change: &Change) -> bool {
         match (change, self.range) {
             (
                 Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } | Change::RequestedOwner { owner, .. },

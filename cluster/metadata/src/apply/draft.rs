@@ -18,7 +18,7 @@ use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 /// its parts.
 const CHANGED_ROWS_MAX: usize = 20_000;
 /// The batch size: how many records of an unbounded list one command handles, if each of them changes a few rows.
-const STEP_RECORDS: usize = 2_000;
+const BATCH_RECORDS: usize = 2_000;
 
 pub(crate) struct Draft<'a> {
     records: Overlay<'a>,
@@ -85,8 +85,8 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns how many records of a long list one command handles. The rest is left to another command.
-    pub(crate) fn step(&self) -> usize {
-        if self.level >= Level(3) { STEP_RECORDS } else { usize::MAX }
+    pub(crate) fn batch_size(&self) -> usize {
+        if self.level >= Level(3) { BATCH_RECORDS } else { usize::MAX }
     }
 
     /// Returns whether a token that was issued for this period is valid now.
@@ -99,9 +99,9 @@ impl<'a> Draft<'a> {
     }
 
     /// Deletes one batch of the rows in a range. Returns true if none is left.
-    pub(crate) fn delete_step(&mut self, range: &KeyRange) -> Result<bool> {
-        let keys = first_keys(self.view(), range, self.step())?;
-        let is_all = keys.len() < self.step();
+    pub(crate) fn delete_batch(&mut self, range: &KeyRange) -> Result<bool> {
+        let keys = first_keys(self.view(), range, self.batch_size())?;
+        let is_all = keys.len() < self.batch_size();
         keys.into_iter().for_each(|key| self.delete(key));
         Ok(is_all)
     }
@@ -170,7 +170,7 @@ impl<'a> Draft<'a> {
 
     /// Raises the clock to a value from another region, so that later writes here are ordered after what was written
     /// there.
-    pub(crate) fn has_seen(&mut self, clock: u64) {
+    pub(crate) fn observe_clock(&mut self, clock: u64) {
         self.clock = self.clock.max(clock);
     }
 

@@ -72,7 +72,7 @@ impl RequestRing {
 
     /// Returns the outcome of a request that was decided before, a refusal if it may have been forgotten, or `None` if
     /// it is new.
-    pub(super) fn answer(
+    pub(super) fn previous_outcome(
         &self,
         view: &dyn MetadataView,
         command: &Command,

@@ -71,7 +71,7 @@ pub(crate) fn create_spread(
         if !space.bucket.is_spread() || draft.exists(&place)? || draft.exists(&space.dropped())? {
             return Err(Refusal::StaleReservation.into());
         }
-        quota::keep_total_of_many(draft, space)?;
+        quota::cache_total_if_many_keys(draft, space)?;
         // The bucket gets the next number.
         draft.put(place, &OwnerRecord { last_bucket: space.bucket.0 - 1, ..OwnerRecord::default() });
     }
@@ -83,11 +83,11 @@ pub(crate) fn create_spread(
 
 /// Clears the owner key of a spread bucket that was just deleted. Its usage history moves to the user's first key in
 /// this group.
-pub(crate) fn leave_key(draft: &mut Draft<'_>, space: BucketSpace) -> Decision<()> {
+pub(crate) fn release_spread_key(draft: &mut Draft<'_>, space: BucketSpace) -> Decision<()> {
     if space.bucket.is_spread() {
-        let first = spread::keys_here(draft, space).first;
+        let first = spread::user_keys_in_group(draft, space).first;
         draft.delete(OwnerSpace(space.owner).owner());
-        usage::hand_over(draft, space.owner, first)?;
+        usage::merge_into_deleted_usage(draft, space.owner, first)?;
     }
     Ok(())
 }
@@ -118,7 +118,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     if !object::rename::forget_all(&mut bucket)?
         || !replication::apply::forget_bucket(&mut bucket)?
         || !forget_completed_uploads(&mut bucket)?
-        || !notification::apply::hand_over(bucket.draft, space)?
+        || !notification::apply::move_events_to_first_key(bucket.draft, space)?
     {
         return Ok(Outcome::Purged { more: true });
     }
@@ -133,7 +133,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     draft.delete(space.policy());
     draft.delete(space.bucket());
     draft.delete(OwnerSpace(owner).bucket_name(&name));
-    leave_key(draft, space)?;
+    release_spread_key(draft, space)?;
     Ok(Outcome::Done)
 }
 

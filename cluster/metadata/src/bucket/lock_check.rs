@@ -30,7 +30,7 @@ pub struct LockCheckRecord {
     pub from: Bytes,
 }
 
-pub(super) enum Checked {
+pub(super) enum LockCheckResult {
     Unlocked,
     Locked,
     /// No version before this stored key is locked.
@@ -44,21 +44,25 @@ pub(super) fn check(
     from: &[u8],
     limit: usize,
     now_ms: u64,
-) -> Result<Checked> {
-    let (mut checked, mut rows) = (Ok(Checked::Unlocked), 0);
+) -> Result<LockCheckResult> {
+    let (mut checked, mut rows) = (Ok(LockCheckResult::Unlocked), 0);
     for range in [space.objects(""), space.versions("")] {
-        if from >= range.to.as_slice() || !matches!(checked, Ok(Checked::Unlocked)) {
+        if from >= range.to.as_slice() || !matches!(checked, Ok(LockCheckResult::Unlocked)) {
             continue;
         }
         view.scan(range.starting_at(from.to_vec()).bounds(), &mut |key, value| {
             checked =
                 VersionRecord::from_bytes(value).map(|version| match check_removal(&version.lock, false, now_ms) {
-                    Err(_) => Checked::Locked,
-                    Ok(()) if rows == limit => Checked::UpTo(Bytes::copy_from_slice(key)),
-                    Ok(()) => Checked::Unlocked,
+                    Err(_) => LockCheckResult::Locked,
+                    Ok(()) if rows == limit => LockCheckResult::UpTo(Bytes::copy_from_slice(key)),
+                    Ok(()) => LockCheckResult::Unlocked,
                 });
             rows += 1;
-            if matches!(checked, Ok(Checked::Unlocked)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if matches!(checked, Ok(LockCheckResult::Unlocked)) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
     }
     Ok(checked?)
@@ -75,12 +79,12 @@ impl BucketDraft<'_, '_> {
         }
         let known: LockCheckRecord = self.draft.get(&self.space.lock_check())?.unwrap_or_default();
         match check(self.draft.view(), self.space, &known.from, STEP_VERSIONS, now_ms)? {
-            Checked::Locked => Err(Refusal::VersionLocked.into()),
-            Checked::UpTo(from) => {
+            LockCheckResult::Locked => Err(Refusal::VersionLocked.into()),
+            LockCheckResult::UpTo(from) => {
                 self.draft.put(self.space.lock_check(), &LockCheckRecord { from });
                 Ok(false)
             }
-            Checked::Unlocked => {
+            LockCheckResult::Unlocked => {
                 self.draft.delete_if_present(self.space.lock_check())?;
                 Ok(true)
             }

@@ -25,7 +25,7 @@ pub(crate) fn reserve(
     object_lock: bool,
     spreads: bool,
 ) -> Decision<Outcome> {
-    backup::check_idle(draft)?;
+    backup::check_not_restoring(draft)?;
     if !draft.exists(&SystemSpace.user(owner))? {
         return Err(Refusal::NoSuchUser.into());
     }
@@ -61,13 +61,13 @@ pub(crate) fn reserve(
 }
 
 pub(crate) fn confirm(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
-    let standing = standing(draft, name, reservation)?;
+    let standing = reserved_name(draft, name, reservation)?;
     draft.put(SystemSpace.bucket_name(name), &BucketNameRecord { pending: false, ..standing });
     Ok(Outcome::Done)
 }
 
 pub(crate) fn release(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
-    let standing = standing(draft, name, reservation)?;
+    let standing = reserved_name(draft, name, reservation)?;
     draft.delete(SystemSpace.bucket_name(name));
     draft.delete(SystemSpace.user_bucket(standing.owner, name));
     draft.delete(SystemSpace.bucket_rate(name));
@@ -75,7 +75,7 @@ pub(crate) fn release(draft: &mut Draft<'_>, name: &str, reservation: RequestId)
 }
 
 /// Returns the record of the name. Refused unless it has this reservation.
-fn standing(draft: &Draft<'_>, name: &str, reservation: RequestId) -> Decision<BucketNameRecord> {
+fn reserved_name(draft: &Draft<'_>, name: &str, reservation: RequestId) -> Decision<BucketNameRecord> {
     match draft.get::<BucketNameRecord>(&SystemSpace.bucket_name(name))? {
         Some(standing) if standing.reservation == reservation => Ok(standing),
         _ => Err(Refusal::StaleReservation.into()),

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use onggi_storage_engine::format::{Level, Record};
 
-use crate::bucket::lock_check::{self, Checked};
+use crate::bucket::lock_check::{self, LockCheckResult};
 use crate::bucket::{BucketNameRecord, BucketPolicyRecord, BucketRecord, Counters, OwnerRecord};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UserId};
@@ -46,7 +46,7 @@ pub fn bucket_names(
         if names.len() == limit {
             return ControlFlow::Break(());
         }
-        match named(key, value) {
+        match parse_name_row(key, value) {
             Ok(named) => names.push(named),
             Err(error) => failed = Some(error),
         }
@@ -117,7 +117,7 @@ pub fn keeps_bucket(
         return Ok(Some(Refusal::TooManyToCheck { max: CHECKED_VERSIONS_MAX }));
     }
     let checked = lock_check::check(view, BucketSpace::new(owner, bucket.id), &[], usize::MAX, now_ms)?;
-    Ok(matches!(checked, Checked::Locked).then_some(Refusal::VersionLocked))
+    Ok(matches!(checked, LockCheckResult::Locked).then_some(Refusal::VersionLocked))
 }
 
 pub fn bucket_policy(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<BucketPolicyRecord>> {
@@ -134,7 +134,7 @@ pub fn owner_totals(view: &dyn MetadataView, owner: OwnerKey) -> Result<Counters
     Ok(owner.unwrap_or_default().totals)
 }
 
-fn named(key: &[u8], value: &[u8]) -> Result<(String, BucketNameRecord)> {
+fn parse_name_row(key: &[u8], value: &[u8]) -> Result<(String, BucketNameRecord)> {
     match key::parse(key)? {
         Key::System(SystemKey::BucketName { name }) => Ok((name, BucketNameRecord::from_bytes(value)?)),
         other => Err(key::out_of_place(&other)),

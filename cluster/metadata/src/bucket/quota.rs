@@ -13,7 +13,7 @@ use crate::id::{BucketId, OwnerKey};
 use crate::key::{BucketSpace, OwnerSpace};
 use crate::membership::RangeRecord;
 use crate::outcome::Refusal;
-use crate::spread::{self, keys_here};
+use crate::spread::{self, user_keys_in_group};
 use crate::view::{MetadataView, record};
 
 /// A user with more keys than this has a cached total even without a quota. A refused write stores nothing, so
@@ -44,13 +44,13 @@ pub fn bytes_in(view: &dyn MetadataView, user_key: OwnerKey, keys: RangeRecord) 
 
 /// Returns the bytes that the user of a bucket has in this group.
 pub(crate) fn used(draft: &Draft<'_>, space: BucketSpace) -> Result<u64> {
-    bytes_in(draft.view(), space.bucket.user_key(space.owner), keys_here(draft, space))
+    bytes_in(draft.view(), space.bucket.user_key(space.owner), user_keys_in_group(draft, space))
 }
 
 /// Counts a change of a bucket. Call it before the `OwnerRecord` is written. Refused if the change adds bytes, and the user
 /// then has more than `quota_bytes` in this group.
 pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota_bytes: Option<u64>) -> Decision<()> {
-    let (keys, quota_bytes) = (keys_here(draft, space), quota_bytes.filter(|_| added > 0));
+    let (keys, quota_bytes) = (user_keys_in_group(draft, space), quota_bytes.filter(|_| added > 0));
     let place = OwnerSpace(keys.first).total();
     if draft.level < Level(3) || (quota_bytes.is_none() && !draft.exists(&place)?) {
         return Ok(());
@@ -64,9 +64,9 @@ pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota
 }
 
 /// Caches the user's total if the user has many spread buckets. Call it when a spread bucket is created.
-pub(crate) fn keep_total_of_many(draft: &mut Draft<'_>, space: BucketSpace) -> Result<()> {
+pub(crate) fn cache_total_if_many_keys(draft: &mut Draft<'_>, space: BucketSpace) -> Result<()> {
     if draft.level >= Level(3) && space.bucket > BucketId::spread(UNCOUNTED_KEYS_MAX) {
-        let (keys, bytes) = (keys_here(draft, space), used(draft, space)?);
+        let (keys, bytes) = (user_keys_in_group(draft, space), used(draft, space)?);
         draft.put(OwnerSpace(keys.first).total(), &TotalRecord { last: keys.last, bytes });
     }
     Ok(())

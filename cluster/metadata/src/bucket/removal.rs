@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use onggi_storage_engine::format::Record;
 
 use crate::apply::{Decision, Draft};
-use crate::bucket::apply::leave_key;
+use crate::bucket::apply::release_spread_key;
 use crate::bucket::draft::{BucketDraft, CountersChange, signed};
 use crate::bucket::{ClearBucket, Counters};
 use crate::error::Result;
@@ -36,7 +36,7 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
     }
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
     let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
-    if !bucket.check_unlocked()? || !notification::apply::hand_over(bucket.draft, space)? {
+    if !bucket.check_unlocked()? || !notification::apply::move_events_to_first_key(bucket.draft, space)? {
         return Ok(Outcome::Unfinished);
     }
     bucket.change = CountersChange {
@@ -51,7 +51,7 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
     for key in [name, space.bucket(), space.counters(), space.policy(), space.lifecycle(), space.notifications()] {
         draft.delete(key);
     }
-    leave_key(draft, space)?;
+    release_spread_key(draft, space)?;
     draft.put_mark(space.dropped());
     Ok(Outcome::Done)
 }

@@ -35,16 +35,16 @@ macro_rules! measure {
 }
 
 pub(super) fn measure(bed: &mut Bed) {
-    of_accounts(bed);
-    of_spaces(bed);
-    of_teams(bed);
-    of_cluster(bed);
-    of_mail(bed);
-    of_buckets(bed);
-    of_trees(bed);
+    measure_accounts(bed);
+    measure_spaces(bed);
+    measure_teams(bed);
+    measure_cluster(bed);
+    measure_mail(bed);
+    measure_buckets(bed);
+    measure_trees(bed);
 }
 
-fn of_accounts(bed: &mut Bed) {
+fn measure_accounts(bed: &mut Bed) {
     let users = ListIdentities { limit: PAGE, ..ListIdentities::default() };
     let groups = ListIdentities { kind: iam::GROUP, ..users.clone() };
     measure! { bed, view, FLAT:
@@ -84,7 +84,7 @@ fn of_accounts(bed: &mut Bed) {
     }
 }
 
-fn of_spaces(bed: &mut Bed) {
+fn measure_spaces(bed: &mut Bed) {
     measure! { bed, view, FLAT:
         account::space::is_space(view, ANN);
         account::space::is_person(view, ANN);
@@ -95,7 +95,7 @@ fn of_spaces(bed: &mut Bed) {
     }
 }
 
-fn of_teams(bed: &mut Bed) {
+fn measure_teams(bed: &mut Bed) {
     let (big, groups) = (system::big_team(bed), [system::team_named("none")]);
     measure! { bed, view, FLAT:
         team::team(view, big);
@@ -116,7 +116,7 @@ fn of_teams(bed: &mut Bed) {
 }
 
 /// Lists of nodes, groups, regions, targets and named keys are linear in their own few rows, which do not grow here.
-fn of_cluster(bed: &mut Bed) {
+fn measure_cluster(bed: &mut Bed) {
     let ann = UserRecord { id: ANN, admin: false, ..any() };
     measure! { bed, view, FLAT:
         crate::view::record::<account::ClusterRecord>(view, &SystemSpace.cluster());
@@ -168,7 +168,7 @@ fn of_cluster(bed: &mut Bed) {
     }
 }
 
-fn of_mail(bed: &mut Bed) {
+fn measure_mail(bed: &mut Bed) {
     let ann = mails::recipient(&bed.disk, ANN).unwrap().unwrap();
     measure! { bed, view, FLAT:
         mails::recipient(view, ANN);
@@ -191,7 +191,7 @@ fn versions_with(prefix: &str, delimiter: &str) -> ListVersions {
     ListVersions { prefix: prefix.to_owned(), delimiter: Some(delimiter.to_owned()), after: None, limit: PAGE }
 }
 
-fn of_buckets(bed: &mut Bed) {
+fn measure_buckets(bed: &mut Bed) {
     let (owner, key, now_ms) = (owner(), objects::key(), bed.time_ms);
     let (main, history) = (BucketSpace::new(owner, MAIN), BucketSpace::new(owner, HISTORY));
     let locked = bucket::query::bucket_by_id(&bed.disk, owner, LOCKED).unwrap().unwrap();
@@ -242,7 +242,7 @@ fn of_buckets(bed: &mut Bed) {
     }
 }
 
-fn of_trees(bed: &mut Bed) {
+fn measure_trees(bed: &mut Bed) {
     let (space, root, other) = (trees::space(), EntryId::ROOT, any::<OtherDriveId>());
     let (nested, wide, file) = (entry(bed, "nested"), entry(bed, "wide"), entry(bed, "revised"));
     let top = tree::find(&bed.disk, space, &At::Entry(nested)).unwrap().unwrap();

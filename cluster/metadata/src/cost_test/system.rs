@@ -221,7 +221,7 @@ fn nodes(bed: &mut Bed) {
     bed.flat(SystemChange::AdmitNode { token: TokenId(id(1)), node: new_node(NodeId(2)) });
     bed.flat(SystemChange::AdmitDisk { beside: NodeId(1), node: new_node(NodeId(3)) });
     bed.flat(SystemChange::UpdateNode { node: NodeId(1), update: NodeUpdate::default() });
-    bed.flat(SystemChange::UpdateHost { host: HostId::begun_by(NodeId(1)), update: NodeUpdate::default() });
+    bed.flat(SystemChange::UpdateHost { host: HostId::from_first_node(NodeId(1)), update: NodeUpdate::default() });
     bed.flat(SystemChange::ReportLevel { node: NodeId(1), newest: Level::NEWEST });
     let kind = DiskKindRecord { node: NodeId(1), kind: DiskKind::Ssd, free_bytes_needed: None };
     bed.flat(SystemChange::ReportDiskKind(kind));

@@ -21,11 +21,11 @@ pub(super) fn samples() -> Vec<Sample> {
         rotates: false,
     };
     let records = vec![
-        Sample::of("password", &password()),
-        Sample::of("grant: sign-in", &grant(GrantKind::SignIn { rotates: true })),
-        Sample::of("grant: console", &grant(GrantKind::Console)),
-        Sample::of("grant: app password", &GrantRecord { expires_ms: None, ..grant(GrantKind::AppPassword) }),
-        Sample::of("grant: code", &grant(GrantKind::Code(terms))),
+        Sample::from_record("password", &password()),
+        Sample::from_record("grant: sign-in", &grant(GrantKind::SignIn { rotates: true })),
+        Sample::from_record("grant: console", &grant(GrantKind::Console)),
+        Sample::from_record("grant: app password", &GrantRecord { expires_ms: None, ..grant(GrantKind::AppPassword) }),
+        Sample::from_record("grant: code", &grant(GrantKind::Code(terms))),
     ];
     let refusals = [
         Refusal::NoSuchGrant,

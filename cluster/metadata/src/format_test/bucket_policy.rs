@@ -30,5 +30,5 @@ pub(super) fn samples() -> Vec<Sample> {
         ownership: Ownership::BucketOwnerEnforced,
         ..BucketPolicyRecord::default()
     };
-    samples_of(vec![Sample::of("bucket policy", &record)], Vec::new(), commands.collect())
+    samples_of(vec![Sample::from_record("bucket policy", &record)], Vec::new(), commands.collect())
 }

@@ -31,7 +31,7 @@ pub(crate) struct Layout {
 inventory::collect!(Layout);
 
 impl Layout {
-    pub(crate) fn of_field<F: Field>(samples: &[F]) -> String {
+    pub(crate) fn describe_field<F: Field>(samples: &[F]) -> String {
         let encode = |value: &F| {
             let mut encoder = Encoder::at(Level::NEWEST);
             value.write(&mut encoder);
@@ -46,7 +46,7 @@ impl Layout {
     }
 
     /// Has the bytes of each level at which they differ.
-    pub(crate) fn of_record<R: Record>(samples: &[R]) -> String {
+    pub(crate) fn describe_record<R: Record>(samples: &[R]) -> String {
         let at = |level: Level| {
             for bytes in samples.iter().map(|value| value.to_bytes_at(level)) {
                 assert_eq!(R::from_bytes(&bytes).unwrap().to_bytes_at(level), bytes, "{}", R::NAME);

@@ -18,9 +18,9 @@ pub(super) fn samples() -> Vec<Sample> {
         options: LifecycleOptions::Usual { small_objects: SmallObjects::VaryByClass },
     };
     let records = vec![
-        Sample::of("lifecycle", &lifecycle()),
-        Sample::of("lifecycle: first form", &bare),
-        Sample::of("lifecycle mark", &LifecycleMarkRecord { clock: 300 }),
+        Sample::from_record("lifecycle", &lifecycle()),
+        Sample::from_record("lifecycle: first form", &bare),
+        Sample::from_record("lifecycle mark", &LifecycleMarkRecord { clock: 300 }),
     ];
     samples_of(records, Vec::new(), commands())
 }

@@ -27,11 +27,11 @@ pub(super) fn samples() -> Vec<Sample> {
         keys_taken: vec!["ROOT".to_owned()],
     };
     let records = vec![
-        Sample::of("accounts", &AccountsRecord { revision: 300 }),
-        Sample::of("region accounts", &accounts),
-        Sample::of("mirrored user", &user),
-        Sample::of("user home", &UserHomeRecord { cluster: [0x99; 16] }),
-        Sample::of("mirrored bucket", &MirroredBucketRecord { digest: DIGEST }),
+        Sample::from_record("accounts", &AccountsRecord { revision: 300 }),
+        Sample::from_record("region accounts", &accounts),
+        Sample::from_record("mirrored user", &user),
+        Sample::from_record("user home", &UserHomeRecord { cluster: [0x99; 16] }),
+        Sample::from_record("mirrored bucket", &MirroredBucketRecord { digest: DIGEST }),
     ];
     let outcomes = vec![
         Outcome::UserMirrored { keys_taken: vec!["ROOT".to_owned()] },

@@ -20,11 +20,14 @@ const TIME_MS: u64 = 1_790_000_000_000;
 
 pub(super) fn samples() -> Vec<Sample> {
     let mut records = vec![
-        Sample::of("notification target", &target()),
-        Sample::of("notifications", &notifications()),
-        Sample::of("event counts", &EventCounts { waiting: 300, dropped: 1, problem: "it is away".to_owned() }),
+        Sample::from_record("notification target", &target()),
+        Sample::from_record("notifications", &notifications()),
+        Sample::from_record(
+            "event counts",
+            &EventCounts { waiting: 300, dropped: 1, problem: "it is away".to_owned() },
+        ),
     ];
-    records.extend(EventKind::ALL.map(|kind| Sample::of(&format!("event: {kind:?}"), &event(kind))));
+    records.extend(EventKind::ALL.map(|kind| Sample::from_record(&format!("event: {kind:?}"), &event(kind))));
     samples_of(records, vec![Outcome::Refused(Refusal::NoSuchNotificationTarget)], commands())
 }
 

@@ -25,15 +25,15 @@ pub(super) fn samples() -> Vec<Sample> {
     ];
     let locks = locks.map(|(name, lock)| {
         let version = VersionRecord { lock, ..object(Content::Empty) };
-        Sample::of(&format!("version: {name}"), &version)
+        Sample::from_record(&format!("version: {name}"), &version)
     });
     let buckets = buckets.map(|(name, default_retention)| {
         let object_lock = Some(BucketLock { default_retention });
-        Sample::of(&format!("bucket: {name}"), &BucketRecord { object_lock, ..bucket(Versioning::Enabled) })
+        Sample::from_record(&format!("bucket: {name}"), &BucketRecord { object_lock, ..bucket(Versioning::Enabled) })
     });
     let records = [
-        Sample::of("upload", &UploadRecord { lock: locked(), ..upload() }),
-        Sample::of("bucket name", &BucketNameRecord { object_lock: true, ..bucket_name() }),
+        Sample::from_record("upload", &UploadRecord { lock: locked(), ..upload() }),
+        Sample::from_record("bucket name", &BucketNameRecord { object_lock: true, ..bucket_name() }),
     ];
     let refusals =
         [Refusal::VersionLocked, Refusal::NoObjectLock, Refusal::LockNeedsVersioning, Refusal::ObjectLockStands];

@@ -52,7 +52,7 @@ pub(super) fn samples() -> Vec<Sample> {
         Command { request: REQUEST, retry: false, time_ms: 1_790_000_000_000, change }
     };
     let refusals = [Refusal::TokenReused, Refusal::TooManyTags { limit: 50 }].map(Outcome::Refused);
-    samples_of(vec![Sample::of("rename", &rename)], refusals.to_vec(), changes.map(command).to_vec())
+    samples_of(vec![Sample::from_record("rename", &rename)], refusals.to_vec(), changes.map(command).to_vec())
 }
 
 #[test]

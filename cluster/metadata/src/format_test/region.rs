@@ -17,10 +17,13 @@ pub(super) fn samples() -> Vec<Sample> {
     let token =
         RegionTokenRecord { token: TOKEN, created_ms: TIME_MS, expires_ms: TIME_MS + 300, used_by: Some([0x99; 16]) };
     let records = vec![
-        Sample::of("region", &region()),
-        Sample::of("region record", &record),
-        Sample::of("region record: without a limit", &RegionRecord { bytes_per_second: None, ..record.clone() }),
-        Sample::of("region token", &token),
+        Sample::from_record("region", &region()),
+        Sample::from_record("region record", &record),
+        Sample::from_record(
+            "region record: without a limit",
+            &RegionRecord { bytes_per_second: None, ..record.clone() },
+        ),
+        Sample::from_record("region token", &token),
     ];
     let refusals = [
         Refusal::NoSuchRegion,

@@ -32,7 +32,7 @@ pub(super) fn samples() -> Vec<Sample> {
         replication: Replication { state, tags_clock: 0x0199_0000_0000_0002 },
         ..object(Content::Empty)
     };
-    let states = states.map(|(name, state)| Sample::of(&format!("version: {name}"), &version(state)));
+    let states = states.map(|(name, state)| Sample::from_record(&format!("version: {name}"), &version(state)));
     let destinations = vec![RuleDestination { id: THERE, rule: "rule".to_owned(), destination: destination() }];
     let rules = ReplicationRecord {
         role: "arn:aws:iam::0:role/r".to_owned(),
@@ -45,21 +45,24 @@ pub(super) fn samples() -> Vec<Sample> {
         OutboxCounts { rows: 300, bytes: u64::MAX, dead_letters: 1, refusal: "no bucket".to_owned(), rows_max: 301 };
     let tags_first = Absence::TagsFirst(tags());
     let records = vec![
-        Sample::of("replication", &rules),
-        Sample::of("outbox", &row()),
-        Sample::of(
+        Sample::from_record("replication", &rules),
+        Sample::from_record("outbox", &row()),
+        Sample::from_record(
             "dead letter",
             &DeadLetterRecord { row: row(), reason: "no bucket".to_owned(), given_up_ms: TIME_MS },
         ),
-        Sample::of("outbox counts", &counts),
-        Sample::of("absent version: removed", &AbsentVersionRecord { since_ms: TIME_MS, why: Absence::Removed }),
-        Sample::of("absent version: tags first", &AbsentVersionRecord { since_ms: TIME_MS, why: tags_first }),
-        Sample::of(
+        Sample::from_record("outbox counts", &counts),
+        Sample::from_record(
+            "absent version: removed",
+            &AbsentVersionRecord { since_ms: TIME_MS, why: Absence::Removed },
+        ),
+        Sample::from_record("absent version: tags first", &AbsentVersionRecord { since_ms: TIME_MS, why: tags_first }),
+        Sample::from_record(
             "resync",
             &ResyncRecord { begun_ms: TIME_MS, with_replicas: true, after, versions: 300, repair: None },
         ),
-        Sample::of("replica", &replica()),
-        Sample::of("replica: delete marker", &Replica { object: None, ..replica() }),
+        Sample::from_record("replica", &replica()),
+        Sample::from_record("replica: delete marker", &Replica { object: None, ..replica() }),
     ];
     let refusals = [Refusal::NotVersioned, Refusal::ReplicationStands, Refusal::ClockAhead, Refusal::NoSuchDestination];
     let mut outcomes = vec![Outcome::ReplicaStands, Outcome::ReplicaWanted, Outcome::Refilled { more: true }];

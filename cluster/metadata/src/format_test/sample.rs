@@ -19,13 +19,13 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) fn of<R: Record + PartialEq + Debug>(name: &str, value: &R) -> Self {
+    pub(super) fn from_record<R: Record + PartialEq + Debug>(name: &str, value: &R) -> Self {
         let bytes = value.to_bytes();
         assert_eq!(&R::from_bytes(&bytes).unwrap(), value, "{name}");
         Self { name: name.to_owned(), bytes, rewrite: |bytes| R::from_bytes(bytes).ok().map(|value| value.to_bytes()) }
     }
 
-    fn of_command(name: &str, command: &Command) -> Self {
+    fn from_command(name: &str, command: &Command) -> Self {
         let rewrite = |bytes: &[u8]| {
             let bytes = Bytes::copy_from_slice(bytes);
             let level = Command::level(&bytes).ok()?;
@@ -45,7 +45,7 @@ pub(super) fn samples_of(records: Vec<Sample>, outcomes: Vec<Outcome>, commands:
             Outcome::Refused(refusal) => format!("outcome: refused: {}", name_of(format!("{refusal:?}"))),
             other => format!("outcome: {}", name_of(format!("{other:?}"))),
         };
-        samples.push(Sample::of(&name, &outcome));
+        samples.push(Sample::from_record(&name, &outcome));
     }
     for command in commands {
         let name = match &command.change {
@@ -64,7 +64,7 @@ pub(super) fn samples_of(records: Vec<Sample>, outcomes: Vec<Outcome>, commands:
             | Change::RequestedOwner { change, .. } => name_of(format!("{change:?}")),
             Change::Group { change, .. } => name_of(format!("{change:?}")),
         };
-        samples.push(Sample::of_command(&name, &command));
+        samples.push(Sample::from_command(&name, &command));
     }
     samples
 }

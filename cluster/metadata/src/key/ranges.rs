@@ -10,22 +10,22 @@ use crate::view::KeyRange;
 impl GroupSpace {
     /// All records that this group keeps about itself.
     pub fn all(self) -> KeyRange {
-        KeyRange::of_prefix(self.start())
+        KeyRange::from_prefix(self.start())
     }
 }
 
 impl OwnerSpace {
     /// All records of the owner, those of the buckets included.
     pub fn all(self) -> KeyRange {
-        KeyRange::of_prefix(start(&[&[space::OWNER], &self.0.to_bytes()]))
+        KeyRange::from_prefix(start(&[&[space::OWNER], &self.0.to_bytes()]))
     }
 
     pub fn everyone() -> KeyRange {
-        KeyRange::of_prefix(vec![space::OWNER])
+        KeyRange::from_prefix(vec![space::OWNER])
     }
 
     /// All records of the owners from `first` to `last`, both included.
-    pub fn of_range(first: OwnerKey, last: OwnerKey) -> KeyRange {
+    pub fn owners_between(first: OwnerKey, last: OwnerKey) -> KeyRange {
         KeyRange { from: Self(first).all().from, to: Self(last).all().to }
     }
 }
@@ -33,7 +33,7 @@ impl OwnerSpace {
 impl BucketSpace {
     /// All records of the bucket.
     pub fn all(self) -> KeyRange {
-        KeyRange::of_prefix(self.start())
+        KeyRange::from_prefix(self.start())
     }
 
     /// Returns the rows to delete from a dropped bucket: all except its marker and its parts, which are deleted with
@@ -56,7 +56,7 @@ impl BucketSpace {
 
     /// All records of the bucket's replication.
     pub fn all_of_replication(self) -> KeyRange {
-        KeyRange { from: self.replication(), to: KeyRange::of_prefix(self.marks()).to }
+        KeyRange { from: self.replication(), to: KeyRange::from_prefix(self.marks()).to }
     }
 }
 
@@ -80,20 +80,20 @@ impl TreeSpace {
 
 impl SystemSpace {
     pub fn all(self) -> KeyRange {
-        KeyRange::of_prefix(self.start())
+        KeyRange::from_prefix(self.start())
     }
 
     pub fn users_between(self, numbers: RangeInclusive<u64>) -> KeyRange {
-        through(numbers, |number| self.user(number))
+        inclusive_range(numbers, |number| self.user(number))
     }
 
     pub fn mirrored_users(self, home: &ClusterId, numbers: RangeInclusive<u64>) -> KeyRange {
-        through(numbers, |number| self.mirrored_user(home, number))
+        inclusive_range(numbers, |number| self.mirrored_user(home, number))
     }
 }
 
 /// Returns the range of the keys of these users, including the last one.
-fn through(numbers: RangeInclusive<u64>, key: impl Fn(UserId) -> Vec<u8>) -> KeyRange {
+fn inclusive_range(numbers: RangeInclusive<u64>, key: impl Fn(UserId) -> Vec<u8>) -> KeyRange {
     let mut to = key(UserId(*numbers.end()));
     to.push(0);
     KeyRange { from: key(UserId(*numbers.start())), to }
@@ -103,5 +103,5 @@ fn through(numbers: RangeInclusive<u64>, key: impl Fn(UserId) -> Vec<u8>) -> Key
 fn without_end(range: KeyRange) -> KeyRange {
     let mut prefix = range.from;
     prefix.truncate(prefix.len() - Escaped::END.len());
-    KeyRange::of_prefix(prefix)
+    KeyRange::from_prefix(prefix)
 }

@@ -179,7 +179,7 @@ macro_rules! keys {
                         let mut prefix = self.start();
                         prefix.push($table);
                         $(<$First as Part>::write($first, &mut prefix);)*
-                        KeyRange::of_prefix(prefix)
+                        KeyRange::from_prefix(prefix)
                     }
                 )*
             )+

@@ -8,7 +8,7 @@ use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, RequestId, UserId, VersionId};
 use crate::key::SystemSpace;
-use crate::lifecycle::{ExpireVersions, LifecycleMarkRecord, LifecycleRecord, Place, SetLifecycle, query};
+use crate::lifecycle::{ExpireVersions, LifecycleMarkRecord, LifecycleRecord, SetLifecycle, VersionPosition, query};
 use crate::object::VersionKind;
 use crate::object::apply::delete_object;
 use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
@@ -60,26 +60,26 @@ fn expire_version(
     key: &str,
     version: VersionId,
 ) -> Result<Result<ObjectDeleted, Refusal>> {
-    let found = query::placed_version(bucket.draft.view(), bucket.space, key, version, lifecycle.kept_max())?;
+    let found = query::version_with_position(bucket.draft.view(), bucket.space, key, version, lifecycle.kept_max())?;
     let Some((record, place)) = found else {
         return Ok(Err(Refusal::NoSuchVersion));
     };
-    if !lifecycle.lets_go(key, &record, place, bucket.draft.earliest_ms) {
+    if !lifecycle.may_delete(key, &record, place, bucket.draft.earliest_ms) {
         return Ok(Err(Refusal::PreconditionFailed));
     }
-    let is_latest_object = matches!((place, &record.kind), (Place::Latest { .. }, VersionKind::Object(_)));
+    let is_latest_object = matches!((place, &record.kind), (VersionPosition::Latest { .. }, VersionKind::Object(_)));
     let delete = DeleteObject {
         key: key.to_owned(),
         // With versioning, the object stays behind a delete marker.
         version: if is_latest_object { VersionSelector::Latest } else { record.selector() },
         condition: WriteCondition::None,
-        random: random_of(bucket.draft.request),
+        random: random_suffix(bucket.draft.request),
     };
     delete_object(bucket, &delete, false)
 }
 
 /// Returns the last eight bytes of a request ID, which are random. Versions of one command differ by their clocks.
-fn random_of(RequestId(id): RequestId) -> u64 {
+fn random_suffix(RequestId(id): RequestId) -> u64 {
     let [.., a, b, c, d, e, f, g, h] = id;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }

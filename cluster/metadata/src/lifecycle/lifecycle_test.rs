@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use crate::id::VersionId;
 use crate::lifecycle::{
     DAY_MS, Expiration, FilterForm, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration,
-    ObjectTraits, Place, midnight_after,
+    ObjectTraits, VersionPosition, midnight_after,
 };
 use crate::object::lock::ObjectLock;
 use crate::object::{Content, ETag, ObjectHeaders, ObjectRecord, Pairs, VersionKind, VersionOptions, VersionRecord};
@@ -100,7 +100,7 @@ fn the_newest_noncurrent_versions_are_kept() {
     let noncurrent = NoncurrentExpiration { days: 1, kept: Some(2) };
     let rule = LifecycleRule { noncurrent: Some(noncurrent), ..rule("r") };
     assert_eq!(
-        [0, 1, 2, 3].map(|newer| rule.noncurrent_ends(WRITTEN_MS, newer, DAY_MS).is_some()),
+        [0, 1, 2, 3].map(|newer| rule.noncurrent_expires_ms(WRITTEN_MS, newer, DAY_MS).is_some()),
         [false, false, true, true]
     );
 }
@@ -130,8 +130,11 @@ fn what_is_locked_or_awaited_elsewhere_stays() {
             lock: ObjectLock { retention: None, legal_hold },
             options: VersionOptions::default(),
         };
-        let places = [Place::Latest { is_alone: true }, Place::Noncurrent { since_ms: WRITTEN_MS, newer: 0 }];
-        places.map(|place| rules.lets_go("k", &version, place, WRITTEN_MS + 2 * DAY_MS))
+        let places = [
+            VersionPosition::Latest { is_alone: true },
+            VersionPosition::Noncurrent { since_ms: WRITTEN_MS, newer: 0 },
+        ];
+        places.map(|place| rules.may_delete("k", &version, place, WRITTEN_MS + 2 * DAY_MS))
     };
     assert_eq!(goes(ReplicationState::None, None), [true, true]);
     assert_eq!(goes(ReplicationState::None, Some(true)), [true, false], "a delete marker removes nothing");

@@ -10,7 +10,7 @@ use crate::bucket::BucketRecord;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UserId, VersionId};
 use crate::key::{self, BucketSpace, Key, SystemKey, SystemSpace};
-use crate::lifecycle::{LifecycleMarkRecord, LifecycleRecord, Place};
+use crate::lifecycle::{LifecycleMarkRecord, LifecycleRecord, VersionPosition};
 use crate::object::command::VersionSelector;
 use crate::object::query::{ListVersions, VersionsAfter, list_versions, other_versions, version};
 use crate::object::{VersionKind, VersionRecord};
@@ -67,20 +67,20 @@ pub fn expired_versions(
     };
     let page = list_versions(view, space.owner, space.bucket, list)?;
     let mut expired = Vec::new();
-    let mut newer: Option<(&str, u64, Place)> = None;
+    let mut newer: Option<(&str, u64, VersionPosition)> = None;
     for (at, listed) in page.versions.iter().enumerate() {
         let (key, record) = (listed.key.as_str(), &listed.record);
         let place = match newer {
             _ if listed.is_latest => {
                 // At the end of a page this is a guess, which `apply` checks.
                 let is_alone = page.versions.get(at + 1).is_none_or(|next| next.key != listed.key);
-                Some(Place::Latest { is_alone })
+                Some(VersionPosition::Latest { is_alone })
             }
-            Some((of, written_ms, place)) if of == key => Some(place.behind(written_ms)),
-            _ => placed_version(view, space, key, record.version, rules.kept_max())?.map(|(_, place)| place),
+            Some((of, written_ms, place)) if of == key => Some(place.next_older(written_ms)),
+            _ => version_with_position(view, space, key, record.version, rules.kept_max())?.map(|(_, place)| place),
         };
         let Some(place) = place else { continue };
-        if rules.lets_go(key, record, place, now_ms) {
+        if rules.may_delete(key, record, place, now_ms) {
             expired.push((listed.key.clone(), record.version));
         }
         newer = Some((key, record.modified_ms, place));
@@ -90,13 +90,13 @@ pub fn expired_versions(
 
 /// Returns a version and its position among the versions of its key. Newer noncurrent versions are counted up to
 /// `newer_max`.
-pub(crate) fn placed_version(
+pub(crate) fn version_with_position(
     view: &dyn MetadataView,
     space: BucketSpace,
     key: &str,
     id: VersionId,
     newer_max: u32,
-) -> Result<Option<(VersionRecord, Place)>> {
+) -> Result<Option<(VersionRecord, VersionPosition)>> {
     let Some((found, is_latest)) = version(view, space.owner, space.bucket, key, VersionSelector::Id(id))? else {
         return Ok(None);
     };
@@ -104,14 +104,14 @@ pub(crate) fn placed_version(
     if is_latest {
         // A delete marker is itself among `others`.
         let itself = usize::from(found.kind == VersionKind::DeleteMarker);
-        let is_alone = modified_upwards(view, &others, itself + 1)?.len() == itself;
-        return Ok(Some((found, Place::Latest { is_alone })));
+        let is_alone = oldest_modified_times(view, &others, itself + 1)?.len() == itself;
+        return Ok(Some((found, VersionPosition::Latest { is_alone })));
     }
     // Newer versions have lesser keys.
     let newer = KeyRange { from: others.from, to: space.version(key, id) };
     let object: Option<VersionRecord> = record(view, &space.object(key))?;
     let latest_among_them = usize::from(object.is_none());
-    let behind = modified_upwards(view, &newer, 1)?.pop().or(object.map(|object| object.modified_ms));
+    let behind = oldest_modified_times(view, &newer, 1)?.pop().or(object.map(|object| object.modified_ms));
     let since_ms = behind.unwrap_or(found.modified_ms);
     // Count from the newest end, which has the kept versions and no tombstones of expired ones.
     let newer = match newer_max {
@@ -119,11 +119,11 @@ pub(crate) fn placed_version(
         _ => first_keys(view, &newer, newer_max as usize + latest_among_them)?.len(),
     };
     let newer = u32::try_from(newer.saturating_sub(latest_among_them)).unwrap_or(u32::MAX);
-    Ok(Some((found, Place::Noncurrent { since_ms, newer })))
+    Ok(Some((found, VersionPosition::Noncurrent { since_ms, newer })))
 }
 
 /// Returns the modification times of the versions in `range`, oldest first.
-fn modified_upwards(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<u64>> {
+fn oldest_modified_times(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<u64>> {
     let mut modified = Vec::new();
     view.scan_reverse(range.bounds(), &mut |_, value| {
         modified.push(VersionRecord::from_bytes(value).map(|version| version.modified_ms));

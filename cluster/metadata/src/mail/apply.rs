@@ -15,11 +15,11 @@ use crate::region::accounts::raise_revision;
 pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Outcome> {
     match change {
         MailChange::SetMailAddress { user, address, is_managed } => {
-            let contact = ContactRecord { is_managed: *is_managed, ..known(draft, *user)?.contact };
+            let contact = ContactRecord { is_managed: *is_managed, ..existing_recipient(draft, *user)?.contact };
             set_address(draft, *user, contact, address.clone())?;
         }
         MailChange::ChooseMail { user, language, muted } => {
-            let mut contact = known(draft, *user)?.contact;
+            let mut contact = existing_recipient(draft, *user)?.contact;
             contact.language = language.unwrap_or(contact.language);
             contact.has_chosen_language |= language.is_some();
             if let Some(muted) = muted {
@@ -28,26 +28,27 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
             draft.put(SystemSpace.contact(*user), &contact);
         }
         MailChange::FollowLanguage { user, language } => {
-            let contact = known(draft, *user)?.contact;
+            let contact = existing_recipient(draft, *user)?.contact;
             if !contact.has_chosen_language {
                 draft.put(SystemSpace.contact(*user), &ContactRecord { language: *language, ..contact });
             }
         }
         MailChange::InviteUser { name, admin, quota_bytes, address, language, token, sealed } => {
             let user = invited_user(draft, name, *admin, *quota_bytes)?;
-            let contact = ContactRecord { is_invited: true, language: *language, ..known(draft, user)?.contact };
+            let contact =
+                ContactRecord { is_invited: true, language: *language, ..existing_recipient(draft, user)?.contact };
             set_address(draft, user, contact, Some(address.clone()))?;
             let link = MailLinkRecord { token: *token, address: address.clone(), sign_ins: None, expires_ms: 0 };
             put_link(draft, user, MailKind::Invitation, link, sealed.clone())?;
             return Ok(Outcome::UserCreated { user });
         }
         MailChange::SendMailLink { user, kind, address, sign_ins, token, sealed } => {
-            let to = known(draft, *user)?;
+            let to = existing_recipient(draft, *user)?;
             let fits = *kind == MailKind::Address || to.contact.address.as_ref() == Some(address);
             if !fits || !to.may_have_link(*kind) || to.sign_ins != *sign_ins {
                 return Err(Refusal::NoSuchMailLink.into());
             }
-            let wait_ms = outbox::spend(draft, *user, *kind)?;
+            let wait_ms = outbox::spend_budget(draft, *user, *kind)?;
             if wait_ms > 0 {
                 return Err(Refusal::TooManyMails { wait_ms }.into());
             }
@@ -76,13 +77,13 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
     Ok(Outcome::Done)
 }
 
-fn known(draft: &Draft<'_>, user: UserId) -> Decision<Recipient> {
+fn existing_recipient(draft: &Draft<'_>, user: UserId) -> Decision<Recipient> {
     Ok(query::recipient(draft.view(), user)?.ok_or(Refusal::NoSuchUser)?)
 }
 
 fn set_address(draft: &mut Draft<'_>, user: UserId, contact: ContactRecord, address: Option<String>) -> Decision<()> {
     if contact.address != address || address.is_none() {
-        end_links(draft, user)?;
+        revoke_links(draft, user)?;
     }
     draft.put(SystemSpace.contact(user), &ContactRecord { address, ..contact });
     Ok(())
@@ -111,19 +112,19 @@ fn put_link(
     link: MailLinkRecord,
     sealed: Option<Bytes>,
 ) -> Decision<()> {
-    end_link(draft, user, kind)?;
-    outbox::start_life(draft, user, kind, link);
+    revoke_link(draft, user, kind)?;
+    outbox::store_with_full_lifetime(draft, user, kind, link);
     if let Some(sealed) = sealed {
-        outbox::begin(draft, user, kind, vec![MailNote { by: String::new(), sealed }], 0, 0);
+        outbox::enqueue(draft, user, kind, vec![MailNote { by: String::new(), sealed }], 0, 0);
     }
     Ok(())
 }
 
-pub(crate) fn end_links(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
-    MailKind::LINKS.into_iter().try_for_each(|kind| end_link(draft, user, kind))
+pub(crate) fn revoke_links(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+    MailKind::LINKS.into_iter().try_for_each(|kind| revoke_link(draft, user, kind))
 }
 
-fn end_link(draft: &mut Draft<'_>, user: UserId, kind: MailKind) -> Decision<()> {
+fn revoke_link(draft: &mut Draft<'_>, user: UserId, kind: MailKind) -> Decision<()> {
     draft.delete_if_present(SystemSpace.mail_link(user, kind.number()))?;
     Ok(draft.delete_if_present(SystemSpace.queued_mail(user, kind.number()))?)
 }
@@ -131,7 +132,7 @@ fn end_link(draft: &mut Draft<'_>, user: UserId, kind: MailKind) -> Decision<()>
 fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Option<PasswordHash>) -> Decision<()> {
     let of = query::recipient(draft.view(), user)?.ok_or(Refusal::NoSuchMailLink)?;
     let (kind, link) = query::usable_link(draft.view(), &of, token, draft.latest)?.ok_or(Refusal::NoSuchMailLink)?;
-    end_link(draft, user, kind)?;
+    revoke_link(draft, user, kind)?;
     if kind == MailKind::Address {
         return set_address(draft, user, of.contact, Some(link.address));
     }
@@ -144,7 +145,7 @@ fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Op
 pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     draft.delete_if_present(SystemSpace.contact(user))?;
     for kind in MailKind::LINKS.into_iter().chain(MailKind::NOTICES).chain([MailKind::PasswordSet]) {
-        end_link(draft, user, kind)?;
+        revoke_link(draft, user, kind)?;
         draft.delete_if_present(SystemSpace.mail_budget(user, kind.number()))?;
     }
     let mut state = query::mail_state(draft.view())?;

@@ -33,7 +33,7 @@ const REFUSALS_MAX: usize = 20;
 const ALARMS_MAX: usize = 1000;
 
 /// Takes one mail from the user's token bucket for this kind. Returns how many ms the mail has to wait.
-pub(super) fn spend(draft: &mut Draft<'_>, to: UserId, kind: MailKind) -> Decision<u64> {
+pub(super) fn spend_budget(draft: &mut Draft<'_>, to: UserId, kind: MailKind) -> Decision<u64> {
     // A link is valid for longer than this pause, so somebody who uses up another user's budget leaves that user a
     // valid link.
     let refill_ms = if kind.is_link() { 30 * MINUTE_MS } else { 10 * MINUTE_MS };
@@ -56,13 +56,20 @@ pub(super) fn life_ms(kind: MailKind) -> u64 {
 }
 
 /// Stores the link with its full lifetime, counted from now.
-pub(super) fn start_life(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
+pub(super) fn store_with_full_lifetime(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
     let expires_ms = draft.latest.unix_ms + life_ms(kind);
     draft.put(SystemSpace.mail_link(user, kind.number()), &MailLinkRecord { expires_ms, ..link });
 }
 
 /// Queues a new mail, replacing the user's queued mail of this kind.
-pub(super) fn begin(draft: &mut Draft<'_>, to: UserId, kind: MailKind, notes: Vec<MailNote>, more: u64, wait_ms: u64) {
+pub(super) fn enqueue(
+    draft: &mut Draft<'_>,
+    to: UserId,
+    kind: MailKind,
+    notes: Vec<MailNote>,
+    more: u64,
+    wait_ms: u64,
+) {
     let (number, due_ms) = (draft.next_clock(), draft.time_ms + wait_ms);
     let mail =
         QueuedMailRecord { to, kind, number, notes, more, first_due_ms: due_ms, due_ms, deferrals: 0, problem: None };
@@ -72,8 +79,8 @@ pub(super) fn begin(draft: &mut Draft<'_>, to: UserId, kind: MailKind, notes: Ve
 /// Adds a note to the user's queued mail of this kind, or queues a new mail.
 pub(super) fn add(draft: &mut Draft<'_>, to: UserId, kind: MailKind, note: MailNote) -> Decision<()> {
     let Some(mut mail) = query::queued_mail(draft.view(), to, kind)? else {
-        let wait_ms = spend(draft, to, kind)?;
-        begin(draft, to, kind, vec![note], 0, wait_ms);
+        let wait_ms = spend_budget(draft, to, kind)?;
+        enqueue(draft, to, kind, vec![note], 0, wait_ms);
         return Ok(());
     };
     let by_same = mail.notes.iter().filter(|other| !note.by.is_empty() && other.by == note.by).count();
@@ -95,7 +102,7 @@ pub(super) fn settle(
 ) -> Decision<()> {
     let (to, kind) = (mail.to, mail.kind);
     let key = SystemSpace.queued_mail(to, kind.number());
-    count(draft, &mail, result)?;
+    record_result(draft, &mail, result)?;
     let retry = match result {
         MailResult::Deferred(problem) if !mail.is_at_last_attempt() => Some((problem, mail.deferrals + 1)),
         // The time for which a mail was held does not count towards the four days.
@@ -113,20 +120,20 @@ pub(super) fn settle(
     if *result == MailResult::Sent
         && let Some(link) = draft.get::<MailLinkRecord>(&SystemSpace.mail_link(to, kind.number()))?
     {
-        start_life(draft, to, kind, link);
+        store_with_full_lifetime(draft, to, kind, link);
     }
     let (notes, more) = (mail.notes.into_iter().skip(notes).collect::<Vec<_>>(), mail.more.saturating_sub(more));
     if notes.is_empty() && more == 0 {
         draft.delete(key);
     } else {
-        let wait_ms = spend(draft, to, kind)?;
-        begin(draft, to, kind, notes, more, wait_ms);
+        let wait_ms = spend_budget(draft, to, kind)?;
+        enqueue(draft, to, kind, notes, more, wait_ms);
     }
     Ok(())
 }
 
 /// Records the result in the statistics that operators see.
-fn count(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailResult) -> Decision<()> {
+fn record_result(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailResult) -> Decision<()> {
     let mut state = query::mail_state(draft.view())?;
     match result {
         MailResult::Obsolete => return Ok(()),

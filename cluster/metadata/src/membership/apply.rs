@@ -25,13 +25,13 @@ pub(crate) fn register_founder(draft: &mut Draft<'_>, founder: &NewNode) -> Deci
         None if last_node(draft)?.is_some() => return Err(Refusal::FounderKnown.into()),
         None => {}
     }
-    let host = HostId::begun_by(NodeId::FOUNDER);
-    put_new(draft, NodeId::FOUNDER, Place { host, zone: founder.zone.clone() }, founder);
+    let host = HostId::from_first_node(NodeId::FOUNDER);
+    put_new(draft, NodeId::FOUNDER, NodeLocation { host, zone: founder.zone.clone() }, founder);
     Ok(Outcome::NodeAdmitted { node: NodeId::FOUNDER })
 }
 
 pub(crate) fn admit_node(draft: &mut Draft<'_>, token: TokenId, new: &NewNode) -> Decision<Outcome> {
-    let token = standing_token(draft, token)?;
+    let token = existing_token(draft, token)?;
     if let Some(node) = node_of_disk(draft, &new.disk)? {
         // The node joined before, but the answer was lost, or the node crashed.
         let is_same_join = token.used_by == Some(node) && member(draft, node)?.state != NodeState::Removed;
@@ -41,8 +41,8 @@ pub(crate) fn admit_node(draft: &mut Draft<'_>, token: TokenId, new: &NewNode) -
     let NodeId(last) = last_node(draft)?.ok_or(Refusal::NoSuchNode)?;
     let node = NodeId(last + 1);
     let zone = token.zone.clone().unwrap_or_else(|| new.zone.clone());
-    use_up(draft, token, node)?;
-    put_new(draft, node, Place { host: HostId::begun_by(node), zone }, new);
+    consume_token(draft, token, node)?;
+    put_new(draft, node, NodeLocation { host: HostId::from_first_node(node), zone }, new);
     Ok(Outcome::NodeAdmitted { node })
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn admit_disk(draft: &mut Draft<'_>, beside: NodeId, new: &NewNode) -
     }
     let NodeId(last) = last_node(draft)?.ok_or(Refusal::NoSuchNode)?;
     let node = NodeId(last + 1);
-    put_new(draft, node, Place { host, zone }, new);
+    put_new(draft, node, NodeLocation { host, zone }, new);
     Ok(Outcome::NodeAdmitted { node })
 }
 
@@ -109,7 +109,7 @@ fn update_all(draft: &mut Draft<'_>, records: Vec<NodeRecord>, update_node: &Nod
         record.release = update_node.release.clone().unwrap_or(record.release);
         draft.put(SystemSpace.node(record.node), &record);
     }
-    if update_node.state == Some(NodeState::Removed) { members_left(draft) } else { Ok(()) }
+    if update_node.state == Some(NodeState::Removed) { update_level_after_removal(draft) } else { Ok(()) }
 }
 
 /// Checks that nodes may be drained or removed. Refused if the remaining hosts, or disks, could not hold all replicas.
@@ -137,7 +137,7 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
         let copies = if copies <= 2 { 1 } else { 3 };
         let of_volumes = volume::domains_needed(&volume::volumes(draft.view())?);
         for (left, needed) in [(&others, of_volumes.max(copies)), (&for_volumes, of_volumes.max(1))] {
-            if places(&all, left) < needed {
+            if replica_capacity(&all, left) < needed {
                 return Err(Refusal::TooFewNodes { needed: u32::try_from(needed).unwrap_or(u32::MAX) }.into());
             }
         }
@@ -158,7 +158,7 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
 
 /// Returns how many replicas of a group fit on `others`: one on each host, or on each disk of a host while there are
 /// few hosts.
-pub(crate) fn places(nodes: &[&NodeRecord], others: &[&NodeRecord]) -> usize {
+pub(crate) fn replica_capacity(nodes: &[&NodeRecord], others: &[&NodeRecord]) -> usize {
     let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
     let hosts: BTreeSet<HostId> = others.iter().map(|other| other.host).collect();
     if members.map(|node| node.host).collect::<BTreeSet<_>>().len() >= HOSTS_MIN {
@@ -181,14 +181,14 @@ fn last_node(draft: &Draft<'_>) -> Decision<Option<NodeId>> {
     Ok(query::last_node(draft.view())?.map(|record| record.node))
 }
 
-struct Place {
+struct NodeLocation {
     host: HostId,
     zone: String,
 }
 
-fn put_new(draft: &mut Draft<'_>, node: NodeId, place: Place, new: &NewNode) {
+fn put_new(draft: &mut Draft<'_>, node: NodeId, place: NodeLocation, new: &NewNode) {
     let NodeAddresses { peer, web, s3 } = new.addresses.clone();
-    let Place { host, zone } = place;
+    let NodeLocation { host, zone } = place;
     let record = NodeRecord {
         node,
         host,
@@ -209,7 +209,7 @@ fn put_new(draft: &mut Draft<'_>, node: NodeId, place: Place, new: &NewNode) {
 // Join tokens: each admits one node, until it expires.
 
 /// How long an expired token stays listed, so that an operator can see what became of it.
-const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+const EXPIRED_TOKEN_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 pub(crate) fn create_token(
     draft: &mut Draft<'_>,
@@ -220,7 +220,7 @@ pub(crate) fn create_token(
     if draft.exists(&SystemSpace.join_token(token))? {
         return Err(Refusal::TokenExists.into());
     }
-    forget_old(draft)?;
+    delete_old_tokens(draft)?;
     let created_ms = draft.latest.unix_ms;
     let record = JoinTokenRecord { token, created_ms, expires_ms, zone: zone.cloned(), used_by: None };
     draft.put(SystemSpace.join_token(token), &record);
@@ -228,7 +228,7 @@ pub(crate) fn create_token(
 }
 
 pub(crate) fn revoke_token(draft: &mut Draft<'_>, token: TokenId) -> Decision<Outcome> {
-    match standing_token(draft, token)?.used_by {
+    match existing_token(draft, token)?.used_by {
         Some(by) => Err(Refusal::TokenUsed { by }.into()),
         None => {
             draft.delete(SystemSpace.join_token(token));
@@ -237,12 +237,12 @@ pub(crate) fn revoke_token(draft: &mut Draft<'_>, token: TokenId) -> Decision<Ou
     }
 }
 
-pub(crate) fn standing_token(draft: &Draft<'_>, token: TokenId) -> Decision<JoinTokenRecord> {
+pub(crate) fn existing_token(draft: &Draft<'_>, token: TokenId) -> Decision<JoinTokenRecord> {
     Ok(draft.get(&SystemSpace.join_token(token))?.ok_or(Refusal::NoSuchToken)?)
 }
 
 /// Marks the token as used by `node`. Refused if the token was used or has expired.
-pub(crate) fn use_up(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId) -> Decision<()> {
+pub(crate) fn consume_token(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId) -> Decision<()> {
     if let Some(by) = token.used_by {
         return Err(Refusal::TokenUsed { by }.into());
     }
@@ -253,8 +253,8 @@ pub(crate) fn use_up(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId
     Ok(())
 }
 
-fn forget_old(draft: &mut Draft<'_>) -> Decision<()> {
-    let forgotten_before = draft.earliest_ms.saturating_sub(KEPT_MS);
+fn delete_old_tokens(draft: &mut Draft<'_>) -> Decision<()> {
+    let forgotten_before = draft.earliest_ms.saturating_sub(EXPIRED_TOKEN_KEPT_MS);
     for token in query::join_tokens(draft.view())? {
         if token.expires_ms < forgotten_before {
             draft.delete(SystemSpace.join_token(token.token));
@@ -272,7 +272,7 @@ pub(crate) fn report_level(draft: &mut Draft<'_>, node: NodeId, newest: Level) -
     levels.nodes.retain(|(other, _)| *other != node);
     levels.nodes.push((node, newest));
     levels.nodes.sort();
-    settle_level(draft, levels)?;
+    update_cluster_level(draft, levels)?;
     Ok(Outcome::Done)
 }
 
@@ -280,18 +280,18 @@ pub(crate) fn report_level(draft: &mut Draft<'_>, node: NodeId, newest: Level) -
 // Invariant: the level is raised only if every member has last reported that it can write it, and it is never lowered.
 
 /// Recomputes the cluster's format level after the removal of a member, which may have held the level back.
-pub(crate) fn members_left(draft: &mut Draft<'_>) -> Decision<()> {
+pub(crate) fn update_level_after_removal(draft: &mut Draft<'_>) -> Decision<()> {
     match draft.get(&SystemSpace.levels())? {
-        Some(levels) => settle_level(draft, levels),
+        Some(levels) => update_cluster_level(draft, levels),
         None => Ok(()),
     }
 }
 
-fn settle_level(draft: &mut Draft<'_>, mut levels: LevelsRecord) -> Decision<()> {
+fn update_cluster_level(draft: &mut Draft<'_>, mut levels: LevelsRecord) -> Decision<()> {
     let nodes = query::nodes(draft.view())?.into_iter().filter(|record| record.state != NodeState::Removed);
     let members: BTreeSet<NodeId> = nodes.map(|record| record.node).collect();
     levels.nodes.retain(|(node, _)| members.contains(node));
-    let common = members.iter().map(|node| levels.of(*node)).min().unwrap_or_default();
+    let common = members.iter().map(|node| levels.newest_level(*node)).min().unwrap_or_default();
     levels.cluster = levels.cluster.max(common);
     draft.put(SystemSpace.levels(), &levels);
     Ok(())

@@ -43,7 +43,7 @@ pub fn is_loopback(host_port: &str) -> bool {
 }
 
 /// Checks that all nodes are on one machine, or that none of them claims to be reachable at a loopback address.
-pub fn check_reach(new: &str, members: &[NodeRecord]) -> Result<(), String> {
+pub fn check_reachability(new: &str, members: &[NodeRecord]) -> Result<(), String> {
     let mut others = members.iter().filter(|member| member.state != NodeState::Removed);
     let Some(other) = others.find(|member| is_loopback(&member.peer_address) != is_loopback(new)) else {
         return Ok(());

@@ -32,7 +32,7 @@ pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotific
 pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEvents) -> Decision<Outcome> {
     let space = OwnerSpace(owner);
     let place = space.event_counts(&settle.target);
-    // The events may have been moved to another key (`hand_over`), and then nothing would ever delete a stored problem.
+    // The events may have been moved to another key (`move_events_to_first_key`), and then nothing would ever delete a stored problem.
     if draft.level >= Level(3) && !draft.exists(&place)? {
         return Ok(Outcome::Done);
     }
@@ -56,8 +56,8 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEven
 /// Moves the events of a spread bucket that is being deleted to its user's first key in the group, so that one limit
 /// covers all deleted buckets. The events for one target move at once, to stay in order. Returns false if another
 /// command must continue.
-pub(crate) fn hand_over(draft: &mut Draft<'_>, space: BucketSpace) -> Result<bool> {
-    let (from, to) = (OwnerSpace(space.owner), OwnerSpace(spread::keys_here(draft, space).first));
+pub(crate) fn move_events_to_first_key(draft: &mut Draft<'_>, space: BucketSpace) -> Result<bool> {
+    let (from, to) = (OwnerSpace(space.owner), OwnerSpace(spread::user_keys_in_group(draft, space).first));
     if !space.bucket.is_spread() || from == to {
         return Ok(true);
     }
@@ -98,19 +98,24 @@ pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outco
 impl BucketDraft<'_, '_> {
     /// Queues the event of a deletion. `record` is the delete marker that was written or the version that was removed,
     /// and `None` without versioning.
-    pub(crate) fn tell_deleted(&mut self, is_marker: bool, key: &str, record: Option<&VersionRecord>) -> Result<()> {
+    pub(crate) fn queue_delete_event(
+        &mut self,
+        is_marker: bool,
+        key: &str,
+        record: Option<&VersionRecord>,
+    ) -> Result<()> {
         let kind = match (is_marker, self.is_expiry) {
             (false, false) => EventKind::Delete,
             (true, false) => EventKind::DeleteMarkerCreated,
             (false, true) => EventKind::Expired,
             (true, true) => EventKind::ExpiredBehindMarker,
         };
-        self.tell(kind, key, record)
+        self.queue_event(kind, key, record)
     }
 
-    pub(crate) fn tell(&mut self, kind: EventKind, key: &str, record: Option<&VersionRecord>) -> Result<()> {
+    pub(crate) fn queue_event(&mut self, kind: EventKind, key: &str, record: Option<&VersionRecord>) -> Result<()> {
         // No two rules match the same event.
-        let rule = self.notifications.rules.iter().find(|rule| rule.wants(kind, key));
+        let rule = self.notifications.rules.iter().find(|rule| rule.matches(kind, key));
         let Some((rule, target)) = rule.and_then(|rule| Some((rule, rule.target()?))) else {
             return Ok(());
         };

@@ -57,14 +57,14 @@ impl VersionRecord {
         id_text(self.version, self.is_null, self.options.alias())
     }
 
-    /// Returns a selector of this very version that `answers_to` accepts.
+    /// Returns a selector of this very version that `is_addressable_by` accepts.
     pub fn selector(&self) -> VersionSelector {
         self.options.alias().map_or(VersionSelector::Id(self.version), VersionSelector::Alias)
     }
 
     /// Returns whether a client may address this version by `selector`, which has found it. A version with an alias
     /// cannot be addressed by its internal id.
-    pub fn answers_to(&self, selector: VersionSelector) -> bool {
+    pub fn is_addressable_by(&self, selector: VersionSelector) -> bool {
         !matches!(selector, VersionSelector::Id(_)) || self.options.alias().is_none()
     }
 }

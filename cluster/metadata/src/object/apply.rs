@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
 use crate::notification::EventKind;
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
-use crate::object::versions::Access;
+use crate::object::versions::NewVersionAttributes;
 use crate::object::{ETag, ObjectRecord, Pairs, VersionKind, VersionOptions, query, references};
 use crate::outcome::{ObjectDeleted, Outcome, Refusal};
 
@@ -23,7 +23,7 @@ pub(crate) fn put_object(
     check_condition(&put.condition, bucket.current_etag(&put.key)?.as_ref())?;
 
     let lock = bucket.new_lock(put.lock)?;
-    references::name_new(bucket.draft, owner, &put.content)?;
+    references::add_first_reference(bucket.draft, owner, &put.content)?;
     let object = ObjectRecord {
         bytes: put.content.bytes,
         etag: put.etag,
@@ -32,7 +32,7 @@ pub(crate) fn put_object(
         headers: put.headers.clone(),
         tags: put.tags.clone(),
     };
-    let access = Access { lock, options: options.clone() };
+    let access = NewVersionAttributes { lock, options: options.clone() };
     let written = bucket.write(event, &put.key, object, access, put.random)?;
     bucket.close(put.quota_bytes)?;
     Ok(Outcome::ObjectWritten(written))
@@ -55,7 +55,7 @@ pub(crate) fn copy_object(
 
     let lock = bucket.new_lock(copy.lock)?;
     // Add the reference before the target's old version is released: that may be the source itself.
-    references::name_again(bucket.draft, owner, &source.content)?;
+    references::add_reference(bucket.draft, owner, &source.content)?;
     let object = ObjectRecord {
         bytes: source.bytes,
         etag: source.etag,
@@ -64,7 +64,7 @@ pub(crate) fn copy_object(
         headers: copy.headers.clone().unwrap_or(source.headers),
         tags: copy.tags.clone().unwrap_or(source.tags),
     };
-    let access = Access { lock, options: options.clone() };
+    let access = NewVersionAttributes { lock, options: options.clone() };
     let written = bucket.write(EventKind::Copy, &copy.key, object, access, copy.random)?;
     bucket.close(copy.quota_bytes)?;
     Ok(Outcome::ObjectWritten(written))
@@ -146,7 +146,7 @@ pub(crate) fn set_object_tags(
         VersionKind::DeleteMarker if is_latest_asked => return Err(Refusal::NoSuchKey.into()),
         VersionKind::DeleteMarker => return Err(Refusal::DeleteMarker.into()),
     };
-    bucket.send_tags(key, &mut record, &old, tags)?;
+    bucket.enqueue_tags(key, &mut record, &old, tags)?;
     bucket.replace_in_place(key, &record)?;
     Ok(Outcome::TagsSet { version: record.version, is_null: record.is_null })
 }

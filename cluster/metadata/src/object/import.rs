@@ -14,7 +14,7 @@ use crate::object::lock::ObjectLock;
 use crate::object::{VersionKind, VersionOptions, VersionRecord, query};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::Replication;
-use crate::replication::apply::outbox::Row;
+use crate::replication::apply::outbox::NewOutboxRow;
 
 /// When a version was written in another store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
@@ -91,13 +91,13 @@ impl BucketDraft<'_, '_> {
             options.origin = Some(origin);
             self.draft.put(self.space.alias(key, alias), &version);
         }
-        self.draft.has_seen(version.clock());
+        self.draft.observe_clock(version.clock());
         let (replication, lock) = (Replication::default(), ObjectLock::NONE);
         let mut record = VersionRecord { version, is_null, modified_ms, kind, replication, lock, options };
         if let Some(rules) = self.rules.as_ref().filter(|_| !is_null) {
             // The rows of the outbox are in the order of their arrival, and each has a clock of its own.
-            let (wanted, clock) = (rules.wanted_at(key, &record.kind), self.draft.next_clock());
-            self.enqueue(key, &mut record, &wanted, Row::of_version(clock))?;
+            let (wanted, clock) = (rules.destinations_for(key, &record.kind), self.draft.next_clock());
+            self.enqueue(key, &mut record, &wanted, NewOutboxRow::for_version(clock))?;
         }
         self.insert(key, &record)?;
         Ok(record)

@@ -98,24 +98,24 @@ const DAY_S: u64 = 24 * 60 * 60;
 const YEAR_DAYS: u64 = 365;
 
 /// Returns the lock of a new version: the requested lock `asked`, with the bucket's default retention if it has none.
-pub fn of_new(bucket: &BucketRecord, asked: ObjectLock, now_ms: u64) -> Result<ObjectLock, Refusal> {
+pub fn for_new_version(bucket: &BucketRecord, asked: ObjectLock, now_ms: u64) -> Result<ObjectLock, Refusal> {
     match bucket.object_lock {
         None if asked == ObjectLock::NONE => Ok(asked),
         None => Err(Refusal::NoObjectLock),
         Some(BucketLock { default_retention }) => {
-            let retention = asked.retention.or(default_retention.map(|default| default.begun_at(now_ms)));
+            let retention = asked.retention.or(default_retention.map(|default| default.starting_at(now_ms)));
             Ok(ObjectLock { retention, ..asked })
         }
     }
 }
 
 pub(crate) fn check_removal(lock: &ObjectLock, bypass_governance: bool, now_ms: u64) -> Result<(), Refusal> {
-    let is_retained = lock.retention.is_some_and(|retention| retention.holds(bypass_governance, now_ms));
+    let is_retained = lock.retention.is_some_and(|retention| retention.is_in_force(bypass_governance, now_ms));
     if is_retained || lock.legal_hold == Some(true) { Err(Refusal::VersionLocked) } else { Ok(()) }
 }
 
 /// The version whose lock changes.
-pub(crate) struct Locked<'c> {
+pub(crate) struct LockTarget<'c> {
     pub(crate) bucket: BucketId,
     pub(crate) key: &'c str,
     pub(crate) version: VersionId,
@@ -124,13 +124,13 @@ pub(crate) struct Locked<'c> {
 pub(crate) fn set_retention(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
-    at: &Locked<'_>,
+    at: &LockTarget<'_>,
     new: Option<Retention>,
     bypass_governance: bool,
 ) -> Decision<Outcome> {
     let now_ms = draft.earliest_ms;
     change(draft, owner, at, |lock| {
-        let standing = lock.retention.filter(|standing| standing.holds(bypass_governance, now_ms));
+        let standing = lock.retention.filter(|standing| standing.is_in_force(bypass_governance, now_ms));
         let is_weaker =
             |standing: Retention| new.is_none_or(|new| new.mode != standing.mode || new.until_s < standing.until_s);
         if standing.is_some_and(is_weaker) {
@@ -144,7 +144,7 @@ pub(crate) fn set_retention(
 pub(crate) fn set_legal_hold(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
-    at: &Locked<'_>,
+    at: &LockTarget<'_>,
     is_on: bool,
 ) -> Decision<Outcome> {
     change(draft, owner, at, |lock| {
@@ -156,7 +156,7 @@ pub(crate) fn set_legal_hold(
 fn change(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
-    at: &Locked<'_>,
+    at: &LockTarget<'_>,
     change: impl FnOnce(&mut ObjectLock) -> Result<(), Refusal>,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, at.bucket)?;
@@ -173,19 +173,19 @@ fn change(
 
 impl BucketDraft<'_, '_> {
     pub(crate) fn new_lock(&self, asked: ObjectLock) -> Result<ObjectLock, Refusal> {
-        of_new(&self.record, asked, self.draft.time_ms)
+        for_new_version(&self.record, asked, self.draft.time_ms)
     }
 }
 
 impl Retention {
-    fn holds(&self, bypass_governance: bool, now_ms: u64) -> bool {
+    fn is_in_force(&self, bypass_governance: bool, now_ms: u64) -> bool {
         let is_bypassed = bypass_governance && self.mode == RetentionMode::Governance;
         !is_bypassed && now_ms < self.until_s.saturating_mul(1000)
     }
 }
 
 impl DefaultRetention {
-    fn begun_at(self, now_ms: u64) -> Retention {
+    fn starting_at(self, now_ms: u64) -> Retention {
         let days = match self.period {
             RetentionPeriod::Days(days) => u64::from(days),
             RetentionPeriod::Years(years) => u64::from(years) * YEAR_DAYS,

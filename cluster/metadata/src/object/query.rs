@@ -16,7 +16,7 @@ use crate::view::{Cursor, KeyRange, MetadataView, record};
 // Versions of one key: the latest, the null one, or a named one.
 
 /// Returns the selected version and whether it is the latest. The latest may be a delete marker. For a client's
-/// request, also check `VersionRecord::answers_to`.
+/// request, also check `VersionRecord::is_addressable_by`.
 pub fn version(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -123,7 +123,7 @@ pub(crate) trait ObjectKeys {
 }
 
 pub(crate) fn list_keys(keys: &mut impl ObjectKeys, list: &ListObjects) -> Result<ObjectPage> {
-    let fold = Fold::new(&list.prefix, list.delimiter.as_deref());
+    let fold = DelimiterFold::new(&list.prefix, list.delimiter.as_deref());
     match &list.after {
         Some(After::Marker(marker)) => match fold.common_prefix(marker) {
             Some(listed) => keys.skip_prefix(listed)?,
@@ -234,7 +234,7 @@ pub fn list_versions(
     list: &ListVersions,
 ) -> Result<VersionPage> {
     let space = BucketSpace::new(owner, bucket);
-    let fold = Fold::new(&list.prefix, list.delimiter.as_deref());
+    let fold = DelimiterFold::new(&list.prefix, list.delimiter.as_deref());
     let mut objects = Cursor::new(view, space.objects(&list.prefix));
     let mut others = Cursor::new(view, space.versions(&list.prefix));
     if let Some(after) = &list.after {
@@ -244,7 +244,7 @@ pub fn list_versions(
     let mut page = VersionPage::default();
     let mut last = None;
     let mut key_before: Option<String> = None;
-    while let Some((key, record, from_objects)) = next_of(&mut objects, &mut others)? {
+    while let Some((key, record, from_objects)) = peek_merged(&mut objects, &mut others)? {
         if page.versions.len() + page.common_prefixes.len() == list.limit {
             page.next = last;
             break;
@@ -278,7 +278,7 @@ pub fn list_versions(
 
 fn skip_listed(
     space: BucketSpace,
-    fold: &Fold<'_>,
+    fold: &DelimiterFold<'_>,
     after: &VersionsAfter,
     objects: &mut Cursor<'_>,
     others: &mut Cursor<'_>,
@@ -313,7 +313,7 @@ fn is_latest_of_key(view: &dyn MetadataView, space: BucketSpace, key: &str, reco
 
 /// Returns the next record of the two cursors in listing order, and whether it is from `objects`. The latest version of
 /// a key comes before its other versions.
-fn next_of(objects: &mut Cursor<'_>, others: &mut Cursor<'_>) -> Result<Option<(String, VersionRecord, bool)>> {
+fn peek_merged(objects: &mut Cursor<'_>, others: &mut Cursor<'_>) -> Result<Option<(String, VersionRecord, bool)>> {
     let object = match objects.peek()? {
         Some((key, value)) => Some((object_key(key)?, value)),
         None => None,
@@ -340,12 +340,12 @@ fn version_key(key: &[u8]) -> Result<String> {
 
 // Fold: which keys a delimiter rolls up into one common prefix.
 
-pub(crate) struct Fold<'a> {
+pub(crate) struct DelimiterFold<'a> {
     prefix: &'a str,
     delimiter: Option<&'a str>,
 }
 
-impl<'a> Fold<'a> {
+impl<'a> DelimiterFold<'a> {
     /// An empty delimiter counts as none.
     pub(crate) fn new(prefix: &'a str, delimiter: Option<&'a str>) -> Self {
         Self { prefix, delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()) }

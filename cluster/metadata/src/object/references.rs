@@ -17,7 +17,7 @@ use crate::spread;
 use crate::upload::{ManifestRecord, PartRecord};
 
 /// Adds the first reference to new bytes. A majority of the group's voters must hold them.
-pub(crate) fn name_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent) -> Decision<()> {
+pub(crate) fn add_first_reference(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent) -> Decision<()> {
     // Use the voters at this very log entry: the node that sent the bytes may not know the newest ones.
     if new.synced_on.as_ref().is_some_and(|nodes| !draft.voters.have_majority(|voter| nodes.contains(&voter))) {
         return Err(Refusal::TooFewCopies.into());
@@ -37,14 +37,14 @@ pub(crate) fn name_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent)
         }
         Content::Blob { blob, chunk_bytes } => {
             draft.reference_blob(*blob, new.bytes, *chunk_bytes);
-            Ok(name_again(draft, owner, &new.content)?)
+            Ok(add_reference(draft, owner, &new.content)?)
         }
-        Content::Empty | Content::Parts { .. } => Ok(name_again(draft, owner, &new.content)?),
+        Content::Empty | Content::Parts { .. } => Ok(add_reference(draft, owner, &new.content)?),
     }
 }
 
 /// Adds a reference to bytes that are stored already.
-pub(crate) fn name_again(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
+pub(crate) fn add_reference(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
     let (referent, count_if_absent) = match content {
         Content::Empty => return Ok(()),
         Content::Inline { blob } => (Referent::Blob(*blob), 1),
@@ -65,18 +65,18 @@ pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content)
             let key = OwnerSpace(owner).reference(&Referent::Blob(*blob));
             match draft.get::<ReferenceRecord>(&key)? {
                 None => draft.delete_inline(*blob),
-                Some(ReferenceRecord { count: 0 | 1 }) => return Err(gone(&Referent::Blob(*blob))),
+                Some(ReferenceRecord { count: 0 | 1 }) => return Err(missing_count_error(&Referent::Blob(*blob))),
                 Some(ReferenceRecord { count: 2 }) => draft.delete(key),
                 Some(ReferenceRecord { count }) => draft.put(key, &ReferenceRecord { count: count - 1 }),
             }
         }
         Content::Blob { blob, .. } => {
-            if is_last_release(draft, owner, &Referent::Blob(*blob))? {
+            if decrement_count(draft, owner, &Referent::Blob(*blob))? {
                 draft.free_blob(*blob);
             }
         }
         Content::Parts { bucket, upload } => {
-            if is_last_release(draft, owner, &Referent::Upload(*upload))? {
+            if decrement_count(draft, owner, &Referent::Upload(*upload))? {
                 release_manifest(draft, owner, *bucket, *upload)?;
             }
         }
@@ -85,10 +85,10 @@ pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content)
 }
 
 /// Decrements the reference count. Returns true if that was the last reference.
-fn is_last_release(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<bool> {
+fn decrement_count(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<bool> {
     let key = OwnerSpace(owner).reference(referent);
     match draft.get::<ReferenceRecord>(&key)? {
-        None | Some(ReferenceRecord { count: 0 }) => Err(gone(referent)),
+        None | Some(ReferenceRecord { count: 0 }) => Err(missing_count_error(referent)),
         Some(ReferenceRecord { count: 1 }) => {
             draft.delete(key);
             Ok(true)
@@ -100,7 +100,7 @@ fn is_last_release(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) 
     }
 }
 
-fn gone(referent: &Referent) -> Error {
+fn missing_count_error(referent: &Referent) -> Error {
     Error::new(ErrorKind::Corrupt, format!("{referent:?} is referenced, but has no reference count"))
 }
 

@@ -16,7 +16,7 @@ use crate::key::BucketSpace;
 use crate::notification::EventKind;
 use crate::object::command::WriteCondition;
 use crate::object::lock::ObjectLock;
-use crate::object::versions::{Access, written};
+use crate::object::versions::{NewVersionAttributes, written};
 use crate::object::{RenameRecord, VersionKind, VersionOptions, apply, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::view::{KeyRange, first_keys};
@@ -25,7 +25,7 @@ use crate::view::{KeyRange, first_keys};
 const REPEAT_MS_MAX: u64 = 60 * 60 * 1000;
 /// How many remembered renames each new rename checks for expiry. It is more than one, so that expired records do not
 /// pile up.
-const LOOKED_AT: usize = 4;
+const EXPIRY_CHECKS: usize = 4;
 /// The most records that one DeleteBucket command deletes. The command is repeated until none is left.
 const DELETED_MAX: usize = 100_000;
 
@@ -58,8 +58,8 @@ pub(crate) fn rename_object(
     };
 
     let lock = bucket.new_lock(ObjectLock::NONE)?;
-    references::name_again(bucket.draft, owner, &object.content)?;
-    let access = Access { lock, options: VersionOptions { origin: None, ..source.options } };
+    references::add_reference(bucket.draft, owner, &object.content)?;
+    let access = NewVersionAttributes { lock, options: VersionOptions { origin: None, ..source.options } };
     let written = bucket.write(EventKind::Copy, rename.target, object, access, rename.random)?;
     bucket.delete_latest(rename.source, rename.random)?;
     bucket.close(None)?;
@@ -111,7 +111,7 @@ fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, place: &[u8]) -> Result
     let (now_ms, mut looked_at, mut old, mut unreadable) = (draft.earliest_ms, 0, Vec::new(), None);
     for range in [behind, before] {
         draft.view().scan(range.bounds(), &mut |key, value| {
-            if looked_at == LOOKED_AT {
+            if looked_at == EXPIRY_CHECKS {
                 return ControlFlow::Break(());
             }
             looked_at += 1;

@@ -18,7 +18,7 @@ use crate::outcome::{ObjectDeleted, ObjectWritten, Refusal};
 use crate::replication::Replication;
 
 /// The lock and the options of a new version.
-pub(crate) struct Access {
+pub(crate) struct NewVersionAttributes {
     /// See `new_lock`.
     pub(crate) lock: ObjectLock,
     pub(crate) options: VersionOptions,
@@ -45,7 +45,7 @@ impl BucketDraft<'_, '_> {
         event: EventKind,
         key: &str,
         object: ObjectRecord,
-        mut access: Access,
+        mut access: NewVersionAttributes,
         random: u64,
     ) -> Decision<ObjectWritten> {
         let is_versioned = self.record.versioning != Versioning::Never;
@@ -53,7 +53,7 @@ impl BucketDraft<'_, '_> {
             return Ok(written(&self.import(key, VersionKind::Object(object), access.options, origin)?, is_versioned)?);
         }
         let is_null = self.record.versioning != Versioning::Enabled;
-        self.make_room(key, is_null)?;
+        self.demote_latest(key, is_null)?;
         let mut record = VersionRecord {
             version: self.draft.next_version(random),
             is_null,
@@ -63,11 +63,11 @@ impl BucketDraft<'_, '_> {
             lock: access.lock,
             options: access.options,
         };
-        self.send_new(key, &mut record)?;
+        self.enqueue_new_version(key, &mut record)?;
         self.count(&record, 1);
         self.change.objects += 1;
         self.put_version(self.space.object(key), &record)?;
-        self.tell(event, key, Some(&record))?;
+        self.queue_event(event, key, Some(&record))?;
         Ok(written(&record, is_versioned)?)
     }
 
@@ -75,10 +75,10 @@ impl BucketDraft<'_, '_> {
     pub(crate) fn delete_latest(&mut self, key: &str, random: u64) -> Result<ObjectDeleted> {
         let is_null = self.record.versioning != Versioning::Enabled;
         let objects_before = self.change.objects;
-        self.make_room(key, is_null)?;
+        self.demote_latest(key, is_null)?;
         if self.record.versioning == Versioning::Never {
             if self.change.objects < objects_before {
-                self.tell_deleted(false, key, None)?;
+                self.queue_delete_event(false, key, None)?;
             }
             return Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false });
         }
@@ -91,10 +91,10 @@ impl BucketDraft<'_, '_> {
             lock: ObjectLock::NONE,
             options: VersionOptions::default(),
         };
-        self.send_new(key, &mut marker)?;
+        self.enqueue_new_version(key, &mut marker)?;
         self.count(&marker, 1);
         self.put_other(key, &marker)?;
-        self.tell_deleted(true, key, Some(&marker))?;
+        self.queue_delete_event(true, key, Some(&marker))?;
         Ok(ObjectDeleted { version: Some(marker.version), is_null, delete_marker: true })
     }
 
@@ -104,7 +104,7 @@ impl BucketDraft<'_, '_> {
         let latest = query::version(self.draft.view(), owner, bucket, key, VersionSelector::Latest)?;
         let is_latest = latest.is_none_or(|(latest, _)| latest.version < record.version);
         if is_latest {
-            self.make_room(key, false)?;
+            self.demote_latest(key, false)?;
         }
         self.count(record, 1);
         if is_latest && record.kind != VersionKind::DeleteMarker {
@@ -125,7 +125,7 @@ impl BucketDraft<'_, '_> {
     ) -> Result<Result<ObjectDeleted, Refusal>> {
         let (owner, bucket) = (self.space.owner, self.space.bucket);
         let found = query::version(self.draft.view(), owner, bucket, key, selector)?;
-        let Some((record, was_latest)) = found.filter(|(record, _)| record.answers_to(selector)) else {
+        let Some((record, was_latest)) = found.filter(|(record, _)| record.is_addressable_by(selector)) else {
             return Ok(Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false }));
         };
         if let Err(refusal) = lock::check_removal(&record.lock, bypass_governance, self.draft.earliest_ms) {
@@ -146,7 +146,7 @@ impl BucketDraft<'_, '_> {
         if was_latest {
             self.promote(key, record.version)?;
         }
-        self.tell_deleted(false, key, Some(&record))?;
+        self.queue_delete_event(false, key, Some(&record))?;
         Ok(Ok(ObjectDeleted {
             version: Some(record.version),
             is_null: record.is_null,
@@ -163,7 +163,7 @@ impl BucketDraft<'_, '_> {
 
     /// Moves the latest object from `object` to `version`. A new null version replaces the old one: there is at most
     /// one.
-    fn make_room(&mut self, key: &str, new_is_null: bool) -> Result<()> {
+    fn demote_latest(&mut self, key: &str, new_is_null: bool) -> Result<()> {
         if new_is_null && let Some(null) = self.other_null(key)? {
             self.delete_other(key, &null);
             self.discard(&null)?;

@@ -46,7 +46,7 @@ pub(crate) fn raise_revision(draft: &mut Draft<'_>) -> Decision<()> {
 
 /// Sets in which directions users are mirrored with a region. Setting it again starts anew, so that everything is
 /// compared.
-pub(crate) fn agree(draft: &mut Draft<'_>, region: &str, sends: bool, takes: bool) -> Decision<Outcome> {
+pub(crate) fn set_agreement(draft: &mut Draft<'_>, region: &str, sends: bool, takes: bool) -> Decision<Outcome> {
     if !draft.exists(&SystemSpace.region(region))? {
         return Err(Refusal::NoSuchRegion.into());
     }
@@ -85,7 +85,7 @@ pub(super) fn taken_region(draft: &Draft<'_>, home: &ClusterId) -> Decision<(Str
     Ok((known.region.name, accounts))
 }
 
-pub(crate) fn hear(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcome> {
+pub(crate) fn accept_revision(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcome> {
     let (region, standing) = taken_region(draft, &from.home)?;
     let key = SystemSpace.region_accounts(&region);
     if from.revision < standing.heard {
@@ -99,7 +99,7 @@ pub(crate) fn hear(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcom
 
 pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decision<Outcome> {
     let MirrorUser { from, user: told } = change;
-    hear(draft, *from)?;
+    accept_revision(draft, *from)?;
     let place = SystemSpace.mirrored_user(&from.home, told.number);
     let before: Option<MirroredUserRecord> = draft.get(&place)?;
     let is_news = before.as_ref().is_none_or(|before| before.digest != told.digest);
@@ -121,7 +121,7 @@ pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decisio
     };
     let (keys, keys_taken) = before.map(|before| (before.keys, before.keys_taken)).unwrap_or_default();
     let after = if is_news {
-        let stays_out = told.enabled && account::person::is_out(draft, user)?;
+        let stays_out = told.enabled && account::person::is_disabled_by_provider(draft, user)?;
         account::apply::update_user(draft, user, (!stays_out).then_some(told.enabled), Some(told.quota_bytes))?;
         set_password(draft, user, told)?;
         let is_gone = |key: &&String| told.keys.iter().all(|told| told.access_key != **key);
@@ -143,7 +143,7 @@ pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decisio
 /// Deletes the mirror of a user who was deleted in the home region. A user who owns buckets is disabled instead, still
 /// counts as that region's, and is not sent back.
 pub(crate) fn forget_user(draft: &mut Draft<'_>, from: HomeRevision, number: UserId) -> Decision<Outcome> {
-    hear(draft, from)?;
+    accept_revision(draft, from)?;
     let place = SystemSpace.mirrored_user(&from.home, number);
     let Some(known) = draft.get::<MirroredUserRecord>(&place)? else {
         return Ok(Outcome::Done);

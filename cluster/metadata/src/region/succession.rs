@@ -1,6 +1,6 @@
 //! Succession: a cluster that was restored from a backup becomes the home of the users of the original
 //! (docs/internals/regions.md).
-//! Cost: linear in the clusters whose users were ever accepted, and in the users that move, up to a step (`Draft::step`).
+//! Cost: linear in the clusters whose users were ever accepted, and in the users that move, up to a step (`Draft::batch_size`).
 //! Invariant: users move only away from a cluster that an operator has removed, and only to one under the same name.
 
 use crate::apply::{Decision, Draft};
@@ -18,7 +18,7 @@ pub(crate) fn identify_home(draft: &mut Draft<'_>, home: &ClusterId, founded_ms:
     let Some(predecessor) = predecessor else {
         return Ok(Outcome::Done);
     };
-    let users = query::first_mirrored_users(draft.view(), &predecessor, 0..=u64::MAX, draft.step())?;
+    let users = query::first_mirrored_users(draft.view(), &predecessor, 0..=u64::MAX, draft.batch_size())?;
     if users.is_empty() {
         draft.delete(SystemSpace.home_lineage(&predecessor));
     }

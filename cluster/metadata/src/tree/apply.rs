@@ -39,13 +39,13 @@ pub(crate) struct Change<'c> {
     pub(crate) bucket: BucketId,
     pub(crate) author: &'c Author,
     pub(crate) quota_bytes: Option<u64>,
-    pub(crate) begin: Begin<'c>,
+    pub(crate) begin: PathOrigin<'c>,
     pub(crate) change: &'c TreeChange,
 }
 
 /// Where the paths of a change begin.
 #[derive(Clone, Copy)]
-pub(crate) enum Begin<'c> {
+pub(crate) enum PathOrigin<'c> {
     Root,
     Below(&'c Below),
     /// Paths begin at this shared folder, and the author may change nothing outside it. `holder` has the member record,
@@ -63,33 +63,33 @@ pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Deci
     }
     let created = bucket::apply::create(draft, owner, name, "", Versioning::Revisions)?;
     if let Outcome::BucketCreated { bucket } = created {
-        draft::found(draft, owner, bucket)?;
+        draft::create_tree(draft, owner, bucket)?;
     }
     Ok(created)
 }
 
 pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>) -> Decision<Outcome> {
     let mut tree = TreeDraft::open(draft, owner, change.bucket, change.author)?;
-    let guard = departure::before(&tree, change.change)?;
+    let guard = departure::check_before_change(&tree, change.change)?;
     let outcome = match change.begin {
-        Begin::Below(below) => {
+        PathOrigin::Below(below) => {
             below::check(&tree, below)?;
             // The other region has already decided which entry is which, so saves are not detected again.
             tree.detects_saves = false;
             if let Some(kept) = &below.kept {
-                let copy = below::placed(&tree, below.folder, &below::copy_of(kept))?;
+                let copy = below::with_root_paths(&tree, below.folder, &below::kept_revision_copy(kept))?;
                 decide(&mut tree, &copy)?;
             }
-            let placed = below::placed(&tree, below.folder, change.change)?;
+            let placed = below::with_root_paths(&tree, below.folder, change.change)?;
             decide(&mut tree, &placed)?
         }
-        Begin::Shared { folder, holder } => {
-            let shared = member::admit(&tree, folder, holder, change.change)?;
-            shared.shown(decide(&mut tree, &shared.change)?)
+        PathOrigin::Shared { folder, holder } => {
+            let shared = member::authorize_change(&tree, folder, holder, change.change)?;
+            shared.with_member_paths(decide(&mut tree, &shared.change)?)
         }
-        Begin::Root => decide(&mut tree, change.change)?,
+        PathOrigin::Root => decide(&mut tree, change.change)?,
     };
-    departure::after(&mut tree, guard)?;
+    departure::check_after_change(&mut tree, guard)?;
     tree.close(change.quota_bytes)?;
     Ok(outcome)
 }

@@ -1,6 +1,6 @@
 //! Records and limits of comments on files, and who may change which (docs/internals/file-tree.md). `apply::member`
 //! decides who is a member, and the comment service finds mentions in a text.
-//! Cost: posting reads the keys of the author's other comments on the file, `OF_AUTHOR_MAX` at most.
+//! Cost: posting reads the keys of the author's other comments on the file, `PER_AUTHOR_MAX` at most.
 //! Invariant: only `store` and `remove` write comments, so tokens, counts and bytes equal a full scan.
 
 use crate::apply::Decision;
@@ -16,9 +16,9 @@ use crate::tree::query::SharedFolder;
 use crate::tree::query::list::page;
 use crate::view::{MetadataView, first_keys, record};
 
-pub(crate) const OF_FILE_MAX: u64 = 1_000;
+pub(crate) const PER_FILE_MAX: u64 = 1_000;
 /// The most comments that one author may write on one file, so that nobody alone can use up the file's limit.
-pub(crate) const OF_AUTHOR_MAX: usize = 250;
+pub(crate) const PER_AUTHOR_MAX: usize = 250;
 /// The most MiB of comments that one author can store in one tree. Comments do not count against the owner's quota.
 pub(crate) const AUTHOR_MEBIBYTES_MAX: u64 = 16;
 /// The bytes that a comment counts in addition to its text.
@@ -116,7 +116,7 @@ fn bytes_of(tree: &TreeDraft<'_, '_>, author: UserId) -> Result<u64> {
 
 /// Checks that a member may make this change. Members of every role comment on the files that they see. Only owners and
 /// managers delete the comments of others.
-pub(crate) fn admit(
+pub(crate) fn authorize_member(
     tree: &TreeDraft<'_, '_>,
     folder: &SharedFolder,
     file: EntryId,
@@ -126,7 +126,7 @@ pub(crate) fn admit(
     if let CommentChange::DeleteComment { number } = change
         && folder.member().role != MemberRole::Manager
     {
-        own(tree, file, *number)?;
+        own_comment(tree, file, *number)?;
     }
     Ok(())
 }
@@ -138,9 +138,9 @@ pub(crate) fn decide(tree: &mut TreeDraft<'_, '_>, file: EntryId, change: &Comme
     let number = match change {
         CommentChange::PostComment { token, text } => post(tree, file, token, text)?,
         CommentChange::EditComment { number, text } => {
-            let old = own(tree, file, *number)?;
+            let old = own_comment(tree, file, *number)?;
             if old.text != *text {
-                check_room(tree, text.len().saturating_sub(old.text.len()) as u64)?;
+                check_author_bytes(tree, text.len().saturating_sub(old.text.len()) as u64)?;
                 let edited = CommentRecord { text: text.clone(), edited_ms: Some(tree.time_ms()), ..old };
                 store(tree, file, &edited)?;
             }
@@ -152,7 +152,7 @@ pub(crate) fn decide(tree: &mut TreeDraft<'_, '_>, file: EntryId, change: &Comme
             *number
         }
         CommentChange::NoteNotified { number, users } => {
-            let mut noted = own(tree, file, *number)?;
+            let mut noted = own_comment(tree, file, *number)?;
             for user in users {
                 if noted.notified.len() < MENTIONS_MAX && !noted.notified.contains(user) {
                     noted.notified.push(*user);
@@ -171,12 +171,12 @@ fn post(tree: &mut TreeDraft<'_, '_>, file: EntryId, token: &[u8; 16], text: &st
         return Ok(posted.number);
     }
     let CommentCountRecord { count, last_number } = count_of(tree, file)?;
-    if count >= OF_FILE_MAX {
-        return Err(Refusal::TooManyComments { max: OF_FILE_MAX }.into());
+    if count >= PER_FILE_MAX {
+        return Err(Refusal::TooManyComments { max: PER_FILE_MAX }.into());
     }
-    let of_author = first_keys(tree.bucket.draft.view(), &tree.space.comment_tokens(file, author), OF_AUTHOR_MAX)?;
-    if of_author.len() >= OF_AUTHOR_MAX {
-        return Err(Refusal::TooManyOwnComments { max: OF_AUTHOR_MAX as u64 }.into());
+    let of_author = first_keys(tree.bucket.draft.view(), &tree.space.comment_tokens(file, author), PER_AUTHOR_MAX)?;
+    if of_author.len() >= PER_AUTHOR_MAX {
+        return Err(Refusal::TooManyOwnComments { max: PER_AUTHOR_MAX as u64 }.into());
     }
     let new = CommentRecord {
         number: last_number + 1,
@@ -187,12 +187,12 @@ fn post(tree: &mut TreeDraft<'_, '_>, file: EntryId, token: &[u8; 16], text: &st
         text: text.to_owned(),
         notified: Vec::new(),
     };
-    check_room(tree, new.counted_bytes())?;
+    check_author_bytes(tree, new.counted_bytes())?;
     store(tree, file, &new)?;
     Ok(new.number)
 }
 
-fn check_room(tree: &TreeDraft<'_, '_>, more_bytes: u64) -> Decision<()> {
+fn check_author_bytes(tree: &TreeDraft<'_, '_>, more_bytes: u64) -> Decision<()> {
     if more_bytes > 0 && bytes_of(tree, tree.author.user)? + more_bytes > (AUTHOR_MEBIBYTES_MAX << 20) {
         return Err(Refusal::CommentsTooLarge { mebibytes: AUTHOR_MEBIBYTES_MAX }.into());
     }
@@ -204,7 +204,7 @@ fn stored(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<Comm
 }
 
 /// Returns a comment. Refused unless the command's author wrote it.
-fn own(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<CommentRecord> {
+fn own_comment(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<CommentRecord> {
     let found = stored(tree, file, number)?;
     if found.author != tree.author.user {
         return Err(Refusal::NotYourComment.into());
@@ -261,7 +261,7 @@ pub(crate) fn forget_some(tree: &mut TreeDraft<'_, '_>, file: EntryId, rows_left
     Ok(is_done)
 }
 
-/// Removes all comments of a file, which are `OF_FILE_MAX` at most.
+/// Removes all comments of a file, which are `PER_FILE_MAX` at most.
 pub(crate) fn forget(tree: &mut TreeDraft<'_, '_>, file: EntryId) -> Result<()> {
     let mut rows_left = usize::MAX;
     forget_some(tree, file, &mut rows_left).map(drop)

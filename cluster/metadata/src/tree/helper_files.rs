@@ -37,13 +37,13 @@ pub fn is_helper(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     matches!(name.as_str(), ".ds_store" | ".temporaryitems" | "thumbs.db" | "ehthumbs.db" | "desktop.ini")
         || HELPERS.iter().any(|(begin, end)| name.strip_prefix(begin).is_some_and(|rest| rest.ends_with(end)))
-        || name.strip_suffix(".tmp").is_some_and(is_of_office)
-        || name.rsplit_once(".sb-").is_some_and(|(_, random)| is_of_sandbox(random))
+        || name.strip_suffix(".tmp").is_some_and(is_office_temp_stem)
+        || name.rsplit_once(".sb-").is_some_and(|(_, random)| is_sandbox_suffix(random))
 }
 
 /// Recognizes the stems of temporary files of office programs: Excel's `34429E5E`, PowerPoint's `pptA1F3`,
 /// LibreOffice's `lu4711x2ab`, and `name~RF1a2b3c` of Windows' ReplaceFile.
-fn is_of_office(stem: &str) -> bool {
+fn is_office_temp_stem(stem: &str) -> bool {
     let is_generated = |rest: &str| {
         rest.bytes().all(|byte| byte.is_ascii_alphanumeric()) && rest.bytes().any(|byte| byte.is_ascii_digit())
     };
@@ -54,7 +54,7 @@ fn is_of_office(stem: &str) -> bool {
 }
 
 /// Recognizes the end of macOS's `name.sb-1a2b3c4d-AbC123`.
-fn is_of_sandbox(random: &str) -> bool {
+fn is_sandbox_suffix(random: &str) -> bool {
     let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
     random.split_once('-').is_some_and(|(number, letters)| is_hex(number) && is_plain(letters))
 }
@@ -84,12 +84,12 @@ pub fn is_draft_of(name: &str, file: &str) -> bool {
         .strip_prefix(file.trim_start_matches('.'))
         .is_some_and(|rest| rest.starts_with(['.', '@']) && file.contains('.') || bare != name && name != file);
     let is_generated = !bare.contains('.') && (bare.starts_with("tmp") || bare.starts_with("sed") && bare.len() == 9);
-    is_temporary(&name) || is_of_excel(&name, &file) || is_derived || is_generated
+    is_temporary(&name) || is_excel_temp_name(&name, &file) || is_derived || is_generated
 }
 
 /// Returns whether a program would keep the old contents of `file` under this name while it saves.
 pub fn is_backup_of(name: &str, file: &str) -> bool {
-    is_temporary(name) || is_backup(name) || is_of_excel(name, &file.to_ascii_lowercase())
+    is_temporary(name) || is_backup(name) || is_excel_temp_name(name, &file.to_ascii_lowercase())
 }
 
 /// Returns whether the name has a word that `file` lacks and no person would type: hexadecimal, or jumbled cases and
@@ -113,12 +113,12 @@ pub fn has_other_extension(name: &str, file: &str) -> bool {
 }
 
 /// Returns whether a file is too large to be the lock file that its name suggests.
-pub(crate) fn is_too_large(name: &str, bytes: u64) -> bool {
+pub(crate) fn is_too_large_for_lock_file(name: &str, bytes: u64) -> bool {
     bytes > LOCK_BYTES_MAX && ["~$", ".~lock.", ".#"].iter().any(|begin| name.starts_with(begin))
 }
 
 /// Recognizes Excel's temporary names of eight hexadecimal digits without an extension.
-fn is_of_excel(name: &str, file: &str) -> bool {
+fn is_excel_temp_name(name: &str, file: &str) -> bool {
     name.len() == 8 && is_hex(name) && (file.contains(".xl") || file.ends_with(".csv"))
 }
 
@@ -147,6 +147,8 @@ mod tests {
         for name in ["Report2024.txt", "IMG_1234.txt", "a.txt-20240101", "MyOldNotes.txt", "decade.txt"] {
             assert!(!is_random(name, "a.txt"), "{name}");
         }
-        assert!(is_too_large("~$ budget.xlsx", 20_000) && !is_too_large("~$budget.xlsx", 165));
+        assert!(
+            is_too_large_for_lock_file("~$ budget.xlsx", 20_000) && !is_too_large_for_lock_file("~$budget.xlsx", 165)
+        );
     }
 }

@@ -16,9 +16,9 @@ mod whereabouts;
 pub use crate::tree::twins::{
     comparisons, region_drive, region_drives, region_mark, twin, twin_of, twins_beyond, unsettled, waiting_last,
 };
-pub use activity::{Action, Activity, Happening, activity};
+pub use activity::{Action, Activity, ActivityEvent, activity};
 pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
-pub use find::{DEPTH_MAX, Found, Route, Spot, find, find_below, route_of, tree, wherever};
+pub use find::{DEPTH_MAX, LocatedEntry, Route, RouteFolder, find, find_below, route_of, tree, wherever};
 pub use list::{
     FolderPage, all_members, all_revisions, brake, link, links, list_folder, member, members, revision, revisions,
     session, session_parts, sessions, trash, trash_item,
@@ -33,7 +33,7 @@ pub use whereabouts::live;
 
 pub(crate) use crate::tree::twins::twins_of;
 pub use changes::{VacatedPage, vacated_places};
-pub(crate) use find::{ROUTE_MAX, child, named, path_to};
+pub(crate) use find::{ROUTE_MAX, child, child_by_name, path_to};
 pub(crate) use list::{named_children, session_part_keys};
-pub(crate) use past::{FolderPlace, Past, PastEntry, PastPlace, RewindAction, entries_of, stood};
+pub(crate) use past::{FolderPlace, Past, PastEntry, PastPlace, RewindAction, entry_count, former_places};
 pub(crate) use rewind::{moments, rewind_page, since};

@@ -17,7 +17,7 @@ use crate::test_group::{TestGroup, owner};
 use crate::tree::command::{
     AppendSession, At, AutoRename, CreateSession, FinishSession, NewFile, PutFile, TreeChange, WriteMode,
 };
-use crate::tree::query::{self, Found, Walk};
+use crate::tree::query::{self, LocatedEntry, Walk};
 use crate::tree::tree_test::copies::Copying;
 use crate::tree::tree_test::mirror::Mirror;
 use crate::tree::tree_test::model::Model;
@@ -165,7 +165,7 @@ impl Bed {
         outcome
     }
 
-    fn find(&self, at: &str) -> Option<Found> {
+    fn find(&self, at: &str) -> Option<LocatedEntry> {
         query::find(&self.group.records, space(), &At::Path(path(at))).unwrap()
     }
 
@@ -274,14 +274,14 @@ struct Run {
 
 impl Run {
     fn new() -> Self {
-        let clients = [(); 2].map(|()| Mirror::of(EntryId::ROOT));
+        let clients = [(); 2].map(|()| Mirror::for_folder(EntryId::ROOT));
         Self { bed: Bed::new(), model: Model::default(), clients, inner: None, copies: Vec::new() }
     }
 
     fn follow_inner(&mut self) {
         let folder = self.bed.find("a").filter(|found| found.record.is_folder());
         if let (None, Some(folder)) = (&self.inner, folder) {
-            self.inner = Some(Mirror::of(folder.record.id));
+            self.inner = Some(Mirror::for_folder(folder.record.id));
         }
     }
 

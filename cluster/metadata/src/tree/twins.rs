@@ -121,12 +121,12 @@ impl TwinRecord {
 
     /// Returns this record for twins whose last common state is unknown. The home region's place and contents then win.
     /// Later deletions are still propagated.
-    pub fn unsure(&self, seq_here: u64, seq_there: u64) -> Self {
+    pub fn without_base_state(&self, seq_here: u64, seq_there: u64) -> Self {
         let name = EntryName { name: String::new(), key: String::new() };
         Self { there: self.there, parent: EntryId::ROOT, name, rev_here: 0, rev_there: 0, seq_here, seq_there }
     }
 
-    pub fn is_sure(&self) -> bool {
+    pub fn has_base_state(&self) -> bool {
         !self.name.name.is_empty()
     }
 
@@ -138,7 +138,7 @@ impl TwinRecord {
 impl MarkRecord {
     /// Returns whether the stored mark is the expected `mark` or the next one, which may have been left with its answer
     /// lost.
-    pub fn is_in_step(&self, mark: u64) -> bool {
+    pub fn matches_expected(&self, mark: u64) -> bool {
         self.mark == mark || self.mark == mark + 1
     }
 }
@@ -149,7 +149,7 @@ impl ComparisonRecord {
     }
 
     /// Merges two comparisons. The result begins where this one begins, and has the flags of both.
-    pub fn joined(&self, known: Option<&Self>) -> Self {
+    pub fn merged_with(&self, known: Option<&Self>) -> Self {
         let (deep, keeps) = known.map_or((false, false), |known| (known.deep, known.keeps));
         Self { after: self.after.clone(), deep: self.deep || deep, keeps: self.keeps || keeps }
     }
@@ -210,7 +210,7 @@ pub(crate) fn note(tree: &mut TreeDraft<'_, '_>, note: &NoteTwins) -> Decision<O
         match comparison {
             Some(comparison) => {
                 let known: Option<ComparisonRecord> = tree.bucket.draft.get(&key)?;
-                tree.bucket.draft.put(key, &comparison.joined(known.as_ref()));
+                tree.bucket.draft.put(key, &comparison.merged_with(known.as_ref()));
             }
             None => tree.bucket.draft.delete(key),
         }

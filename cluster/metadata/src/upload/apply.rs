@@ -19,7 +19,7 @@ pub(crate) const PARTS_MAX: usize = 10_000;
 
 /// An upload is identified by its key and its id together.
 #[derive(Clone, Copy)]
-pub(crate) struct At<'c> {
+pub(crate) struct UploadLocator<'c> {
     pub(crate) key: &'c str,
     pub(crate) upload: UploadId,
 }
@@ -87,13 +87,13 @@ pub(crate) fn put_part(
     draft: &mut Draft<'_>,
     owner: OwnerKey,
     bucket: BucketId,
-    at: At<'_>,
+    at: UploadLocator<'_>,
     new: &NewPart,
     sealed_key: Option<&SealedKey>,
     quota_bytes: Option<u64>,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
-    let upload = standing(&bucket, at)?;
+    let upload = existing_upload(&bucket, at)?;
     // The upload of a replica may have been begun again, with the same id and another key, while the part arrived.
     if upload.options.sealed_key.as_ref() != sealed_key {
         return Err(Refusal::NoSuchUpload.into());
@@ -108,7 +108,7 @@ pub(crate) fn put_part(
 
     let place = bucket.space.part(at.upload, new.number);
     let replaced: Option<PartRecord> = bucket.draft.get(&place)?;
-    object::references::name_new(bucket.draft, owner, &new.content)?;
+    object::references::add_first_reference(bucket.draft, owner, &new.content)?;
     let record = PartRecord {
         number: new.number,
         bytes: new.content.bytes,
@@ -128,9 +128,14 @@ pub(crate) fn put_part(
     Ok(Outcome::Done)
 }
 
-pub(crate) fn abort_upload(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, at: At<'_>) -> Decision<Outcome> {
+pub(crate) fn abort_upload(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    at: UploadLocator<'_>,
+) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
-    let upload = standing(&bucket, at)?;
+    let upload = existing_upload(&bucket, at)?;
     let parts = query::parts(bucket.draft.view(), owner, bucket.space.bucket, at.upload, 0, PARTS_MAX)?;
     remove_parts(&mut bucket, at.upload, &parts)?;
     remove_upload(&mut bucket, &upload);
@@ -139,7 +144,7 @@ pub(crate) fn abort_upload(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucke
     Ok(Outcome::Done)
 }
 
-pub(crate) fn standing(bucket: &BucketDraft<'_, '_>, at: At<'_>) -> Decision<UploadRecord> {
+pub(crate) fn existing_upload(bucket: &BucketDraft<'_, '_>, at: UploadLocator<'_>) -> Decision<UploadRecord> {
     Ok(bucket.draft.get(&bucket.space.upload(at.key, at.upload))?.ok_or(Refusal::NoSuchUpload)?)
 }
 

@@ -14,7 +14,7 @@ use crate::bucket::draft::{BucketDraft, signed};
 use crate::error::Result;
 use crate::id::{OwnerKey, UploadId};
 use crate::notification::EventKind;
-use crate::object::versions::Access;
+use crate::object::versions::NewVersionAttributes;
 use crate::object::{self, Checksum, ChecksumType, Content, ETag, ObjectRecord};
 use crate::outcome::{ObjectWritten, Outcome, Refusal};
 use crate::upload::apply::{self, PARTS_MAX};
@@ -55,12 +55,12 @@ pub(crate) fn complete_upload(draft: &mut Draft<'_>, owner: OwnerKey, complete: 
         checksum_type: complete.checksum_type,
         expected_bytes: complete.expected_bytes,
     };
-    let Some(upload) = standing(&bucket, &completion)? else {
+    let Some(upload) = find_upload(&bucket, &completion)? else {
         return replay(&bucket, &completion);
     };
     object::apply::check_condition(&complete.condition, bucket.current_etag(&complete.key)?.as_ref())?;
     let lock = bucket.new_lock(upload.lock)?;
-    let access = Access { lock, options: upload.options.clone() };
+    let access = NewVersionAttributes { lock, options: upload.options.clone() };
     let object = assemble(&mut bucket, upload, &completion)?;
     let written = bucket.write(EventKind::CompleteMultipartUpload, &complete.key, object, access, complete.random)?;
     remember(&mut bucket, &completion, &written)?;
@@ -68,7 +68,7 @@ pub(crate) fn complete_upload(draft: &mut Draft<'_>, owner: OwnerKey, complete: 
     Ok(Outcome::ObjectWritten(written))
 }
 
-pub(crate) fn standing(bucket: &BucketDraft<'_, '_>, completion: &Completion<'_>) -> Result<Option<UploadRecord>> {
+pub(crate) fn find_upload(bucket: &BucketDraft<'_, '_>, completion: &Completion<'_>) -> Result<Option<UploadRecord>> {
     bucket.draft.get(&bucket.space.upload(completion.key, completion.upload))
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn assemble(
     let mut unselected: BTreeMap<u16, PartRecord> = stored.into_iter().map(|part| (part.number, part)).collect();
     let selected = select(completion.parts, &mut unselected)?;
     let bytes = checked_bytes(&selected, completion.expected_bytes, bucket.draft.level)?;
-    let checksum = whole_checksum::checked(&upload, completion, &selected)?;
+    let checksum = whole_checksum::compute_and_verify(&upload, completion, &selected)?;
     let etag = etag_of_parts(&selected);
 
     let content = join(bucket, &upload, &selected, unselected.into_values().collect())?;
@@ -106,7 +106,7 @@ pub(crate) fn join(
     let manifest = ManifestRecord { parts: selected.iter().map(|part| (part.number, part.bytes)).collect() };
     bucket.draft.put(space.manifest(upload.upload), &manifest);
     let content = Content::Parts { bucket: space.bucket, upload: upload.upload };
-    object::references::name_again(bucket.draft, space.owner, &content)?;
+    object::references::add_reference(bucket.draft, space.owner, &content)?;
     Ok(content)
 }
 

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::id::{BlobId, BucketId, OwnerKey, UploadId};
 use crate::key::{BucketSpace, OwnerSpace, Referent};
 use crate::object::ReferenceRecord;
-use crate::object::query::Fold;
+use crate::object::query::DelimiterFold;
 use crate::upload::{CompletedUploadRecord, ManifestRecord, PartRecord, UploadRecord};
 use crate::view::{Cursor, MetadataView, record};
 
@@ -116,7 +116,7 @@ pub fn list_uploads(
     list: &ListUploads,
 ) -> Result<UploadPage> {
     let space = BucketSpace::new(owner, bucket);
-    let fold = Fold::new(&list.prefix, list.delimiter.as_deref());
+    let fold = DelimiterFold::new(&list.prefix, list.delimiter.as_deref());
     let mut cursor = Cursor::new(view, space.uploads(&list.prefix));
     if let Some(after) = &list.after {
         match (fold.common_prefix(&after.key), after.upload) {

@@ -14,7 +14,7 @@ use crate::upload::{PartRecord, UploadRecord};
 /// Computes and verifies the object's checksum, if the upload was bound to an algorithm or the client asks for one.
 /// Otherwise the object has one if all its parts have checksums of the same algorithm: full-object where that can be
 /// computed (CRCs), else composite. Parts that were stored by older releases may have none.
-pub(crate) fn checked(
+pub(crate) fn compute_and_verify(
     upload: &UploadRecord,
     complete: &Completion<'_>,
     parts: &[PartRecord],
@@ -74,7 +74,7 @@ fn combine<'p>(
 }
 
 fn crc_of_whole<'p>(algorithm: ChecksumAlgorithm, parts: impl Iterator<Item = (&'p [u8], u64)>) -> Option<Vec<u8>> {
-    let polynomial = CrcPolynomial::of(algorithm)?;
+    let polynomial = CrcPolynomial::for_algorithm(algorithm)?;
     let unused = 8 - algorithm.value_bytes();
     // The CRC of no bytes.
     let mut whole = 0;

@@ -23,7 +23,7 @@ impl<'a> Metered<'a> {
         Self { view, bytes: Cell::new(0) }
     }
 
-    pub(crate) fn is_spent(&self) -> bool {
+    pub(crate) fn is_over_budget(&self) -> bool {
         self.bytes.get() >= BYTES_MAX
     }
 

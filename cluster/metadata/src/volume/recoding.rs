@@ -1,7 +1,7 @@
 //! Recoding changes the erasure code of a volume (docs/internals/safety.md).
 //! Invariant: a volume uses no shard number twice, and switches only when every new shard is finished.
 
-use super::{Holds, PARITY_SHARDS_MAX, VolumeRecord, check_placement, put, standing};
+use super::{Holds, PARITY_SHARDS_MAX, VolumeRecord, check_placement, put, volume_at_step};
 use crate::apply::{Decision, Draft};
 use crate::field::Field;
 use crate::id::{BlobId, NodeId, VolumeId};
@@ -80,7 +80,7 @@ pub(crate) fn begin(
     (data_shards, parity_shards): (u16, u16),
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let mut standing = standing(draft, volume, expected_step)?;
+    let mut standing = volume_at_step(draft, volume, expected_step)?;
     let is_code = data_shards >= 2 && (1..=PARITY_SHARDS_MAX).contains(&parity_shards.into());
     let first_shard = standing.first_unused_shard(data_shards.saturating_add(parity_shards)).filter(|_| is_code);
     standing.recoding.get_or_insert_default().next = Some(NextCode {
@@ -102,7 +102,7 @@ pub(crate) fn set_target(
     target: &[NodeId],
     expected_step: u64,
 ) -> Decision<Outcome> {
-    let mut standing = standing(draft, volume, expected_step)?;
+    let mut standing = volume_at_step(draft, volume, expected_step)?;
     let Some(Recoding { is_sealed, next: Some(next), .. }) = &mut standing.recoding else {
         return Err(Refusal::InvalidVolume.into());
     };
@@ -135,7 +135,7 @@ pub(crate) fn finish(draft: &mut Draft<'_>, volume: VolumeId, node: NodeId, targ
 }
 
 pub(crate) fn switch(draft: &mut Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<Outcome> {
-    let standing = standing(draft, volume, expected_step)?;
+    let standing = volume_at_step(draft, volume, expected_step)?;
     let next = standing.next_code().filter(|next| next.is_finished()).ok_or(Refusal::InvalidVolume)?.clone();
     let recoding = standing.recoding.as_ref().and_then(|recoding| recoding.switched(standing.data_shards));
     let NextCode { target, data_shards, .. } = next;

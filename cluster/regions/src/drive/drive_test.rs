@@ -36,10 +36,10 @@ struct Regions {
 
 impl Regions {
     async fn new() -> Self {
-        Self::of(Region::new().await, Region::new().await)
+        Self::from_regions(Region::new().await, Region::new().await)
     }
 
-    fn of(home: Region, away: Region) -> Self {
+    fn from_regions(home: Region, away: Region) -> Self {
         Self { home, away, calls: AtomicUsize::new(0), late_file: Mutex::default() }
     }
 
@@ -212,7 +212,7 @@ async fn a_region_that_was_set_back_to_a_backup_gets_everything_again() {
     regions.home.put("c/moved/new", "10", false).await;
     regions.settle().await;
     let cluster = start(&backup).await;
-    let lost = std::mem::replace(&mut regions.away, Region::of(backup, cluster).await);
+    let lost = std::mem::replace(&mut regions.away, Region::from_cluster(backup, cluster).await);
     lost.stop().await;
     assert_eq!(texts(&regions.away.tree().await), BTreeSet::from(["1", "8", "9"].map(str::to_owned)));
     // Users make changes there before the restore is noticed: more changes than were lost, and to entries that reuse
@@ -295,7 +295,7 @@ async fn a_file_that_does_not_fit_holds_up_no_other() {
     let home = Region::new().await;
     let (engine, cluster) = new_cluster().await;
     let away = Region::with_quota(engine, cluster, Some(1 << 20)).await;
-    let regions = Regions::of(home, away);
+    let regions = Regions::from_regions(home, away);
     regions.home.put("large", "1", true).await;
     regions.home.put("before", "2", false).await;
     let reconciled = regions.run(0, 0.0, None).await.unwrap();

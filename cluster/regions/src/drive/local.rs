@@ -51,7 +51,7 @@ pub struct Partner {
 
 /// A user's drive in this cluster. Cheap to clone.
 #[derive(Clone)]
-pub struct LocalDisk {
+pub struct LocalDrive {
     pub(crate) metadata: MetadataClient,
     pub(crate) data: DataClient,
     pub(crate) owner: OwnerKey,
@@ -63,13 +63,13 @@ pub struct LocalDisk {
 }
 
 /// Why a requested change does not become a change of the tree.
-enum Obstacle {
+enum DriveChangeError {
     Outdated,
     Refused(String),
     Failed(Error),
 }
 
-type Planned<T> = std::result::Result<T, Obstacle>;
+type Planned<T> = std::result::Result<T, DriveChangeError>;
 
 /// Returns the bucket of a user's drive, and the sequence number of the drive.
 pub fn find_drive(view: &dyn MetadataView, user: &UserRecord) -> Result<Option<(BucketId, u64)>> {
@@ -82,7 +82,7 @@ pub fn find_drive(view: &dyn MetadataView, user: &UserRecord) -> Result<Option<(
     Ok(None)
 }
 
-impl LocalDisk {
+impl LocalDrive {
     /// Opens the drive, and creates it if it does not exist.
     pub async fn open(
         metadata: MetadataClient,
@@ -127,11 +127,13 @@ impl LocalDisk {
     async fn change_one(&self, change: DriveChange) -> Result<DriveChanged> {
         match self.try_to_change(change).await {
             Ok(changed) => Ok(changed),
-            Err(Obstacle::Outdated) => Ok(DriveChanged::Outdated),
-            Err(Obstacle::Refused(why)) => Ok(DriveChanged::Refused(why)),
+            Err(DriveChangeError::Outdated) => Ok(DriveChanged::Outdated),
+            Err(DriveChangeError::Refused(why)) => Ok(DriveChanged::Refused(why)),
             // The error concerns only this change, and others may succeed.
-            Err(Obstacle::Failed(error)) if is_own(&error) => Ok(DriveChanged::Refused(error.to_string())),
-            Err(Obstacle::Failed(error)) => Err(error),
+            Err(DriveChangeError::Failed(error)) if is_file_specific(&error) => {
+                Ok(DriveChanged::Refused(error.to_string()))
+            }
+            Err(DriveChangeError::Failed(error)) => Err(error),
         }
     }
 
@@ -152,7 +154,7 @@ impl LocalDisk {
             Some(seq) => Whereabouts::Trashed { seq },
             None => {
                 let name = changed.path.rsplit('/').next().and_then(self.names.parse);
-                Whereabouts::Live(live(parent, name.ok_or(Obstacle::Outdated)?, changed.entry))
+                Whereabouts::Live(live(parent, name.ok_or(DriveChangeError::Outdated)?, changed.entry))
             }
         };
         Ok(DriveChanged::Done { entry, whereabouts })
@@ -213,14 +215,14 @@ impl LocalDisk {
 
     /// Folds a name by the rules of this region, which decide whether two names are equal here.
     fn name(&self, name: &EntryName) -> Planned<EntryName> {
-        let refused = || Obstacle::Refused(format!("the name `{}` is not allowed there", name.name));
+        let refused = || DriveChangeError::Refused(format!("the name `{}` is not allowed there", name.name));
         (self.names.parse)(&name.name).ok_or_else(refused)
     }
 
     async fn current_entry(&self, seen: SeenEntry) -> Planned<LiveEntry> {
         match self.read_state(move |view, space| tree::query::whereabouts(view, space, seen.entry)).await? {
             Whereabouts::Live(live) => Ok(live),
-            _ => Err(Obstacle::Outdated),
+            _ => Err(DriveChangeError::Outdated),
         }
     }
 
@@ -228,7 +230,7 @@ impl LocalDisk {
         let by = other_drive_id(&self.partner.cluster, home_created_ms);
         let read = move |view: &dyn MetadataView, space| tree::query::region_mark(view, space, &by);
         let known = self.read_state(read).await?.unwrap_or_default();
-        if known.is_in_step(mark) {
+        if known.matches_expected(mark) {
             let outcome = self.commit(None, TreeChange::LeaveMark { by, mark: mark + 1 }).await?;
             if outcome != Outcome::Done {
                 return Err(unexpected(&outcome));
@@ -246,7 +248,7 @@ impl LocalDisk {
     }
 }
 
-impl DriveAccess for LocalDisk {
+impl DriveAccess for LocalDrive {
     fn query(&self, query: DriveQuery) -> BoxFuture<'_, Result<DriveSnapshot>> {
         Box::pin(self.read_state(move |view, space| read_snapshot(view, space, &query)))
     }
@@ -273,14 +275,14 @@ impl DriveAccess for LocalDisk {
     }
 }
 
-impl From<Error> for Obstacle {
+impl From<Error> for DriveChangeError {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
 }
 
 /// Returns whether the error concerns only this file and would occur again. Other files are not affected.
-pub fn is_own(error: &Error) -> bool {
+pub fn is_file_specific(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Corrupt | ErrorKind::Full)
 }
 
@@ -318,11 +320,11 @@ pub(crate) fn unexpected(outcome: &Outcome) -> Error {
 /// Lifetime of an unfinished upload, the same as for uploads by users.
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-impl LocalDisk {
+impl LocalDrive {
     /// Begins an upload, or resumes an interrupted one. An entry of the other side has at most one upload here, so an
     /// interrupted upload is found again, and one of older contents is aborted.
     pub(crate) async fn begin_or_resume(&self, source: UploadSource) -> Result<DriveUpload> {
-        let session = self.session_of(source.entry);
+        let session = self.session_id_for(source.entry);
         let known = self.read_state(move |view, space| tree::query::session(view, space, session)).await?;
         if let Some(known) = known {
             let is_it = known.details == source.to_bytes() && known.finished.is_none();
@@ -334,7 +336,7 @@ impl LocalDisk {
         self.begin(session, source).await
     }
 
-    fn session_of(&self, entry: EntryId) -> UploadId {
+    fn session_id_for(&self, entry: EntryId) -> UploadId {
         let hash = Sha256::new().chain_update(self.partner.cluster).chain_update(entry.0.to_be_bytes());
         let hash: [u8; 32] = hash.finalize().into();
         let mut id = [0; 16];
@@ -399,7 +401,7 @@ impl LocalDisk {
         if range.start > range.end || range.end > revision.bytes {
             return Err(Error::new(ErrorKind::Conflict, "the range is outside of the revision"));
         }
-        Ok(self.stream(&revision, parts, range).map_err(lost).boxed())
+        Ok(self.stream(&revision, parts, range).map_err(not_found_as_corrupt).boxed())
     }
 
     fn stream(&self, revision: &RevisionRecord, parts: Vec<PartRecord>, range: Range<u64>) -> ContentStream {
@@ -416,7 +418,7 @@ impl LocalDisk {
             begin = end;
         }
         let pin = data.pin(sections.iter().map(|(content, ..)| content));
-        pin.during(
+        pin.attach_to(
             stream::iter(sections).flat_map(move |(content, bytes, range)| data.read(&content, bytes, range)).boxed(),
         )
     }
@@ -424,7 +426,7 @@ impl LocalDisk {
 
 /// Reports the missing bytes of an existing revision as `Corrupt`, because `NotFound` would mean that the drive has
 /// changed.
-fn lost(error: Error) -> Error {
+fn not_found_as_corrupt(error: Error) -> Error {
     match error.kind() {
         ErrorKind::NotFound => Error::caused_by(ErrorKind::Corrupt, "bytes of the file are lost", error),
         _ => error,

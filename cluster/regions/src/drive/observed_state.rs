@@ -52,7 +52,12 @@ pub struct HomeQuery {
 
 /// These functions collect the state in steps. Each result determines what the next request asks for.
 impl ReconcileState {
-    pub fn of_home(view: &dyn MetadataView, space: TreeSpace, other: &OtherDriveId, query: &HomeQuery) -> Result<Self> {
+    pub fn read_home(
+        view: &dyn MetadataView,
+        space: TreeSpace,
+        other: &OtherDriveId,
+        query: &HomeQuery,
+    ) -> Result<Self> {
         let mut observed = Self::default();
         if let Some(after) = query.after {
             observed.has_news = !tree::query::news(view, space, after, 1)?.0.is_empty();

@@ -111,10 +111,12 @@ impl ReconcileState {
         let (here, there) = (self.live(Side::Here, pair.here), self.live(Side::There, pair.there));
         let twin = pair.here.and_then(|here| self.twins.get(&here));
         // This is recorded, so that it still applies when the entry is processed later.
-        if let Some((entry, known)) = pair.here.zip(twin).filter(|(_, known)| required.is_set_back && known.is_sure()) {
+        if let Some((entry, known)) =
+            pair.here.zip(twin).filter(|(_, known)| required.is_set_back && known.has_base_state())
+        {
             match (here, there) {
                 (Some(here), Some(there)) => {
-                    let twin = known.unsure(here.changed_seq, there.changed_seq);
+                    let twin = known.without_base_state(here.changed_seq, there.changed_seq);
                     return Step::Note { entry, twin, then: FollowUp::LookAgain };
                 }
                 _ if !known.is_dormant() => {
@@ -124,16 +126,16 @@ impl ReconcileState {
             }
         }
         match (here, there) {
-            (Some(here), Some(there)) => self.step_of_both(here, there, twin, required),
-            (Some(here), None) => self.step_of_one(Side::Here, here, pair, twin, required),
-            (None, Some(there)) => self.step_of_one(Side::There, there, pair, twin, required),
-            (None, None) => self.step_of_none(pair, twin),
+            (Some(here), Some(there)) => self.plan_both_live(here, there, twin, required),
+            (Some(here), None) => self.plan_one_live(Side::Here, here, pair, twin, required),
+            (None, Some(there)) => self.plan_one_live(Side::There, there, pair, twin, required),
+            (None, None) => self.plan_neither_live(pair, twin),
         }
     }
 
     /// Plans for a pair that is live on neither side. An entry that returns later counts as new. Entries below a folder
     /// in the trash return with the folder.
-    fn step_of_none(&self, pair: Pair, twin: Option<&TwinRecord>) -> Step {
+    fn plan_neither_live(&self, pair: Pair, twin: Option<&TwinRecord>) -> Step {
         let went =
             |entry| matches!(self.whereabouts.get(&entry), Some(Whereabouts::Trashed { .. } | Whereabouts::Gone));
         let went = pair.entries().any(went);
@@ -146,7 +148,7 @@ impl ReconcileState {
     }
 
     /// Plans for a pair of which only `live` exists, on `side`.
-    fn step_of_one(
+    fn plan_one_live(
         &self,
         side: Side,
         live: &LiveEntry,
@@ -176,15 +178,15 @@ impl ReconcileState {
         }
         match absent {
             Some(Whereabouts::Trashed { seq }) => self
-                .make_room(on, &at, live, false)
+                .resolve_name_conflict(on, &at, live, false)
                 .unwrap_or(Step::Do(PlannedChange::Revive { on, trashed: *seq, at })),
             _ => self
-                .make_room(on, &at, live, true)
+                .resolve_name_conflict(on, &at, live, true)
                 .unwrap_or_else(|| Step::Do(PlannedChange::Make { on, at, from: live.clone() })),
         }
     }
 
-    fn step_of_both(
+    fn plan_both_live(
         &self,
         here: &LiveEntry,
         there: &LiveEntry,
@@ -203,10 +205,10 @@ impl ReconcileState {
                 return Step::After(SideEntry { side, entry: moved.parent });
             };
             return self
-                .make_room(on, &to, moved, false)
+                .resolve_name_conflict(on, &to, moved, false)
                 .unwrap_or_else(|| Step::Do(PlannedChange::Move { on, entry: entry.clone(), to }));
         }
-        if !here.is_like(there) {
+        if !here.has_same_contents(there) {
             let is_new_here = twin.is_none_or(|twin| twin.rev_here != here.rev());
             let is_new_there = twin.is_none_or(|twin| twin.rev_there != there.rev());
             let (on, over, from) = match (is_new_here, is_new_there) {
@@ -216,7 +218,7 @@ impl ReconcileState {
             let has_rival = is_new_here == is_new_there;
             return Step::Do(PlannedChange::Write { on, over: over.clone(), from: from.clone(), has_rival });
         }
-        let now = twin_of(here, there);
+        let now = new_twin_record(here, there);
         let then = match twin {
             Some(twin) if *twin == now => return Step::Settled,
             Some(twin) if twin.is_dormant() && here.is_folder() && !required.is_set_back => FollowUp::CompareAllBelow,
@@ -246,16 +248,16 @@ impl ReconcileState {
     }
 
     /// Returns the step that must come first if another entry has the name that `mover`, from the other side, needs.
-    fn make_room(&self, on: Side, at: &Place, mover: &LiveEntry, is_new: bool) -> Option<Step> {
+    fn resolve_name_conflict(&self, on: Side, at: &Place, mover: &LiveEntry, is_new: bool) -> Option<Step> {
         let occupant = self.occupant(on, at)?;
         let twin_of_occupant = self.counterpart(SideEntry { side: on, entry: occupant.entry });
         if twin_of_occupant == Some(mover.entry) {
             return None;
         }
-        if is_new && twin_of_occupant.is_none() && occupant.is_like(mover) {
+        if is_new && twin_of_occupant.is_none() && occupant.has_same_contents(mover) {
             let (here, there) = if on == Side::Here { (occupant, mover) } else { (mover, occupant) };
             let then = if here.is_folder() { FollowUp::CompareChildren } else { FollowUp::LookAgain };
-            return Some(Step::Note { entry: here.entry, twin: twin_of(here, there), then });
+            return Some(Step::Note { entry: here.entry, twin: new_twin_record(here, there), then });
         }
         Some(Step::Do(match (self.is_leaving(on, occupant), on) {
             (true, _) => PlannedChange::StepAside { on, entry: occupant.clone(), is_leaving: true },
@@ -279,14 +281,14 @@ impl ReconcileState {
         let is_where_it_was = self.place_at_home(on, occupant) == Some((twin.parent, &twin.name));
         match self.live(on.other(), elsewhere) {
             // Without a reliable twin, home's place is used.
-            Some(_) => is_where_it_was || (on == Side::There && !twin.is_sure()),
+            Some(_) => is_where_it_was || (on == Side::There && !twin.has_base_state()),
             None => is_where_it_was && !self.is_changed(on, occupant, twin),
         }
     }
 }
 
 /// Returns the record for two entries that are equal.
-pub fn twin_of(here: &LiveEntry, there: &LiveEntry) -> TwinRecord {
+pub fn new_twin_record(here: &LiveEntry, there: &LiveEntry) -> TwinRecord {
     TwinRecord {
         there: there.entry,
         parent: here.parent,

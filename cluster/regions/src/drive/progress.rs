@@ -68,11 +68,11 @@ impl State<'_> {
 }
 
 impl ReceivedChanges {
-    pub fn is_set_back(&self, record: &RegionDriveRecord) -> bool {
-        !self.mark.is_in_step(record.mark) || record.here > self.here.seq || record.there > self.there.seq
+    pub fn shows_rollback(&self, record: &RegionDriveRecord) -> bool {
+        !self.mark.matches_expected(record.mark) || record.here > self.here.seq || record.there > self.there.seq
     }
 
-    pub fn is_too_late(&self, record: &RegionDriveRecord) -> bool {
+    pub fn is_feed_trimmed_past(&self, record: &RegionDriveRecord) -> bool {
         record.here < self.here.feed_floor || record.there < self.there.feed_floor
     }
 }

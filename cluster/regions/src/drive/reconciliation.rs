@@ -21,7 +21,7 @@ use onggi_metadata::tree::twins::{
 };
 
 use crate::drive::DriveAccess;
-use crate::drive::local::LocalDisk;
+use crate::drive::local::LocalDrive;
 use crate::drive::observed_state::{HomeQuery, ReconcileState};
 use crate::drive::plan::Requirements;
 use crate::drive::progress::{
@@ -46,7 +46,7 @@ const TURN: Duration = Duration::from_secs(20);
 const FORGOTTEN_AT_ONCE: usize = 500;
 
 pub struct Reconciliation<'a> {
-    pub here: &'a LocalDisk,
+    pub here: &'a LocalDrive,
     pub there: &'a dyn DriveAccess,
     pub cluster: ClusterId,
     /// Name of the other region in this cluster.
@@ -81,15 +81,18 @@ impl Reconciliation<'_> {
             };
             let heard = self.read_changes(&record).await?;
             state.mark.store(record.mark + 1, Ordering::Relaxed);
-            if heard.is_set_back(&record) || heard.is_too_late(&record) {
-                self.begin(&state, record, heard.is_set_back(&record)).await?;
+            if heard.shows_rollback(&record) || heard.is_feed_trimmed_past(&record) {
+                self.begin(&state, record, heard.shows_rollback(&record)).await?;
             } else if record.is_set_back {
                 // Until everything was compared, the recorded twins do not show what has changed, and the feeds would
                 // be misinterpreted.
                 match state.comparisons.is_empty() {
                     true => {
-                        self.note(&state, ProgressUpdate { is_set_back: Some(false), ..ProgressUpdate::default() })
-                            .await?
+                        self.record_progress(
+                            &state,
+                            ProgressUpdate { is_set_back: Some(false), ..ProgressUpdate::default() },
+                        )
+                        .await?
                     }
                     false => self.compare_folders(&state).await?,
                 }
@@ -110,7 +113,7 @@ impl Reconciliation<'_> {
             } else {
                 if has_done_something {
                     // This records the last mark, so that a later restore from a backup is recognized.
-                    self.note(&state, ProgressUpdate::default()).await?;
+                    self.record_progress(&state, ProgressUpdate::default()).await?;
                 }
                 let problems = state.unsettled.into_iter().filter_map(|(_, row)| row.problem()).collect();
                 return Ok(Reconciled { here: record.here, there: record.there, has_more: false, problems });
@@ -163,7 +166,8 @@ impl Reconciliation<'_> {
         let reached = Some((here.seq, there.seq));
         let comparisons = [Side::Here, Side::There].map(root).into();
         let is_set_back = Some(keeps && state.record.is_some());
-        self.note(state, ProgressUpdate { reached, is_set_back, comparisons, ..ProgressUpdate::default() }).await
+        self.record_progress(state, ProgressUpdate { reached, is_set_back, comparisons, ..ProgressUpdate::default() })
+            .await
     }
 
     /// Deletes the twins whose numbers in the other region are above `last_entry`, because a region that was restored
@@ -178,7 +182,7 @@ impl Reconciliation<'_> {
             if twins.is_empty() {
                 return Ok(());
             }
-            self.note(state, ProgressUpdate { twins, ..ProgressUpdate::default() }).await?;
+            self.record_progress(state, ProgressUpdate { twins, ..ProgressUpdate::default() }).await?;
         }
     }
 
@@ -272,7 +276,7 @@ impl Reconciliation<'_> {
             let mut round = Round::plan(&observed, &wanted, quiet.is_some());
             let transfer = Transfer { here: self.here, there: self.there, region: self.region, turn: state.turn };
             for done in transfer.carry_out(std::mem::take(&mut round.actions)).await? {
-                round.take(&observed, done);
+                round.record_result(&observed, done);
             }
             round.end(&left);
             let Round { next, left: left_now, twins, comparisons: found, .. } = round;
@@ -280,10 +284,10 @@ impl Reconciliation<'_> {
                 // A folder that was found again is compared from its start, and at least as far as planned before.
                 let joined = found.into_iter().map(|(folder, found)| {
                     let known = comparisons.remove(&folder).flatten();
-                    (folder, found.map(|found| found.joined(known.as_ref())))
+                    (folder, found.map(|found| found.merged_with(known.as_ref())))
                 });
                 let comparisons = joined.collect();
-                self.note(state, ProgressUpdate { twins, comparisons, ..ProgressUpdate::default() }).await?;
+                self.record_progress(state, ProgressUpdate { twins, comparisons, ..ProgressUpdate::default() }).await?;
             }
             left.extend(left_now);
             wanted = next;
@@ -293,7 +297,8 @@ impl Reconciliation<'_> {
         let known = state.unsettled.iter().map(|(entry, _)| *entry).filter(|entry| asked.contains(entry));
         let mut unsettled: Unsettled = known.map(|entry| (entry, None)).collect();
         unsettled.extend(left.into_iter().map(|(entry, why)| (entry, Some(why))));
-        self.note(state, ProgressUpdate { reached, comparisons, unsettled, ..ProgressUpdate::default() }).await
+        self.record_progress(state, ProgressUpdate { reached, comparisons, unsettled, ..ProgressUpdate::default() })
+            .await
     }
 
     async fn read_both(
@@ -322,7 +327,7 @@ impl Reconciliation<'_> {
 
     async fn read_home(&self, state: &State<'_>, query: HomeQuery) -> Result<ReconcileState> {
         let other = state.other;
-        self.here.read_state(move |view, space| ReconcileState::of_home(view, space, &other, &query)).await
+        self.here.read_state(move |view, space| ReconcileState::read_home(view, space, &other, &query)).await
     }
 
     /// Splits the request into as many calls as necessary.
@@ -347,7 +352,7 @@ impl Reconciliation<'_> {
         Ok((query, seen))
     }
 
-    async fn note(&self, state: &State<'_>, notes: ProgressUpdate) -> Result<()> {
+    async fn record_progress(&self, state: &State<'_>, notes: ProgressUpdate) -> Result<()> {
         let step = state.step.load(Ordering::Relaxed);
         let ProgressUpdate { reached, is_set_back, twins, comparisons, unsettled } = notes;
         let (comparisons, unsettled) = (comparisons.into_iter().collect(), unsettled.into_iter().collect());

@@ -16,7 +16,7 @@ use onggi_metadata::tree::twins::MarkRecord;
 use onggi_metadata::view::MetadataView;
 use onggi_storage_engine::format::Record;
 
-use crate::drive::local::{LocalDisk, Partner, find_drive};
+use crate::drive::local::{LocalDrive, Partner, find_drive};
 use crate::drive::{DriveAccess, NameRules};
 use crate::link::{CallPermits, RegionBody, RegionCall, RegionLink, RegionMethod};
 use crate::message::{
@@ -181,7 +181,7 @@ impl DriveReceiver {
     }
 
     /// Opens the drive of a user whose home is the calling region.
-    async fn drive(&self, region: &str, user: &DriveUser) -> Result<LocalDisk> {
+    async fn drive(&self, region: &str, user: &DriveUser) -> Result<LocalDrive> {
         let (cluster, number) = (self.home(region).await?, user.number);
         let read = move |view: &dyn MetadataView| {
             let mirrored = region::query::mirrored_users(view, &cluster, number.0..=number.0)?.pop();
@@ -190,7 +190,7 @@ impl DriveReceiver {
         let found = self.metadata.read(Route::System, read).await?.filter(|found| found.name == user.name);
         let found = found.ok_or_else(|| Error::new(ErrorKind::NotFound, "the user does not exist in this region"))?;
         let partner = Partner { region: region.to_owned(), cluster };
-        LocalDisk::open(self.metadata.clone(), self.data.clone(), found, partner, self.names).await
+        LocalDrive::open(self.metadata.clone(), self.data.clone(), found, partner, self.names).await
     }
 
     async fn home(&self, region: &str) -> Result<ClusterId> {

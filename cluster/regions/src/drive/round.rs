@@ -7,8 +7,8 @@ use onggi_metadata::tree::query::{LiveEntry, Whereabouts};
 use onggi_metadata::tree::twins::{ComparisonRecord, Side, SideEntry, TwinRecord, UnsettledRecord};
 
 use crate::drive::observed_state::{Pair, ReconcileState};
-use crate::drive::plan::{FollowUp, PlannedChange, Requirements, Step, twin_of};
-use crate::drive::transfer::Done;
+use crate::drive::plan::{FollowUp, PlannedChange, Requirements, Step, new_twin_record};
+use crate::drive::transfer::StepResult;
 use crate::message::DriveChanged;
 
 /// Entries to process, and what is required for them.
@@ -42,12 +42,12 @@ impl Round {
                 Step::Note { entry, twin, then } => {
                     match then {
                         FollowUp::Settled => {}
-                        FollowUp::LookAgain => round.keep(pair),
+                        FollowUp::LookAgain => round.requeue(pair),
                         FollowUp::CompareChildren => {
                             let children = Some(ComparisonRecord::all(false, true));
                             let folders = [SideEntry::here(entry), SideEntry::there(twin.there)];
                             round.comparisons.extend(folders.map(|folder| (folder, children.clone())));
-                            round.keep(pair);
+                            round.requeue(pair);
                         }
                         FollowUp::CompareAllBelow => {
                             let all = Some(ComparisonRecord::all(true, false));
@@ -69,21 +69,21 @@ impl Round {
         for (pair, _) in removals {
             match is_quiet {
                 // Folders are deleted once the other entries are settled or have failed.
-                true => round.keep(pair),
-                false => round.leave(pair, &UnsettledRecord::Last),
+                true => round.requeue(pair),
+                false => round.mark_unsettled(pair, &UnsettledRecord::Last),
             }
         }
         round
     }
 
     /// Processes the result of a change.
-    pub fn take(&mut self, observed: &ReconcileState, (pair, planned, became): Done) {
+    pub fn record_result(&mut self, observed: &ReconcileState, (pair, planned, became): StepResult) {
         let changed = match became {
             Ok(changed) => changed,
-            Err(left) => return self.leave(pair, &left),
+            Err(left) => return self.mark_unsettled(pair, &left),
         };
         match (planned, changed) {
-            (_, DriveChanged::Refused(problem)) => self.leave(pair, &UnsettledRecord::Refused { problem }),
+            (_, DriveChanged::Refused(problem)) => self.mark_unsettled(pair, &UnsettledRecord::Refused { problem }),
             (PlannedChange::Make { on, from, .. }, DriveChanged::Done { whereabouts: Whereabouts::Live(made), .. }) => {
                 self.twins.push(twins(on, &made, &from));
                 if from.is_folder() {
@@ -100,7 +100,7 @@ impl Round {
             }
             // This is recorded immediately: if the entry returns before the next look, that counts as new.
             (PlannedChange::Remove { .. }, DriveChanged::Done { whereabouts: Whereabouts::Trashed { .. }, .. }) => {
-                self.twins.extend(known(observed, pair).map(|(entry, twin)| (entry, Some(twin.dormant()))));
+                self.twins.extend(known_twin(observed, pair).map(|(entry, twin)| (entry, Some(twin.dormant()))));
             }
             (
                 PlannedChange::StepAside { on, entry, is_leaving },
@@ -109,12 +109,12 @@ impl Round {
                 // The other side's change of this entry is still to be made here, so the new name must not count as a
                 // change.
                 let aside = observed.pair(SideEntry { side: on, entry: entry.entry });
-                let known = known(observed, aside).filter(|_| is_leaving);
+                let known = known_twin(observed, aside).filter(|_| is_leaving);
                 self.twins.extend(known.map(|(id, twin)| (id, Some(stepped_aside(twin, &entry, on, now)))));
-                self.keep(pair);
+                self.requeue(pair);
             }
             (PlannedChange::Move { on, .. }, DriveChanged::Circle) => {
-                self.keep(pair);
+                self.requeue(pair);
                 // The entry, or the folder that it was to move into, goes where the home region has it, whichever side
                 // moved it.
                 let here = observed.live(Side::Here, pair.here);
@@ -122,7 +122,7 @@ impl Round {
                     self.next.entry(SideEntry::here(here)).or_default().is_at_home = true;
                 }
             }
-            _ => self.keep(pair),
+            _ => self.requeue(pair),
         }
     }
 
@@ -133,21 +133,21 @@ impl Round {
             match self.left.get(&folder).or_else(|| left.get(&folder)) {
                 Some(UnsettledRecord::Refused { .. }) => {
                     let problem = "its folder cannot be created there".to_owned();
-                    self.leave(pair, &UnsettledRecord::Refused { problem });
+                    self.mark_unsettled(pair, &UnsettledRecord::Refused { problem });
                 }
                 _ => {
-                    self.keep(pair);
+                    self.requeue(pair);
                     self.next.entry(folder).or_default().is_wanted = true;
                 }
             }
         }
     }
 
-    fn leave(&mut self, pair: Pair, why: &UnsettledRecord) {
+    fn mark_unsettled(&mut self, pair: Pair, why: &UnsettledRecord) {
         self.left.extend(pair.entries().map(|entry| (entry, why.clone())));
     }
 
-    fn keep(&mut self, pair: Pair) {
+    fn requeue(&mut self, pair: Pair) {
         let required = self.requirements.get(&pair).copied().unwrap_or_default();
         for entry in pair.entries() {
             self.next.entry(entry).or_default().add(required);
@@ -159,7 +159,7 @@ fn is_folder_removal(planned: &PlannedChange) -> bool {
     matches!(planned, PlannedChange::Remove { entry, .. } if entry.is_folder())
 }
 
-fn known(observed: &ReconcileState, pair: Pair) -> Option<(EntryId, &TwinRecord)> {
+fn known_twin(observed: &ReconcileState, pair: Pair) -> Option<(EntryId, &TwinRecord)> {
     let entry = pair.here?;
     Some((entry, observed.twins.get(&entry)?))
 }
@@ -180,7 +180,7 @@ fn stepped_aside(twin: &TwinRecord, entry: &LiveEntry, on: Side, now: LiveEntry)
 
 fn twins(on: Side, made: &LiveEntry, from: &LiveEntry) -> (EntryId, Option<TwinRecord>) {
     let (here, there) = if on == Side::Here { (made, from) } else { (from, made) };
-    (here.entry, Some(twin_of(here, there)))
+    (here.entry, Some(new_twin_record(here, there)))
 }
 
 fn pairs(observed: &ReconcileState, wanted: &Wanted) -> BTreeMap<Pair, Requirements> {
@@ -206,7 +206,7 @@ mod tests {
             changed_seq,
             item: LiveItem::Folder { subtree_seq: 9 },
         };
-        let twin = twin_of(&entry(2), &entry(3));
+        let twin = new_twin_record(&entry(2), &entry(3));
         let seq_after = |before| stepped_aside(&twin, &entry(before), Side::Here, entry(9)).seq_here;
         assert_eq!((seq_after(2), seq_after(5)), (9, 2));
     }

@@ -33,7 +33,7 @@ pub struct DriveInRegion {
 pub type NamedRegion = (String, ClusterId);
 
 /// Returns the regions that receive accounts of this cluster, and the users concerned.
-pub fn followed(view: &dyn MetadataView) -> Result<(Vec<NamedRegion>, Vec<UserRecord>)> {
+pub fn mirrored_regions_and_users(view: &dyn MetadataView) -> Result<(Vec<NamedRegion>, Vec<UserRecord>)> {
     let mut regions = Vec::new();
     for (name, _) in region::query::told_regions(view)? {
         let record = region::query::region(view, &name)?;
@@ -57,7 +57,7 @@ pub fn drive_in_regions(
     regions: &[NamedRegion],
 ) -> Result<Vec<DriveInRegion>> {
     let Some((bucket, seq)) = find_drive(view, user)? else { return Ok(Vec::new()) };
-    let space = space_of(user, bucket);
+    let space = tree_space(user, bucket);
     let known = tree::query::region_drives(view, space)?;
     let in_region = |(region, cluster): &NamedRegion| {
         // The user may have had several drives there. The last one counts.
@@ -111,6 +111,6 @@ fn problem(
     Ok(Some((found.map(|found| found.path()).unwrap_or_default(), reason)))
 }
 
-fn space_of(user: &UserRecord, bucket: BucketId) -> TreeSpace {
+fn tree_space(user: &UserRecord, bucket: BucketId) -> TreeSpace {
     TreeSpace(BucketSpace::new(user.id.owner_key(), bucket))
 }

@@ -20,10 +20,10 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::drive::NameRules;
-use crate::drive::local::{LocalDisk, Partner, find_drive};
+use crate::drive::local::{LocalDrive, Partner, find_drive};
 use crate::drive::reconciliation::{Reconciled, Reconciliation};
 use crate::drive::remote::RemoteDrive;
-use crate::drive::status::followed;
+use crate::drive::status::mirrored_regions_and_users;
 use crate::link::{RegionCall, RegionLink, RegionMethod, RegionPermits};
 use crate::message::{DriveList, DriveUser, ListDrives};
 
@@ -156,7 +156,7 @@ impl DriveSyncJob {
 
     /// Returns the drives whose group this node leads, for each region that has a counterpart.
     async fn list_drives(&self) -> Result<Vec<FoundDrive>> {
-        let (regions, users) = self.metadata.read(Route::System, followed).await?;
+        let (regions, users) = self.metadata.read(Route::System, mirrored_regions_and_users).await?;
         let users: Vec<UserRecord> =
             users.into_iter().filter(|user| self.metadata.leads(user.id.owner_key())).collect();
         if regions.is_empty() {
@@ -234,10 +234,10 @@ impl DriveSyncJob {
 
     async fn reconcile(&self, user: UserRecord, cluster: ClusterId, region: &str, retries: bool) -> Result<Reconciled> {
         let called = DriveUser { number: user.id, name: user.name.clone() };
-        let (link, permits) = (self.link.clone(), self.permits.of(region));
+        let (link, permits) = (self.link.clone(), self.permits.for_region(region));
         let there = RemoteDrive { link, permits, region: region.to_owned(), user: called };
         let partner = Partner { region: region.to_owned(), cluster };
-        let here = LocalDisk::open(self.metadata.clone(), self.data.clone(), user, partner, self.names).await?;
+        let here = LocalDrive::open(self.metadata.clone(), self.data.clone(), user, partner, self.names).await?;
         Reconciliation { here: &here, there: &there, cluster, region }.run(retries).await
     }
 }

@@ -15,7 +15,7 @@ use onggi_metadata::tree::twins::{Side, UnsettledRecord};
 use tokio::time::Instant;
 
 use crate::drive::DriveAccess;
-use crate::drive::local::is_own;
+use crate::drive::local::is_file_specific;
 use crate::drive::observed_state::Pair;
 use crate::drive::plan::PlannedChange;
 use crate::message::{DriveChange, DriveChanged, Place, ReplacedFile, UploadSource};
@@ -56,13 +56,13 @@ impl Turn {
 
     /// Returns whether another piece of a large file may be sent. Each turn sends at least one, so that the transfer
     /// ends at some point.
-    fn takes_a_piece(&self) -> bool {
+    fn may_send_piece(&self) -> bool {
         !self.is_over() || !self.has_sent.load(Ordering::Relaxed)
     }
 }
 
 /// A step and its result: the answer of the changed side, or the reason why it was not asked.
-pub type Done = (Pair, PlannedChange, std::result::Result<DriveChanged, UnsettledRecord>);
+pub type StepResult = (Pair, PlannedChange, std::result::Result<DriveChanged, UnsettledRecord>);
 
 #[expect(clippy::large_enum_variant, reason = "almost every step is a change")]
 enum Prepared {
@@ -74,14 +74,14 @@ enum Prepared {
 
 impl Transfer<'_> {
     /// Carries out the steps in any order.
-    pub async fn carry_out(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
+    pub async fn carry_out(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<StepResult>> {
         let batches = stream::iter(batches(actions)).map(|batch| self.carry_out_batch(batch));
-        let done: Vec<Vec<Done>> = batches.buffer_unordered(BATCHES_AT_ONCE_MAX).try_collect().await?;
+        let done: Vec<Vec<StepResult>> = batches.buffer_unordered(BATCHES_AT_ONCE_MAX).try_collect().await?;
         Ok(done.into_iter().flatten().collect())
     }
 
     /// Carries out a batch of steps, which must all be for the same side.
-    async fn carry_out_batch(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
+    async fn carry_out_batch(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<StepResult>> {
         let Some(on) = actions.first().map(|(_, planned)| planned.on()) else { return Ok(Vec::new()) };
         let preparing: Vec<BoxFuture<'_, _>> =
             actions.iter().map(|(_, planned)| self.prepare(planned).boxed()).collect();
@@ -144,7 +144,9 @@ impl Transfer<'_> {
             Ok(Some(change)) => Ok(Prepared::Change(change)),
             Ok(None) => Ok(Prepared::Left(UnsettledRecord::Begun)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Prepared::Outdated),
-            Err(error) if is_own(&error) => Ok(Prepared::Left(UnsettledRecord::Refused { problem: error.to_string() })),
+            Err(error) if is_file_specific(&error) => {
+                Ok(Prepared::Left(UnsettledRecord::Refused { problem: error.to_string() }))
+            }
             Err(error) => Err(error),
         }
     }
@@ -158,13 +160,13 @@ impl Transfer<'_> {
     /// Uploads a large file piece by piece. Returns `None` if the transfer continues in the next turn.
     async fn send_pieces(&self, on: Side, from: &LiveEntry, bytes: u64, etag: ETag) -> Result<Option<UploadId>> {
         let (source, target) = (self.side(on.other()), self.side(on));
-        if !self.turn.takes_a_piece() {
+        if !self.turn.may_send_piece() {
             return Ok(None);
         }
         let mut at = target.open_upload(UploadSource { entry: from.entry, rev: from.rev(), bytes, etag }).await?;
         let piece_bytes = PIECE_BYTES.max(bytes / PIECES_WANTED_MAX);
         while at.received < bytes {
-            if !self.turn.takes_a_piece() {
+            if !self.turn.may_send_piece() {
                 return Ok(None);
             }
             self.turn.has_sent.store(true, Ordering::Relaxed);

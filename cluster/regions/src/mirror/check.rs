@@ -26,7 +26,9 @@ pub fn check_user(user: &SentUser) -> Result<(), String> {
     check_user_name(&user.name)?;
     user.keys.iter().try_for_each(check_key)?;
     match &user.password {
-        Some(hash) if !is_sound(hash) => Err("the format or the cost of the password hash is not accepted".to_owned()),
+        Some(hash) if !is_acceptable_hash(hash) => {
+            Err("the format or the cost of the password hash is not accepted".to_owned())
+        }
         _ => Ok(()),
     }
 }
@@ -55,7 +57,7 @@ fn check_key(key: &SentKey) -> Result<(), String> {
 
 /// Returns whether the hash has the form `$argon2id$v=19$m=KIB,t=PASSES,p=LANES$SALT$HASH`, with costs within the
 /// limits.
-fn is_sound(hash: &PasswordHash) -> bool {
+fn is_acceptable_hash(hash: &PasswordHash) -> bool {
     let parts: Vec<&str> = hash.phc.split('$').collect();
     let ["", "argon2id", "v=19", costs, salt, output] = parts[..] else { return false };
     let costs: Vec<&str> = costs.split(',').collect();
@@ -85,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_hash_costs_no_more_than_the_node_can_spare() {
-        let is_sound = |phc: &str| is_sound(&PasswordHash { phc: phc.to_owned() });
+        let is_sound = |phc: &str| is_acceptable_hash(&PasswordHash { phc: phc.to_owned() });
         assert!(is_sound("$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHQ$aGFzaA"));
         for bad in [
             "",

@@ -303,7 +303,7 @@ async fn an_older_release_gets_users_but_is_not_compared_at_the_usual_interval()
     let mut sync = AccountSync::new(accounts.agreement).send(&sender, "there", accounts).await;
     assert!(there.user("ann").await.is_some());
     let (revision, accounts) = here.accounts("there").await;
-    sync.is_wanted(revision, &accounts);
+    sync.should_send(revision, &accounts);
     assert!(sync.due().unwrap() >= begun + Duration::from_secs(60));
     here.stop().await;
     there.stop().await;

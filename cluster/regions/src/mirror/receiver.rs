@@ -64,7 +64,7 @@ impl MirrorReceiver {
         };
         let (is_recorded, has_predecessor) = self.metadata.read(Route::System, read).await?;
         if has_predecessor || !is_recorded {
-            self.decide(SystemChange::IdentifyHome { home, founded_ms }).await?;
+            self.commit_system_change(SystemChange::IdentifyHome { home, founded_ms }).await?;
         }
         if has_predecessor {
             tracing::info!(target: "onggi::audit", region, "a restored region took over the users of its original");
@@ -86,7 +86,7 @@ impl MirrorReceiver {
         }
         if revision > accounts.heard {
             // After this, older revisions are refused.
-            self.decide(SystemChange::HearAccounts { from }).await?;
+            self.commit_system_change(SystemChange::HearAccounts { from }).await?;
         }
         let read = self
             .metadata
@@ -95,7 +95,7 @@ impl MirrorReceiver {
         let standing: BTreeSet<UserId> = users.iter().map(|(number, _)| *number).collect();
         let gone = known.keys().filter(|number| !standing.contains(number)).copied();
         let forgotten = stream::iter(gone.collect::<Vec<_>>())
-            .map(|number| self.decide(SystemChange::ForgetUser { from, number }))
+            .map(|number| self.commit_system_change(SystemChange::ForgetUser { from, number }))
             .buffered(AT_ONCE_MAX);
         forgotten.try_for_each(|_| std::future::ready(Ok(()))).await?;
         for (number, _) in users.iter().filter(|(_, digest)| digest.is_none()) {
@@ -149,7 +149,7 @@ impl MirrorReceiver {
         let SentUser { number, digest, .. } = user;
         self.free_number(from, number, user.name.clone()).await?;
         let name = user.name.clone();
-        let read = move |view: &dyn MetadataView| lasting_clash(view, from.home, number, &name, digest);
+        let read = move |view: &dyn MetadataView| unchanged_conflict(view, from.home, number, &name, digest);
         let outcome = match self.metadata.read(Route::System, read).await? {
             Some(outcome) => outcome,
             None => {
@@ -177,7 +177,7 @@ impl MirrorReceiver {
             Ok(account::query::user(view, known.user)?.is_some_and(|user| user.name != name && !user.admin))
         };
         if self.metadata.read(Route::System, is_reused).await? {
-            self.decide(SystemChange::ForgetUser { from, number }).await?;
+            self.commit_system_change(SystemChange::ForgetUser { from, number }).await?;
         }
         Ok(())
     }
@@ -246,7 +246,8 @@ impl MirrorReceiver {
             return Ok(TranslatedPolicy::none());
         }
         // Before level 4, no command stores a replicated policy at another level than the first.
-        let level_max = if self.metadata.reaches(Level(4)).await { self.metadata.level() } else { Level::FIRST };
+        let level_max =
+            if self.metadata.has_reached_level(Level(4)).await { self.metadata.level() } else { Level::FIRST };
         let sent = SentPolicy { document, bucket, owner, level_max };
         let translate = self.translate_policy;
         let read = self.metadata.read(Route::System, move |view| {
@@ -266,7 +267,7 @@ impl MirrorReceiver {
         let mark = |has_changed| SystemChange::MarkLifecycle { user, bucket, has_changed };
         // The bucket is marked before and after the change, as when a client sets rules (docs/s3/lifecycle.md).
         if has_rules {
-            self.decide(mark(false)).await?;
+            self.commit_system_change(mark(false)).await?;
         }
         let mirror = MirrorBucket { bucket, settings, digest };
         let change = if policy_level == Level::FIRST {
@@ -275,7 +276,7 @@ impl MirrorReceiver {
             OwnerChange::MirrorBucketAtLevel { mirror, policy_level }
         };
         match self.metadata.commit(Change::Owner { owner, change }).await? {
-            Outcome::Done if has_rules => self.decide(mark(true)).await,
+            Outcome::Done if has_rules => self.commit_system_change(mark(true)).await,
             Outcome::Done => Ok(()),
             outcome => Err(refused(&outcome)),
         }
@@ -307,7 +308,7 @@ impl MirrorReceiver {
         Ok((home.region.cluster, accounts))
     }
 
-    async fn decide(&self, change: SystemChange) -> Result<()> {
+    async fn commit_system_change(&self, change: SystemChange) -> Result<()> {
         match self.metadata.commit(Change::System(change)).await? {
             Outcome::Done => Ok(()),
             outcome => Err(refused(&outcome)),
@@ -317,7 +318,7 @@ impl MirrorReceiver {
 
 /// Returns the outcome of sending a user whose name or keys belong to somebody else here, if it would change nothing.
 /// Such users are sent with every comparison, which must not make an idle cluster write to its log.
-fn lasting_clash(
+fn unchanged_conflict(
     view: &dyn MetadataView,
     home: ClusterId,
     number: UserId,

@@ -77,9 +77,9 @@ impl MirrorSender {
                     // More may have changed in the meantime.
                     seen = None;
                 }
-                applied = self.news(seen, due(&syncs)) => {
+                applied = self.wait_for_change(seen, due(&syncs)) => {
                     seen = applied;
-                    self.look(&mut syncs, &mut running).await;
+                    self.start_due_syncs(&mut syncs, &mut running).await;
                 }
             }
         }
@@ -87,7 +87,7 @@ impl MirrorSender {
     }
 
     /// Waits for a change of the system group, or until `due`. Returns the log position up to which changes were seen.
-    async fn news(&self, seen: Option<u64>, due: Option<Instant>) -> Option<u64> {
+    async fn wait_for_change(&self, seen: Option<u64>, due: Option<Instant>) -> Option<u64> {
         tokio::time::sleep(PAUSE).await;
         let is_due = async {
             match due {
@@ -97,12 +97,12 @@ impl MirrorSender {
         };
         tokio::select! {
             biased;
-            applied = self.metadata.system_beyond(seen) => Some(applied),
+            applied = self.metadata.wait_for_system_index_after(seen) => Some(applied),
             () = is_due => seen,
         }
     }
 
-    async fn look(&self, syncs: &mut RegionSyncs, running: &mut JoinSet<(String, AccountSync)>) {
+    async fn start_due_syncs(&self, syncs: &mut RegionSyncs, running: &mut JoinSet<(String, AccountSync)>) {
         if !self.metadata.leads_system() {
             // The node that leads the group finds out itself what it has to send.
             syncs.retain(|_, sync| sync.is_none());
@@ -118,7 +118,7 @@ impl MirrorSender {
         syncs.retain(|name, sync| sync.is_none() || regions.iter().any(|(region, _)| region == name));
         for (region, accounts) in regions {
             let sync = syncs.entry(region.clone()).or_insert_with(|| Some(AccountSync::new(accounts.agreement)));
-            if let Some(sync) = sync.take_if(|sync| sync.is_wanted(revision, &accounts)) {
+            if let Some(sync) = sync.take_if(|sync| sync.should_send(revision, &accounts)) {
                 let sender = self.clone();
                 running.spawn(async move { (region.clone(), sync.send(&sender, &region, accounts).await) });
             }
@@ -223,7 +223,7 @@ impl AccountSync {
     }
 
     /// Returns whether there is something to send, and whether it is time to do so.
-    pub fn is_wanted(&mut self, revision: u64, accounts: &RegionAccountsRecord) -> bool {
+    pub fn should_send(&mut self, revision: u64, accounts: &RegionAccountsRecord) -> bool {
         let RegionAccountsRecord { agreement, report, .. } = accounts;
         if *agreement != self.agreement {
             return true;
@@ -254,7 +254,7 @@ impl AccountSync {
         }
         let sent = if accounts.report.told == HELD_BACK {
             self.confirmed.clear();
-            offer_nothing(sender, region).await
+            offer_revision_zero(sender, region).await
         } else {
             self.send_pages(sender, region, &mut progress).await
         };
@@ -331,7 +331,7 @@ impl AccountSync {
 
 /// Offers revision 0 without any user, which succeeds once the region has forgotten which revision it has seen. No user
 /// has the number 0.
-async fn offer_nothing(sender: &MirrorSender, region: &str) -> Result<()> {
+async fn offer_revision_zero(sender: &MirrorSender, region: &str) -> Result<()> {
     let compare = CompareUsers { revision: 0, first: 0, last: 0, users: Vec::new() };
     call::<ComparedUsers>(sender, region, RegionMethod::CompareUsers, &compare).await.map(drop)
 }

@@ -234,7 +234,7 @@ async fn pieces_that_nobody_goes_on_with_are_dropped() {
 
     let metadata = region.cluster.metadata();
     let counted = async |keep| {
-        metadata.drop_arrivals(owner(), BUCKET, keep).await.expect("drops");
+        metadata.abort_abandoned_replica_uploads(owner(), BUCKET, keep).await.expect("drops");
         let read = |view: &dyn MetadataView| bucket::query::counters(view, owner(), BUCKET);
         let counters = metadata.read(Route::Owner(owner()), read).await.expect("reads");
         (counters.uploads, counters.bytes)

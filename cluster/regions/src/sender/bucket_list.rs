@@ -19,7 +19,7 @@ use crate::message::{MatchBucket, Target};
 use crate::mirror::account::digest;
 use crate::policy::denials;
 use crate::sender::recipient::Backoff;
-use crate::sender::{Bucket, Place};
+use crate::sender::{Bucket, BucketDestination};
 
 #[derive(Default)]
 pub struct BucketList {
@@ -73,7 +73,7 @@ impl Owner {
 /// The state of the bucket settings at each destination. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct BucketSettings {
-    told: Arc<Mutex<HashMap<Place, LastAttempt>>>,
+    told: Arc<Mutex<HashMap<BucketDestination, LastAttempt>>>,
     backoff: Backoff,
 }
 
@@ -94,7 +94,7 @@ enum SettingsResult {
 
 /// A bucket and one of its destinations.
 pub struct MirroredBucket<'a> {
-    pub place: Place,
+    pub place: BucketDestination,
     pub owner_name: &'a str,
     pub location: &'a str,
     pub settings: &'a MirroredSettings,
@@ -120,7 +120,7 @@ impl BucketSettings {
         let call = RegionCall { method: RegionMethod::MatchBucket, head: matched.to_bytes(), body: None };
         let result = match link.call(&destination.region, call).await {
             Ok(_) => {
-                self.backoff.goes_on(place);
+                self.backoff.reset(place);
                 SettingsResult::Confirmed
             }
             Err(error) => {
@@ -157,7 +157,7 @@ impl BucketSettings {
     }
 
     /// Returns why the settings were refused.
-    pub fn refusal(&self, place: Place) -> Option<String> {
+    pub fn refusal(&self, place: BucketDestination) -> Option<String> {
         self.with(|told| match &told.get(&place)?.result {
             SettingsResult::Refused(refusal) => Some(refusal.clone()),
             SettingsResult::Confirmed | SettingsResult::PolicyReplaced => None,
@@ -173,7 +173,7 @@ impl BucketSettings {
         self.with(|told| told.retain(|(bucket, _), _| buckets.contains(bucket)));
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut HashMap<Place, LastAttempt>) -> T) -> T {
+    fn with<T>(&self, change: impl FnOnce(&mut HashMap<BucketDestination, LastAttempt>) -> T) -> T {
         change(&mut self.told.lock())
     }
 }

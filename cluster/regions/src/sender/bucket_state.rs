@@ -83,7 +83,7 @@ impl Backlog {
         self.destination.as_ref().map_or("", |destination| &destination.region)
     }
 
-    pub fn is_lacking(&self) -> bool {
+    pub fn has_work(&self) -> bool {
         self.counts.rows > 0 || self.is_refilled
     }
 }
@@ -156,15 +156,15 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub async fn look(self) {
+    pub async fn check(self) {
         // The semaphore is never closed.
         let _permit = self.sender.looks.acquire().await;
-        if let Err(error) = self.try_to_look().await {
+        if let Err(error) = self.try_to_check().await {
             tracing::warn!(%error, user = self.bucket.0.0, bucket = self.bucket.1.0, "cannot check an outbox");
         }
     }
 
-    async fn try_to_look(&self) -> Result<()> {
+    async fn try_to_check(&self) -> Result<()> {
         let Some(bucket_state) = BucketState::read(&self.sender, self.bucket).await? else {
             // The bucket was deleted, and its number is never reused.
             let (user, bucket) = self.bucket;
@@ -175,10 +175,10 @@ impl Outbox {
         for (number, backlog) in &bucket_state.destinations {
             let place = (self.bucket, *number);
             if backlog.destination.is_none() || bucket_state.is_paused(backlog) {
-                self.sender.tasks.end(|task| matches!(task, SenderTask::Large(of, _) if *of == place));
+                self.sender.tasks.cancel_where(|task| matches!(task, SenderTask::Large(of, _) if *of == place));
             }
             let recipient = Recipient { sender: &self.sender, place, bucket_state: &bucket_state, backlog };
-            if backlog.is_lacking() || !recipient.has_settings() {
+            if backlog.has_work() || !recipient.has_settings() {
                 let rows = Rows { sender: self.sender.clone(), place, region: backlog.region().to_owned() };
                 self.sender.tasks.begin(SenderTask::Rows(place), rows.send());
             }
@@ -186,7 +186,7 @@ impl Outbox {
                 && !bucket_state.is_paused(backlog)
                 && marker.take_due_check()
             {
-                self.sender.tasks.begin(SenderTask::Marks(place), marker.check(backlog.is_lacking()));
+                self.sender.tasks.begin(SenderTask::Marks(place), marker.check(backlog.has_work()));
             }
         }
         Ok(())

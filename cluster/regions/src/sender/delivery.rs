@@ -28,7 +28,7 @@ use crate::link::{RegionBody, RegionCall, RegionMethod};
 use crate::message::{
     FinishVersion, OfferVersion, PieceStored, PutPiece, PutVersions, SentVersion, Target, VersionOffered, VersionsPut,
 };
-use crate::receiver::{Protection, VersionReceiver};
+use crate::receiver::{ReplicaEncryption, VersionReceiver};
 use crate::sender::RegionSender;
 use crate::sender::rows::TURN;
 use crate::sender::tasks::run_concurrently;
@@ -150,7 +150,7 @@ impl Delivery<'_> {
     /// Returns the operations that copy versions to another owner key. References never cross owner keys, so the bytes
     /// are written again, and encrypted like their source.
     fn rewrites(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
-        let mut alike: Vec<(Protection, Vec<(u64, Source)>)> = Vec::new();
+        let mut alike: Vec<(ReplicaEncryption, Vec<(u64, Source)>)> = Vec::new();
         for (clock, source) in sources {
             let protection = protection_of(&source);
             match alike.iter_mut().find(|(known, _)| *known == protection) {
@@ -161,7 +161,7 @@ impl Delivery<'_> {
         alike.into_iter().map(|(protection, sources)| self.rewrite(protection, sources).boxed()).collect()
     }
 
-    async fn rewrite(&self, protection: Protection, sources: Vec<(u64, Source)>) -> DeliveryResults {
+    async fn rewrite(&self, protection: ReplicaEncryption, sources: Vec<(u64, Source)>) -> DeliveryResults {
         let RegionSender { metadata, data, keys, .. } = self.sender.clone();
         let link = Arc::new(VersionReceiver { metadata, data, keys, protection });
         let sender = RegionSender { link, ..self.sender.clone() };
@@ -244,7 +244,7 @@ impl Delivery<'_> {
     }
 
     async fn send_batch(&self, batch: Vec<(u64, Source)>) -> DeliveryResults {
-        let permits = self.sender.permits.of(&self.destination.region);
+        let permits = self.sender.permits.for_region(&self.destination.region);
         // The semaphore is never closed.
         let _permit = permits.batches.acquire().await;
         let (mut outcomes, mut clocks, mut versions) = (Vec::new(), Vec::new(), Vec::new());
@@ -298,13 +298,13 @@ impl Delivery<'_> {
     }
 }
 
-fn protection_of(source: &Source) -> Protection {
-    let Source::Version(version) = source else { return Protection::Plain };
+fn protection_of(source: &Source) -> ReplicaEncryption {
+    let Source::Version(version) = source else { return ReplicaEncryption::Plain };
     let is_encrypted = version.content.is_encrypted() || version.parts.iter().any(|part| part.content.is_encrypted());
     match &version.sealed_key {
-        Some(sealed_key) => Protection::Named(KeyChoice::of(sealed_key)),
-        None if is_encrypted => Protection::Cluster,
-        None => Protection::Plain,
+        Some(sealed_key) => ReplicaEncryption::Named(KeyChoice::from_sealed_key(sealed_key)),
+        None if is_encrypted => ReplicaEncryption::Cluster,
+        None => ReplicaEncryption::Plain,
     }
 }
 
@@ -444,7 +444,7 @@ impl<'a> LargeTransfer<'a> {
             checksum: piece.checksum,
         };
         let sender = self.delivery.sender;
-        let permits = sender.permits.of(&self.delivery.destination.region);
+        let permits = sender.permits.for_region(&self.delivery.destination.region);
         if Instant::now() >= rests_from && permits.large.available_permits() == 0 {
             self.is_resting.store(true, Ordering::Relaxed);
             return Err(Error::new(ErrorKind::Unavailable, "the transfer waits for its next turn"));

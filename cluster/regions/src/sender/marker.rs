@@ -162,7 +162,7 @@ impl Marker {
 
     /// Compares the marks of both sides. It writes nothing if they agree and nothing was delivered lately.
     pub async fn check(self, has_rows: bool) {
-        let permits = self.sender.permits.of(&self.destination.region);
+        let permits = self.sender.permits.for_region(&self.destination.region);
         // The semaphores are never closed.
         let _permit = permits.checks.acquire().await;
         let _turn = self.queue.turn.acquire().await;
@@ -225,7 +225,7 @@ impl Marker {
 
     /// Returns for each row whether its version has arrived.
     async fn leave_mark(&self, rows: &[DeliveredRow]) -> Result<Vec<bool>> {
-        if !self.sender.metadata.reaches(MARKS_LEVEL).await {
+        if !self.sender.metadata.has_reached_level(MARKS_LEVEL).await {
             return Err(Error::new(ErrorKind::Unavailable, "the node is starting"));
         }
         let mut failure = Error::new(ErrorKind::Unavailable, "the mark of the destination keeps changing");

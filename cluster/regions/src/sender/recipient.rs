@@ -22,7 +22,7 @@ use crate::sender::bucket_list::MirroredBucket;
 use crate::sender::bucket_state::{Backlog, BucketState};
 use crate::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
 use crate::sender::marker::{DeliveredRow, Marker};
-use crate::sender::{Place, RegionSender};
+use crate::sender::{BucketDestination, RegionSender};
 
 /// Rows that are read together, and settled by one command.
 const PAGE: usize = 512;
@@ -32,7 +32,7 @@ const REFILLED_AT_ONCE: u32 = 500;
 
 pub struct Recipient<'a> {
     pub sender: &'a RegionSender,
-    pub place: Place,
+    pub place: BucketDestination,
     pub bucket_state: &'a BucketState,
     pub backlog: &'a Backlog,
 }
@@ -60,7 +60,7 @@ impl Recipient<'_> {
         let Some(mirrored) = self.mirrored() else { return };
         if self.sender.settings.send(&*self.sender.link, mirrored).await {
             // The missing bucket may have been the reason for earlier refusals.
-            self.sender.backoff.goes_on(self.place);
+            self.sender.backoff.reset(self.place);
             // Without a new mark, a rollback to the earlier settings would not be noticed.
             if let Some(marker) = self.marker()
                 && marker.cover(Vec::new()).await.is_err()
@@ -93,7 +93,7 @@ impl Recipient<'_> {
     pub async fn is_due(&self) -> Result<bool> {
         if self.bucket_state.is_paused(self.backlog) {
             // Replication continues as soon as the operator resumes the region.
-            self.sender.backoff.goes_on(self.place);
+            self.sender.backoff.reset(self.place);
             self.settle(Vec::new(), format!("the region `{}` is paused", self.backlog.region())).await?;
             return Ok(false);
         }
@@ -105,11 +105,11 @@ impl Recipient<'_> {
             return Ok(false);
         }
         let backoff = &self.sender.backoff;
-        if backoff.is_asked(self.place)
+        if backoff.needs_probe(self.place)
             && let Some(destination) = self.backlog.destination.as_ref().filter(|known| !known.region.is_empty())
         {
-            let answers = self.delivery(destination).is_answered().await;
-            backoff.hear(self.place, answers);
+            let answers = self.delivery(destination).probe().await;
+            backoff.record_probe(self.place, answers);
             if !answers {
                 return Ok(false);
             }
@@ -150,13 +150,13 @@ impl Recipient<'_> {
     }
 
     /// Sends rows and settles them. Returns `false` if the destination accepts nothing at the moment.
-    pub async fn take(&self, rows: Vec<Row>) -> Result<bool> {
+    pub async fn send_and_settle(&self, rows: Vec<Row>) -> Result<bool> {
         let (settled, refusal) = match &self.backlog.destination {
             Some(destination) => self.deliver(&self.delivery(destination), rows).await,
             None => (rows.iter().map(|(clock, _)| self.settled(*clock, Settlement::Dropped)).collect(), None),
         };
         if !settled.is_empty() {
-            self.sender.backoff.goes_on(self.place);
+            self.sender.backoff.reset(self.place);
             self.sender.backoff.forget(self.place, settled.iter().map(|settled| settled.clock));
         }
         let is_taken = refusal.is_none();
@@ -198,7 +198,7 @@ impl Recipient<'_> {
                 DeliveryResult::Delivered => delivered.extend(sent.remove(&clock)),
                 DeliveryResult::Failed(reason) => {
                     tracing::warn!(bucket = delivery.source_name, reason, "a version could not be replicated");
-                    if self.sender.backoff.fails(self.place, clock) {
+                    if self.sender.backoff.record_failure(self.place, clock) {
                         done.push(self.settled(clock, Settlement::GivenUp { reason }));
                     }
                 }
@@ -271,7 +271,7 @@ impl Recipient<'_> {
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The longest pause for a destination that answers but accepts nothing. A destination that does not answer is probed
-/// continually (`is_asked`).
+/// continually (`needs_probe`).
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// How often a version that cannot be read, or does not arrive intact, is tried before it is given up.
@@ -288,8 +288,8 @@ pub struct Backoff {
 
 #[derive(Default)]
 struct BackoffState {
-    pauses: HashMap<Place, Pause>,
-    attempts: HashMap<(Place, u64), u32>,
+    pauses: HashMap<BucketDestination, Pause>,
+    attempts: HashMap<(BucketDestination, u64), u32>,
 }
 
 struct Pause {
@@ -300,13 +300,13 @@ struct Pause {
 }
 
 impl Backoff {
-    pub fn is_due(&self, place: Place) -> bool {
+    pub fn is_due(&self, place: BucketDestination) -> bool {
         self.with(|inner| inner.pauses.get(&place).is_none_or(|pause| pause.until <= Instant::now()))
     }
 
     /// Starts a pause after a refusal. Pauses grow until the destination accepts something. Several calls that fail
     /// together count once.
-    pub fn pause(&self, place: Place) {
+    pub fn pause(&self, place: BucketDestination) {
         if !self.is_due(place) {
             return;
         }
@@ -318,13 +318,13 @@ impl Backoff {
 
     /// Returns whether to probe if the region answers, before any data is read for it. This happens once in each pause,
     /// and continually while the region does not answer.
-    pub fn is_asked(&self, place: Place) -> bool {
+    pub fn needs_probe(&self, place: BucketDestination) -> bool {
         self.with(|inner| inner.pauses.get(&place).is_some_and(|pause| pause.answers != Some(true)))
     }
 
     /// Records whether the region answers. If it does so again after a silence, the pause ends, and it gets what it
     /// missed.
-    pub fn hear(&self, place: Place, answers: bool) {
+    pub fn record_probe(&self, place: BucketDestination, answers: bool) {
         self.with(|inner| {
             let Some(pause) = inner.pauses.get_mut(&place) else { return };
             let was_silent = pause.answers.replace(answers) == Some(false);
@@ -334,12 +334,12 @@ impl Backoff {
         });
     }
 
-    pub fn goes_on(&self, place: Place) {
+    pub fn reset(&self, place: BucketDestination) {
         self.with(|inner| inner.pauses.remove(&place));
     }
 
     /// Records a failure whose cause is the version itself. Returns `true` if this was the last attempt.
-    pub fn fails(&self, place: Place, clock: u64) -> bool {
+    pub fn record_failure(&self, place: BucketDestination, clock: u64) -> bool {
         self.with(|inner| {
             if inner.attempts.len() >= REMEMBERED_MAX && !inner.attempts.contains_key(&(place, clock)) {
                 return true;
@@ -355,7 +355,7 @@ impl Backoff {
     }
 
     /// Forgets the attempts for rows that are settled.
-    pub fn forget(&self, place: Place, clocks: impl Iterator<Item = u64>) {
+    pub fn forget(&self, place: BucketDestination, clocks: impl Iterator<Item = u64>) {
         self.with(|inner| {
             if !inner.attempts.is_empty() {
                 clocks.for_each(|clock| _ = inner.attempts.remove(&(place, clock)));
@@ -393,33 +393,33 @@ mod tests {
         }
         assert_eq!(lengths, [1, 2, 4, 8, 15, 15]);
         backoff.pause(place);
-        backoff.goes_on(place);
+        backoff.reset(place);
         assert!(backoff.is_due(place));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_region_that_is_back_is_not_left_alone_any_longer() {
         let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
-        assert!(!backoff.is_asked(place));
+        assert!(!backoff.needs_probe(place));
         backoff.pause(place);
-        backoff.hear(place, true);
-        assert!(!backoff.is_asked(place) && !backoff.is_due(place), "it answers, but accepts nothing");
+        backoff.record_probe(place, true);
+        assert!(!backoff.needs_probe(place) && !backoff.is_due(place), "it answers, but accepts nothing");
         tokio::time::advance(PAUSE_MIN).await;
         backoff.pause(place);
         for _ in 0..3 {
-            assert!(backoff.is_asked(place));
-            backoff.hear(place, false);
+            assert!(backoff.needs_probe(place));
+            backoff.record_probe(place, false);
         }
         assert!(!backoff.is_due(place));
-        backoff.hear(place, true);
+        backoff.record_probe(place, true);
         assert!(backoff.is_due(place));
     }
 
     #[test]
     fn a_version_is_given_up_after_its_last_attempt_and_another_one_is_not() {
         let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
-        let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| backoff.fails(place, 7)).collect();
+        let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| backoff.record_failure(place, 7)).collect();
         assert_eq!(given_up.iter().position(|given_up| *given_up), Some(ATTEMPTS_MAX as usize - 1));
-        assert!(!backoff.fails(place, 8));
+        assert!(!backoff.record_failure(place, 8));
     }
 }

@@ -19,7 +19,7 @@ use crate::sender::bucket_state::BucketState;
 use crate::sender::delivery::{Delivery, SMALL_BYTES_MAX};
 use crate::sender::recipient::Recipient;
 use crate::sender::tasks::SenderTask;
-use crate::sender::{Place, RegionSender};
+use crate::sender::{BucketDestination, RegionSender};
 
 /// The most pages in progress. Several pages keep a link with a long round trip busy, while the last answers to one
 /// arrive and it is settled.
@@ -35,7 +35,7 @@ const TURN_MAX: Duration = Duration::from_secs(60);
 
 /// Interval for finding rows that were written during a turn. It is short, because an idle connection has to start
 /// slowly again.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a turn continues after the last row was found, if no other bucket waits.
 const LINGER: Duration = Duration::from_millis(500);
@@ -46,7 +46,7 @@ const LARGE_MAX: usize = 256;
 #[derive(Clone)]
 pub struct Rows {
     pub sender: RegionSender,
-    pub place: Place,
+    pub place: BucketDestination,
     /// Empty for this cluster.
     pub region: String,
 }
@@ -54,7 +54,7 @@ pub struct Rows {
 impl Rows {
     /// Takes turns until nothing is left that can be sent immediately.
     pub async fn send(self) {
-        let permits = self.sender.permits.of(&self.region);
+        let permits = self.sender.permits.for_region(&self.region);
         loop {
             // The semaphore is never closed, and admits whoever waits longest.
             let _permit = permits.turns.acquire().await;
@@ -70,7 +70,7 @@ impl Rows {
         let Some(bucket_state) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(false) };
         let Some(recipient) = self.recipient(&bucket_state) else { return Ok(false) };
         recipient.match_settings().await;
-        if !recipient.backlog.is_lacking() || !recipient.is_due().await? {
+        if !recipient.backlog.has_work() || !recipient.is_due().await? {
             return Ok(false);
         }
         let begun = Instant::now();
@@ -90,11 +90,11 @@ impl Rows {
                 let page = run_while_sending(recipient.page(after), &mut pages, &mut is_refused).await?;
                 if let Some(last) = page.last {
                     after = Some(last);
-                    if self.send_beside(page.large) || !page.small.is_empty() {
+                    if self.start_large_transfers(page.large) || !page.small.is_empty() {
                         quiet_since = None;
                     }
                     if !page.small.is_empty() {
-                        pages.push(recipient.take(page.small));
+                        pages.push(recipient.send_and_settle(page.small));
                     }
                     continue;
                 }
@@ -110,13 +110,13 @@ impl Rows {
             tokio::select! {
                 biased;
                 Some(taken) = pages.next() => is_refused |= !taken?,
-                () = sleep(LOOK_INTERVAL), if !is_over => {}
+                () = sleep(POLL_INTERVAL), if !is_over => {}
             }
         }
     }
 
     /// Sends large versions in parallel, so that nothing waits for them. Returns `true` if one of them is new.
-    fn send_beside(&self, large: Vec<u64>) -> bool {
+    fn start_large_transfers(&self, large: Vec<u64>) -> bool {
         let mut has_begun = false;
         for clock in large {
             if self.sender.tasks.large_count(self.place) >= LARGE_MAX {
@@ -128,7 +128,7 @@ impl Rows {
     }
 
     async fn send_large(self, clock: u64) {
-        let permits = self.sender.permits.of(&self.region);
+        let permits = self.sender.permits.for_region(&self.region);
         // The semaphore is never closed.
         let _permit = permits.large.acquire().await;
         if let Err(error) = self.try_to_send_large(clock).await {
@@ -141,7 +141,7 @@ impl Rows {
         let Some(recipient) = self.recipient(&bucket_state) else { return Ok(()) };
         // Otherwise a later turn finds the row again.
         if recipient.is_due().await? {
-            recipient.take(recipient.row(clock).await?).await?;
+            recipient.send_and_settle(recipient.row(clock).await?).await?;
         }
         Ok(())
     }
@@ -178,7 +178,7 @@ async fn run_while_sending<T>(
 
 impl Delivery<'_> {
     /// Returns whether the region answers at all. The request names no versions.
-    pub(crate) async fn is_answered(&self) -> bool {
+    pub(crate) async fn probe(&self) -> bool {
         match self.ask(Vec::new()).await {
             Ok(_) => true,
             Err(error) => !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown),

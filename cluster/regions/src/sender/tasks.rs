@@ -12,18 +12,18 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::sender::{Bucket, Place};
+use crate::sender::{Bucket, BucketDestination};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SenderTask {
     /// Find out what the destinations of the bucket lack.
     Check(Bucket),
     /// Send the rows of one destination, oldest first.
-    Rows(Place),
+    Rows(BucketDestination),
     /// Compare the marks of one destination.
-    Marks(Place),
+    Marks(BucketDestination),
     /// Send a large version, identified by the clock of its row.
-    Large(Place, u64),
+    Large(BucketDestination, u64),
 }
 
 /// The set of running tasks. Cheap to clone.
@@ -69,12 +69,12 @@ impl SenderTasks {
     }
 
     /// Returns the number of large versions for this place that are in progress or waiting.
-    pub fn large_count(&self, place: Place) -> usize {
+    pub fn large_count(&self, place: BucketDestination) -> usize {
         self.with(|running| running.range(SenderTask::Large(place, 0)..=SenderTask::Large(place, u64::MAX)).count())
     }
 
     /// Cancels the tasks for which `is_over` is true, at whatever point they are.
-    pub fn end(&self, is_over: impl Fn(&SenderTask) -> bool) {
+    pub fn cancel_where(&self, is_over: impl Fn(&SenderTask) -> bool) {
         self.with(|running| running.iter().filter(|(task, _)| is_over(task)).for_each(|(_, stop)| stop.cancel()));
     }
 
@@ -140,7 +140,7 @@ mod tests {
             tasks.begin(SenderTask::Large(here, 8), pending()) && tasks.begin(SenderTask::Large(there, 7), pending())
         );
         assert_eq!((tasks.large_count(here), tasks.large_count(there)), (2, 1));
-        tasks.end(|task| matches!(task, SenderTask::Large(place, _) if *place == here));
+        tasks.cancel_where(|task| matches!(task, SenderTask::Large(place, _) if *place == here));
         wait_for(&tasks, 1).await;
         assert!(
             tasks.begin(SenderTask::Check(bucket), async { panic!("as a test") })

@@ -72,10 +72,10 @@ async fn a_region_on_record_does_not_pass_for_another() {
     let mut us = record("us", 3, &eu);
     us.region.authority = certificate.clone();
     let known = [record("eu", 2, &eu), us];
-    let expected = [(3, Some(RegionCaller::of(&known[1]))), (2, None), (1, None)];
+    let expected = [(3, Some(RegionCaller::from_record(&known[1]))), (2, None), (1, None)];
     for (cluster, expected) in expected {
         let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new([RegionName::of([cluster; 16]).to_string()]).unwrap();
+        let mut params = CertificateParams::new([RegionName::for_cluster([cluster; 16]).to_string()]).unwrap();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let issued = Bytes::copy_from_slice(params.signed_by(&key, &issuer).unwrap().der());
         let key = PeerKey::from_der(key.serialize_der().into()).unwrap();
@@ -119,7 +119,7 @@ async fn a_token_and_a_node_are_no_regions() {
 #[test]
 fn a_region_that_was_added_again_is_another() {
     let record = record("eu", 2, &authority(2));
-    let caller = RegionCaller::of(&record);
-    assert!(caller.is(&record));
-    assert!(!caller.is(&RegionRecord { added_ms: 9, ..record }));
+    let caller = RegionCaller::from_record(&record);
+    assert!(caller.matches_record(&record));
+    assert!(!caller.matches_record(&RegionRecord { added_ms: 9, ..record }));
 }

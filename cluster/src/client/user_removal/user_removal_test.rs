@@ -4,7 +4,7 @@ use onggi_storage_engine::format::Level;
 
 use crate::client::Route;
 use crate::client::bucket_steps::NewBucket;
-use crate::client::user_removal::Removal;
+use crate::client::user_removal::UserRemovalOutcome;
 use crate::cluster::Cluster;
 use crate::id::{BucketId, UserId};
 use crate::metadata::command::Change;
@@ -21,7 +21,7 @@ const ANNA: UserId = UserId(2);
 async fn cluster(engine: &TestEngine) -> Cluster {
     let cluster = start(engine).await;
     initialize(&cluster).await;
-    cluster.metadata().hear_of_level(Level(2));
+    cluster.metadata().set_level_for_test(Level(2));
     create_user(&cluster, "anna").await;
     cluster
 }
@@ -41,7 +41,7 @@ async fn put(cluster: &Cluster, bucket: BucketId, lock: ObjectLock) {
     assert!(matches!(cluster.metadata().commit(change).await.expect("commits"), Outcome::ObjectWritten(_)));
 }
 
-async fn remove(cluster: &Cluster, with_files: bool) -> Removal {
+async fn remove(cluster: &Cluster, with_files: bool) -> UserRemovalOutcome {
     cluster.metadata().remove_user(ANNA, with_files).await.expect("answers")
 }
 
@@ -73,10 +73,10 @@ async fn a_user_goes_with_all_files_if_that_is_said() {
     make_bucket(&cluster, "anna--drive", false).await;
     let photos = make_bucket(&cluster, "photos", false).await;
     put(&cluster, photos, ObjectLock::NONE).await;
-    let refused = Removal::Refused { bucket: None, refusal: Refusal::UserOwnsBuckets };
+    let refused = UserRemovalOutcome::Refused { bucket: None, refusal: Refusal::UserOwnsBuckets };
     assert_eq!(remove(&cluster, false).await, refused);
     assert!(is_enabled(&cluster).await);
-    assert_eq!(remove(&cluster, true).await, Removal::Done);
+    assert_eq!(remove(&cluster, true).await, UserRemovalOutcome::Done);
     assert!(user_names(&cluster).await.is_empty() && bucket_names(&cluster).await.is_empty());
     until_nothing_is_left(&cluster).await;
     let free = cluster.metadata().create_bucket(UserId::ROOT, "photos".to_owned(), String::new()).await;
@@ -89,7 +89,7 @@ async fn an_empty_drive_keeps_nobody() {
     let engine = TestEngine::new();
     let cluster = cluster(&engine).await;
     make_bucket(&cluster, "anna--drive", false).await;
-    assert_eq!(remove(&cluster, false).await, Removal::Done);
+    assert_eq!(remove(&cluster, false).await, UserRemovalOutcome::Done);
     assert!(user_names(&cluster).await.is_empty());
     cluster.stop().await;
 }
@@ -101,7 +101,7 @@ async fn what_is_locked_keeps_the_user_and_all_other_buckets() {
     let archive = make_bucket(&cluster, "archive", true).await;
     make_bucket(&cluster, "a-first-one", false).await;
     put(&cluster, archive, ObjectLock { legal_hold: Some(true), ..ObjectLock::NONE }).await;
-    let refused = Removal::Refused { bucket: Some("archive".to_owned()), refusal: Refusal::VersionLocked };
+    let refused = UserRemovalOutcome::Refused { bucket: Some("archive".to_owned()), refusal: Refusal::VersionLocked };
     assert_eq!(remove(&cluster, true).await, refused);
     assert!(is_enabled(&cluster).await, "nothing has changed");
     assert_eq!(bucket_names(&cluster).await, ["a-first-one", "archive"]);
@@ -125,7 +125,7 @@ async fn a_removal_that_was_cut_short_goes_on() {
         assert_eq!(cluster.metadata().commit(change).await.expect("commits"), Outcome::Done);
     }
     assert_eq!(bucket_names(&cluster).await, ["music", "photos"], "the name was not released");
-    assert_eq!(remove(&cluster, true).await, Removal::Done);
+    assert_eq!(remove(&cluster, true).await, UserRemovalOutcome::Done);
     assert!(user_names(&cluster).await.is_empty());
     until_nothing_is_left(&cluster).await;
     cluster.stop().await;

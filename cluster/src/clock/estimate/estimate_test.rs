@@ -18,25 +18,25 @@ struct Machine {
 
 impl Machine {
     /// One of `machines`, which has run with right clocks everywhere.
-    fn of(machines: usize) -> Self {
+    fn with_machines(machines: usize) -> Self {
         let mut machine =
             Self { estimate: Estimate::new(BEGIN_MS), machines, started_ms: BEGIN_MS, running_ms: 0, wrong_ms: 0 };
         machine.hears(&vec![(0, None); machines - 1]);
         machine
     }
 
-    fn now(&self) -> Moment {
-        Moment { running_ms: self.running_ms, wall_ms: self.started_ms + self.running_ms + self.wrong_ms }
+    fn now(&self) -> ClockSample {
+        ClockSample { running_ms: self.running_ms, wall_ms: self.started_ms + self.running_ms + self.wrong_ms }
     }
 
     /// Takes the error of each other machine's clock, and that of the time which it knows to be agreed.
     fn hears(&mut self, others: &[(i64, Option<i64>)]) -> (i64, i64) {
-        let reading = |(host, (wall, agreed)): (u64, &(i64, Option<i64>))| Reading {
+        let reading = |(host, (wall, agreed)): (u64, &(i64, Option<i64>))| PeerClockReading {
             host: HostId(host),
             wall: self.started_ms + wall,
             agreed: agreed.map(|agreed| self.started_ms + agreed),
         };
-        let others: Vec<Reading> = (2..).zip(others).map(reading).collect();
+        let others: Vec<PeerClockReading> = (2..).zip(others).map(reading).collect();
         self.estimate.update(self.now(), self.machines, &others);
         self.errors()
     }
@@ -69,14 +69,14 @@ impl Machine {
 fn one_wrong_clock_of_several_changes_nothing() {
     for (machines, wrong_ms) in (2..=5).flat_map(|machines| [(machines, 60 * DAY), (machines, -HOUR)]) {
         let mut others = vec![(0, None); machines - 1];
-        let mut wrong = Machine::of(machines);
+        let mut wrong = Machine::with_machines(machines);
         wrong.wrong_ms = wrong_ms;
         assert_eq!(wrong.errors(), (0, 0), "before it has asked again");
         assert_eq!(wrong.hears(&others), (0, 0));
         assert_eq!(wrong.status(), ClockStatus::Known { ahead_ms: wrong_ms });
         assert!(wrong.status().is_far_off());
 
-        let mut right = Machine::of(machines);
+        let mut right = Machine::with_machines(machines);
         others[0].0 = wrong_ms;
         assert_eq!(right.hears(&others), (0, 0));
         assert!(!right.status().is_far_off() && right.estimate.is_far_off(HostId(2)));
@@ -85,7 +85,7 @@ fn one_wrong_clock_of_several_changes_nothing() {
 
 #[test]
 fn a_majority_is_followed_at_once_unless_its_clocks_were_reset() {
-    let mut machine = Machine::of(3);
+    let mut machine = Machine::with_machines(3);
     assert_eq!(machine.hears(&[(60 * DAY, None), (60 * DAY, None)]), (60 * DAY, 60 * DAY));
     assert_eq!(machine.hears(&[(0, None), (0, None)]), (0, 0));
     assert_eq!(machine.hears(&[(-BEGIN_MS, None), (-BEGIN_MS, None)]), (0, 0));
@@ -94,7 +94,7 @@ fn a_majority_is_followed_at_once_unless_its_clocks_were_reset() {
 #[test]
 fn a_machine_that_starts_beside_one_other_takes_what_was_agreed_or_stays_in_doubt() {
     for machines in [2, 3, 7] {
-        let mut machine = Machine::of(machines);
+        let mut machine = Machine::with_machines(machines);
         machine.restarts(HOUR, 10 * HOUR);
         assert_eq!(machine.hears(&[]), (-HOUR, 10 * HOUR), "it has heard nobody");
         assert_eq!(machine.hears(&[(0, None)]), (0, 10 * HOUR));
@@ -106,7 +106,7 @@ fn a_machine_that_starts_beside_one_other_takes_what_was_agreed_or_stays_in_doub
 
 #[test]
 fn two_clocks_that_are_wrong_in_different_ways_outvote_nobody() {
-    let mut right = Machine::of(3);
+    let mut right = Machine::with_machines(3);
     assert_eq!(right.hears(&[(60 * DAY, Some(0)), (400 * DAY, Some(0))]), (0, 0));
     right.restarts(MINUTE, 0);
     assert_eq!(right.hears(&[(60 * DAY, None), (400 * DAY, None)]), (0, 400 * DAY));
@@ -114,7 +114,7 @@ fn two_clocks_that_are_wrong_in_different_ways_outvote_nobody() {
 
 #[test]
 fn beside_a_clock_that_was_reset_the_other_one_does_not_decide_alone() {
-    let (mut ahead, mut reset) = (Machine::of(3), Machine::of(3));
+    let (mut ahead, mut reset) = (Machine::with_machines(3), Machine::with_machines(3));
     ahead.restarts(HOUR, 60 * DAY);
     assert_eq!(ahead.hears(&[(-BEGIN_MS, None)]), (-HOUR, 60 * DAY));
     assert!(!ahead.status().is_far_off() && ahead.estimate.is_far_off(HostId(2)));
@@ -125,7 +125,7 @@ fn beside_a_clock_that_was_reset_the_other_one_does_not_decide_alone() {
 
 #[test]
 fn of_two_machines_that_drifted_apart_neither_decides() {
-    let mut machine = Machine::of(2);
+    let mut machine = Machine::with_machines(2);
     assert_eq!(machine.hears(&[(-HOUR, Some(-HOUR))]), (-HOUR, 0));
     assert_eq!(machine.hears(&[(-HOUR, Some(-HOUR))]), (-HOUR, 0));
     assert_eq!(machine.hears(&[(0, Some(-HOUR))]), (0, 0), "the other clock was set");
@@ -134,7 +134,7 @@ fn of_two_machines_that_drifted_apart_neither_decides() {
 #[test]
 fn the_only_machine_follows_a_jump_after_a_day_of_running_time() {
     for wrong_ms in [60 * DAY, 2 * HOUR, -60 * DAY] {
-        let (mut machine, doubt) = (Machine::of(1), (wrong_ms.min(0), wrong_ms.max(0)));
+        let (mut machine, doubt) = (Machine::with_machines(1), (wrong_ms.min(0), wrong_ms.max(0)));
         machine.wrong_ms = wrong_ms;
         assert_eq!(machine.errors(), doubt);
         assert_eq!(machine.runs(20 * HOUR), doubt);
@@ -147,7 +147,7 @@ fn the_only_machine_follows_a_jump_after_a_day_of_running_time() {
 
 #[test]
 fn a_second_jump_has_a_wait_of_its_own() {
-    let mut machine = Machine::of(1);
+    let mut machine = Machine::with_machines(1);
     machine.wrong_ms = HOUR;
     machine.runs(23 * HOUR);
     machine.wrong_ms = 60 * DAY;
@@ -157,7 +157,7 @@ fn a_second_jump_has_a_wait_of_its_own() {
 
 #[test]
 fn a_reboot_is_no_jump_but_hours_are_whether_they_passed_or_not() {
-    let mut machine = Machine::of(1);
+    let mut machine = Machine::with_machines(1);
     machine.restarts(0, 9 * HOUR);
     assert_eq!(machine.runs(HOUR), (0, 9 * HOUR));
     machine.restarts(20 * MINUTE, 0);
@@ -171,7 +171,7 @@ fn a_reboot_is_no_jump_but_hours_are_whether_they_passed_or_not() {
 #[test]
 fn a_clock_that_is_set_right_after_a_start_ends_the_wait() {
     for wrong_ms in [300 * DAY, -BEGIN_MS] {
-        let mut machine = Machine::of(1);
+        let mut machine = Machine::with_machines(1);
         machine.restarts(5 * MINUTE, wrong_ms);
         machine.runs(HOUR);
         machine.wrong_ms = 0;
@@ -181,7 +181,7 @@ fn a_clock_that_is_set_right_after_a_start_ends_the_wait() {
 
 #[test]
 fn minutes_that_were_taken_for_a_reboot_can_be_taken_back() {
-    let mut machine = Machine::of(1);
+    let mut machine = Machine::with_machines(1);
     machine.restarts(60_000, 20 * MINUTE);
     machine.runs(60_000);
     machine.wrong_ms = 0;
@@ -192,14 +192,14 @@ fn minutes_that_were_taken_for_a_reboot_can_be_taken_back() {
 
 #[test]
 fn a_clock_that_was_reset_never_dates_anything() {
-    let mut machine = Machine::of(1);
+    let mut machine = Machine::with_machines(1);
     machine.wrong_ms = -BEGIN_MS;
     assert_eq!(machine.runs(3 * DAY).1, 0);
 }
 
 #[test]
 fn a_small_step_waits_only_as_long_as_it_is() {
-    let mut machine = Machine::of(1);
+    let mut machine = Machine::with_machines(1);
     machine.wrong_ms = 60_000;
     assert_eq!(machine.runs(59_000), (0, 60_000));
     assert_eq!(machine.runs(1_000), (60_000, 60_000));
@@ -207,7 +207,7 @@ fn a_small_step_waits_only_as_long_as_it_is() {
 
 #[test]
 fn a_machine_whose_partner_is_gone_goes_on_like_the_only_one() {
-    let mut machine = Machine::of(2);
+    let mut machine = Machine::with_machines(2);
     machine.runs(HOUR);
     machine.wrong_ms = 60 * DAY;
     assert_eq!(machine.runs(HOUR), (0, 60 * DAY));
@@ -216,7 +216,7 @@ fn a_machine_whose_partner_is_gone_goes_on_like_the_only_one() {
 
 #[test]
 fn the_newest_checkpoint_of_several_disks_counts() {
-    let mut machine = Machine::of(1);
+    let mut machine = Machine::with_machines(1);
     machine.restarts(MINUTE, 0);
     machine.estimate.resume(Checkpoint { time_ms: BEGIN_MS - 30 * DAY, jump: None }, machine.now());
     assert_eq!(machine.hears(&[]), (0, 0));

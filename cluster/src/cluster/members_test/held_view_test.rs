@@ -41,7 +41,7 @@ async fn a_held_view_moves_only_if_its_reader_cannot_tell() {
     }
     nodes.placed_on(&[1, 2, 3]).await;
     let metadata = nodes.on(FIRST).metadata();
-    let hold = async || metadata.hold(Route::System).await.unwrap();
+    let hold = async || metadata.hold_view(Route::System).await.unwrap();
     let (unread, mut without_version) = (hold().await, hold().await);
     let (mut same, mut changed) = (hold().await.with_version(|_| Ok(7)), hold().await.with_version(count_users));
     for held in [&mut without_version, &mut same, &mut changed] {

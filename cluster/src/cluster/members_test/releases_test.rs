@@ -166,7 +166,9 @@ async fn an_older_release_that_comes_back_too_late_does_not_start_and_says_why()
     }
     // The node has reported what it can write, and is down when the last one does so.
     let deadline = Instant::now() + WAIT_MAX;
-    while nodes.on(FIRST).metadata().read(Route::System, membership::query::levels).await.unwrap().of(LAST) != NEW {
+    while nodes.on(FIRST).metadata().read(Route::System, membership::query::levels).await.unwrap().newest_level(LAST)
+        != NEW
+    {
         assert!(Instant::now() < deadline, "what the node can write is not on record");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -137,7 +137,7 @@ impl Nodes {
 fn records(cluster: &Cluster) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let view = StoreView::new(cluster.engine().metadata_store().snapshot());
     let mut records = BTreeMap::new();
-    view.scan(OwnerSpace::of_range(owner(0), owner(OWNERS)).bounds(), &mut |key, value| {
+    view.scan(OwnerSpace::owners_between(owner(0), owner(OWNERS)).bounds(), &mut |key, value| {
         records.insert(key.to_vec(), value.to_vec());
         ControlFlow::Continue(())
     })

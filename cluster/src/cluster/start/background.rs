@@ -7,7 +7,7 @@ use onggi_storage_engine::jobs::Jobs;
 
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
-use crate::cluster::start::{Starting, follow_replicas, replica_map};
+use crate::cluster::start::{StartingCluster, follow_replicas, replica_map};
 use crate::cluster::{Cluster, ClusterParts};
 use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor};
 use crate::error::{Error, ErrorKind, Result};
@@ -24,14 +24,14 @@ use crate::metadata::{membership, volume};
 use crate::placement::mover::{
     AutoSplit, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Rebalancer, Splitter, VolumeRebalancer,
 };
-use crate::placement::{LoadReporter, Parts};
+use crate::placement::{LoadReporter, NodeComponents};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
-impl Starting {
+impl StartingCluster {
     /// Returns the handle for the rest of the program, which works before the node can serve requests.
     pub fn cluster(&self) -> Cluster {
-        let Parts { node, groups, placement, metadata, peers } = self.parts.clone();
+        let NodeComponents { node, groups, placement, metadata, peers } = self.parts.clone();
         let inner = ClusterParts {
             node,
             peers,
@@ -58,7 +58,7 @@ impl Starting {
         let Self {
             options, level, addresses, parts, publisher, data, replicas, load_reporter, gone, membership, ..
         } = self;
-        let Parts { node, groups, placement, metadata, peers } = parts.clone();
+        let NodeComponents { node, groups, placement, metadata, peers } = parts.clone();
         let ClusterParts { jobs, lifecycle, repair_is_held, .. } = &*cluster.inner;
         let disk_kind = options.disk_kind;
         jobs.spawn("clock sync", self.clock, move |clock, stop| clock.run(disk_kind, stop));
@@ -86,12 +86,12 @@ impl Starting {
             });
             let is_held = repair_is_held.clone();
             let rebalancer = Rebalancer::new(parts.clone(), volumes, self.hosts, options.gone_after, gone, is_held);
-            move_groups(jobs, &options, parts, load_reporter, &data, rebalancer);
+            spawn_placement_jobs(jobs, &options, parts, load_reporter, &data, rebalancer);
         } else {
             // No other node reads what this one writes.
-            let _ = level.heard(level.newest());
+            let _ = level.observe(level.newest());
         }
-        replicas.send_replace(Arc::new(replica_map(&placement.now())));
+        replicas.send_replace(Arc::new(replica_map(&placement.current())));
         // This job ends at once if nothing publishes placements.
         jobs.spawn_finite("replica map", placement, move |placement, stop| {
             follow_replicas(placement, replicas.clone(), stop)
@@ -115,10 +115,10 @@ impl Starting {
 }
 
 /// Starts the jobs that move, split and rebalance groups.
-fn move_groups(
+fn spawn_placement_jobs(
     jobs: &Jobs,
     options: &ClusterOptions,
-    parts: Parts,
+    parts: NodeComponents,
     load_reporter: LoadReporter,
     data: &DataNode,
     rebalancer: Rebalancer,
@@ -169,8 +169,8 @@ pub(crate) struct CurrentGroupStates {
 }
 
 impl CurrentGroupStates {
-    pub fn new(parts: &Parts) -> Self {
-        let Parts { node, groups, metadata, .. } = parts.clone();
+    pub fn new(parts: &NodeComponents) -> Self {
+        let NodeComponents { node, groups, metadata, .. } = parts.clone();
         Self { node, groups, metadata }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::chunk_store::ChunkStore;
-use onggi_storage_engine::disk::{Health, WriteFor};
+use onggi_storage_engine::disk::{Health, WritePurpose};
 use onggi_storage_engine::metadata_store::MetadataStore;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +27,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 
 /// The database takes small bodies until it has 1/N of the store's space. The limit exists because they never move to a
 /// disk that is added.
-const DATABASE_PART: u64 = 8;
+const DATABASE_SPACE_DIVISOR: u64 = 8;
 /// A database below this size never counts as large, because it is mostly logs.
 const DATABASE_BYTES_MIN: u64 = 32 << 20;
 
@@ -58,7 +58,7 @@ pub struct Device {
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for the condition of a disk")]
-struct Question {
+struct DiskConditionRequest {
     /// The caller has acknowledged a body that the called node lacks.
     has_missed: bool,
 }
@@ -89,7 +89,7 @@ struct State {
     to_tell: BTreeMap<NodeId, u64>,
     /// How often this node learned that it may have missed a write.
     doubts: u64,
-    /// The value of `Conditions::doubts` at the start of the last comparison that left nothing missing.
+    /// The value of `Conditions::missed_write_count` at the start of the last comparison that left nothing missing.
     compared: Option<u64>,
     has_large_database: bool,
 }
@@ -100,9 +100,9 @@ impl Conditions {
     }
 
     /// Returns the condition of a node, or `None` if it is down or has not answered since it came up.
-    pub fn of(&self, node: NodeId) -> Option<Condition> {
+    pub fn get(&self, node: NodeId) -> Option<Condition> {
         if node == self.parts.node {
-            return Some(self.here());
+            return Some(self.local_condition());
         }
         let is_up = self.parts.peers.is_up(node);
         let state = self.state.lock();
@@ -133,12 +133,12 @@ impl Conditions {
         let ConditionsParts { disk, chunks, metadata, .. } = &*self.parts;
         let bytes = metadata.database_bytes();
         let space = || bytes + chunks.status().live_bytes + disk.status().available_bytes;
-        let is_large = bytes > DATABASE_BYTES_MIN && bytes > space() / DATABASE_PART;
+        let is_large = bytes > DATABASE_BYTES_MIN && bytes > space() / DATABASE_SPACE_DIVISOR;
         self.state.lock().has_large_database = is_large;
     }
 
     /// Notes that `node` may lack a body that was acknowledged, or is about to be.
-    pub(crate) fn note_missed(&self, node: NodeId) {
+    pub(crate) fn note_missed_write(&self, node: NodeId) {
         let mut state = self.state.lock();
         match node == self.parts.node {
             true => state.doubts += 1,
@@ -147,7 +147,7 @@ impl Conditions {
     }
 
     /// Returns a number that rises whenever this node may have missed a write.
-    pub(crate) fn doubts(&self) -> u64 {
+    pub(crate) fn missed_write_count(&self) -> u64 {
         self.parts.repairs.dropped() + self.parts.chunks.extents_lost() + self.state.lock().doubts
     }
 
@@ -156,22 +156,23 @@ impl Conditions {
         self.state.lock().compared = Some(doubts);
     }
 
-    fn here(&self) -> Condition {
+    fn local_condition(&self) -> Condition {
         let ConditionsParts { device, disk, chunks, repairs, states, replicas, .. } = &*self.parts;
         let map = replicas.borrow().clone();
         let damaged = chunks.damaged().into_iter().map(|damaged| damaged.chunk.blob());
-        let damaged = damaged.filter(|part| map.set_of_blob(*part).is_ok_and(|set| set.serves(self.parts.node, *part)));
+        let damaged =
+            damaged.filter(|part| map.set_for_blob(*part).is_ok_and(|set| set.serves(self.parts.node, *part)));
         let mut damaged: BTreeSet<VolumeId> = damaged.filter_map(|part| map.volume_of(part)).collect();
         let compared = self.state.lock().compared;
         // A removed extent may have had chunks of any volume.
-        if chunks.extents_lost() > 0 && compared != Some(self.doubts()) {
+        if chunks.extents_lost() > 0 && compared != Some(self.missed_write_count()) {
             damaged.extend(map.volumes().map(|(volume, _)| volume));
         }
         Condition {
             has_failed: disk.poison().cause().is_some(),
-            is_complete: !repairs.has_needed_jobs() && compared == Some(self.doubts()),
+            is_complete: !repairs.has_needed_jobs() && compared == Some(self.missed_write_count()),
             damaged_volumes: damaged.into_iter().collect(),
-            failed_groups: match disk.poison().damage().is_some() || disk.admit(WriteFor::Replicating).is_err() {
+            failed_groups: match disk.poison().damage().is_some() || disk.admit(WritePurpose::Replicating).is_err() {
                 true => map.groups().chain([GroupId::SYSTEM]).collect(),
                 false => states.failed(),
             },
@@ -185,19 +186,19 @@ impl Conditions {
         while !stop.is_cancelled() {
             self.measure_database();
             let nodes = self.parts.replicas.borrow().nodes().to_vec();
-            let asked = nodes.into_iter().filter(|node| *node != self.parts.node).map(|node| self.ask(node));
+            let asked = nodes.into_iter().filter(|node| *node != self.parts.node).map(|node| self.poll_node(node));
             stop.run_until_cancelled(join_all(asked)).await;
             stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await;
         }
     }
 
-    async fn ask(&self, node: NodeId) {
+    async fn poll_node(&self, node: NodeId) {
         if !self.parts.peers.is_up(node) {
             self.state.lock().others.remove(&node);
             return;
         }
         let missed = self.state.lock().to_tell.get(&node).copied();
-        let question = Question { has_missed: missed.is_some() }.to_bytes();
+        let question = DiskConditionRequest { has_missed: missed.is_some() }.to_bytes();
         let condition = match self.parts.peers.call(node, Method::DISK_CONDITION, vec![question], CALL_LIMIT).await {
             Ok(answer) => Condition::from_bytes(&answer).ok(),
             // An earlier release does not know the call.
@@ -222,10 +223,10 @@ impl Conditions {
     }
 
     fn answer(&self, request: &Bytes) -> Result<Payload> {
-        if Question::from_bytes(request)?.has_missed {
-            self.note_missed(self.parts.node);
+        if DiskConditionRequest::from_bytes(request)?.has_missed {
+            self.note_missed_write(self.parts.node);
         }
-        Ok(vec![self.here().to_bytes()])
+        Ok(vec![self.local_condition().to_bytes()])
     }
 }
 
@@ -245,6 +246,6 @@ mod tests {
             has_large_database: true,
         };
         assert_eq!(condition.to_bytes().as_ref(), [1, 0, 1, 1, 7, 1, 3, 1, 8, 9, 1]);
-        assert_eq!(Question { has_missed: true }.to_bytes().as_ref(), [1, 1]);
+        assert_eq!(DiskConditionRequest { has_missed: true }.to_bytes().as_ref(), [1, 1]);
     }
 }

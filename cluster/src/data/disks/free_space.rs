@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::chunk_store::ChunkStore;
-use onggi_storage_engine::disk::{Health, WriteFor};
+use onggi_storage_engine::disk::{Health, WritePurpose};
 use onggi_storage_engine::error::ErrorKind as EngineErrorKind;
 use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
@@ -73,7 +73,7 @@ impl DiskSpaces {
     }
 
     /// Records how many bytes this node lacks in volumes that it is joining.
-    pub(crate) fn expect(&self, bytes: BTreeMap<VolumeId, u64>) {
+    pub(crate) fn set_missing_bytes(&self, bytes: BTreeMap<VolumeId, u64>) {
         self.missing.lock().extend(bytes);
     }
 
@@ -86,7 +86,7 @@ impl DiskSpaces {
         let new_replicas = |set: Arc<ReplicaSet>| set.learners().filter(|learner| learner.node == self.node).count();
         let mut sum = Incoming::default();
         self.missing.lock().retain(|volume, bytes| {
-            let replicas = map.set_of(Holder::Volume(*volume)).map_or(0, new_replicas) as u64;
+            let replicas = map.set_for_holder(Holder::Volume(*volume)).map_or(0, new_replicas) as u64;
             if replicas > 0 {
                 sum = Incoming { replicas: sum.replicas + replicas, bytes: sum.bytes + *bytes };
             }
@@ -96,8 +96,8 @@ impl DiskSpaces {
     }
 
     /// Returns the last known free space, or `None` for a node that did not answer yet.
-    pub fn of(&self, node: NodeId) -> Option<DiskSpace> {
-        if node == self.node { Some(self.here()) } else { self.others.read().get(&node).copied() }
+    pub fn get(&self, node: NodeId) -> Option<DiskSpace> {
+        if node == self.node { Some(self.local_space()) } else { self.others.read().get(&node).copied() }
     }
 
     /// Returns whether the node can probably be reached, and its disk used.
@@ -107,20 +107,20 @@ impl DiskSpaces {
 
     /// Returns whether this disk is too full even for the metadata of bodies that are stored elsewhere.
     pub fn refuses_references(&self) -> bool {
-        self.disk.admit(WriteFor::Naming).is_err_and(|error| error.kind == EngineErrorKind::Full)
+        self.disk.admit(WritePurpose::Naming).is_err_and(|error| error.kind == EngineErrorKind::Full)
     }
 
     /// Asks all nodes regularly, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         loop {
-            self.ask_all().await;
+            self.poll_all_nodes().await;
             if stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_none() {
                 return;
             }
         }
     }
 
-    fn here(&self) -> DiskSpace {
+    fn local_space(&self) -> DiskSpace {
         let status = self.disk.status();
         let used_bytes = self.used_bytes.load(Ordering::Relaxed);
         let (free_bytes, total_bytes) = (status.available_bytes, status.total_bytes);
@@ -128,13 +128,13 @@ impl DiskSpaces {
         DiskSpace { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects, incoming }
     }
 
-    async fn ask_all(&self) {
+    async fn poll_all_nodes(&self) {
         let stored = self.chunks.status();
         self.used_bytes.store(stored.live_bytes + stored.dead_bytes, Ordering::Relaxed);
         let incoming = self.sum_incoming();
         *self.incoming.lock() = incoming;
         let nodes = self.replicas.borrow().nodes().to_vec();
-        self.disk.set_has_others(nodes.iter().any(|node| *node != self.node));
+        self.disk.set_has_other_disks(nodes.iter().any(|node| *node != self.node));
         let up = nodes.into_iter().filter(|node| *node != self.node && self.peers.is_up(*node));
         let ask = async |node: NodeId| {
             let answer = self.peers.call(node, Method::DISK_SPACE, Payload::new(), CALL_LIMIT).await.ok()?;
@@ -148,7 +148,7 @@ impl DiskSpaces {
     pub fn handler(&self) -> impl Handler {
         let spaces = self.clone();
         move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            Box::pin(ready(Ok(vec![spaces.here().to_bytes()])))
+            Box::pin(ready(Ok(vec![spaces.local_space().to_bytes()])))
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::metadata::field::{Field, Record};
-use crate::peer::{Caller, Handlers, Method, Payload, SlowDisks, Transport, Way};
+use crate::peer::{CallPath, Caller, Handlers, Method, Payload, SlowDisks, Transport};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -41,7 +41,7 @@ const READ_AGE_MAX: u32 = 2;
 
 /// How many disks are asked, and how many times faster most of them must be.
 const COMPARED_MAX: usize = 4;
-const FASTER: u32 = 4;
+const FASTER_FACTOR: u32 = 4;
 /// Other disks are asked no more often than this about a disk that is known to be slow.
 const RECHECK_AFTER: Duration = Duration::from_secs(2);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -58,14 +58,14 @@ const REPORT_VALID_FOR: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for the latency of a disk")]
-struct Question {
+struct DiskLatencyRequest {
     /// The latency that the caller is interested in. A disk that already knows that it is slower skips the probe.
     limit_ms: u64,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("latency of a disk")]
-struct Answer {
+struct DiskLatencyResponse {
     latency_ms: u64,
 }
 
@@ -112,7 +112,7 @@ impl LatencyMonitor {
             {
                 let hold = next_hold(found.map(|(at, hold)| (at.elapsed(), hold)));
                 found = Some((Instant::now(), hold));
-                self.peers.note(self.node, hold);
+                self.peers.mark_slow(self.node, hold);
             }
             let is_slow = self.peers.is_slow(self.node);
             match (was_slow, is_slow) {
@@ -128,20 +128,20 @@ impl LatencyMonitor {
     }
 
     /// Returns the other nodes that are up, those of this process first.
-    fn others(&self) -> Vec<NodeId> {
+    fn other_nodes_up(&self) -> Vec<NodeId> {
         let mut nodes = self.replicas.borrow().nodes().to_vec();
         nodes.retain(|node| *node != self.node && self.peers.is_up(*node));
-        nodes.sort_by_key(|node| self.peers.way_to(*node) != Way::Process);
+        nodes.sort_by_key(|node| self.peers.call_path_to(*node) != CallPath::Process);
         nodes
     }
 
     /// Returns whether at least two other nodes are up. With fewer than three disks, every write needs all of them.
     fn has_others(&self) -> bool {
-        self.others().len() >= 2
+        self.other_nodes_up().len() >= 2
     }
 
     fn report(&self) {
-        for node in self.others() {
+        for node in self.other_nodes_up() {
             spawn(self.peers.call(node, Method::DISK_SLOW, Payload::new(), SAMPLE_INTERVAL));
         }
     }
@@ -152,7 +152,7 @@ impl LatencyMonitor {
         let map = self.replicas.borrow().clone();
         let is_solid = |node: NodeId| map.is_ssd(node);
         let (alike, rest): (Vec<NodeId>, Vec<NodeId>) =
-            self.others().into_iter().partition(|node| is_solid(*node) == is_solid(self.node));
+            self.other_nodes_up().into_iter().partition(|node| is_solid(*node) == is_solid(self.node));
         if alike.is_empty() && is_solid(self.node) { rest } else { alike }
     }
 
@@ -163,21 +163,21 @@ impl LatencyMonitor {
         if compared.is_empty() || !self.has_others() {
             return false;
         }
-        let limit_ms = (latency / FASTER).as_millis() as u64;
+        let limit_ms = (latency / FASTER_FACTOR).as_millis() as u64;
         let limit = Duration::from_millis(limit_ms);
-        let question = Question { limit_ms }.to_bytes();
+        let question = DiskLatencyRequest { limit_ms }.to_bytes();
         let ask = |node: NodeId| {
             self.peers.call(node, Method::DISK_LATENCY, vec![question.clone()], limit.min(PROBE_TIME_MAX))
         };
         let calls: Vec<_> = compared.into_iter().take(COMPARED_MAX).map(ask).collect();
-        let (answers, is_confirmed) = join(join_all(calls), self.confirms(latency)).await;
-        let latencies = answers.iter().flatten().filter_map(|answer| Answer::from_bytes(answer).ok());
+        let (answers, is_confirmed) = join(join_all(calls), self.probe_confirms_slowness(latency)).await;
+        let latencies = answers.iter().flatten().filter_map(|answer| DiskLatencyResponse::from_bytes(answer).ok());
         is_confirmed && 2 * latencies.filter(|answer| answer.latency_ms < limit_ms).count() > answers.len()
     }
 
     /// Returns whether this disk is also slow at the probe with which the others are timed. Otherwise, a large sync or
     /// a thread without a processor would be compared with their small probes, even on the same device.
-    async fn confirms(&self, latency: Duration) -> bool {
+    async fn probe_confirms_slowness(&self, latency: Duration) -> bool {
         if latency >= HANGS_AFTER {
             return true;
         }
@@ -208,14 +208,14 @@ impl LatencyMonitor {
     }
 
     async fn answer(self, request: Bytes) -> Result<Payload> {
-        let limit = Duration::from_millis(Question::from_bytes(&request)?.limit_ms);
+        let limit = Duration::from_millis(DiskLatencyRequest::from_bytes(&request)?.limit_ms);
         let mut latency = self.history.lock().peak;
         if latency <= limit {
             let probed = timeout(PROBE_TIME_MAX, self.clone().probe()).await;
             let probed = probed.map_err(|_| Error::new(ErrorKind::Unavailable, "the disk has not ended a probe"))??;
             latency = probed.max(self.history.lock().peak);
         }
-        Ok(vec![Answer { latency_ms: latency.as_millis() as u64 }.to_bytes()])
+        Ok(vec![DiskLatencyResponse { latency_ms: latency.as_millis() as u64 }.to_bytes()])
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
@@ -225,7 +225,7 @@ impl LatencyMonitor {
         };
         let slow = move |from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             if let Caller::Node(node) = from {
-                peers.note(node, REPORT_VALID_FOR);
+                peers.mark_slow(node, REPORT_VALID_FOR);
             }
             Box::pin(ready(Ok(Payload::new())))
         };

@@ -25,7 +25,7 @@ const PAGE_BLOBS: usize = 256;
 const PAGE_PAUSE: Duration = Duration::from_millis(10);
 
 /// Interval for checking whether a count is due early. Counting takes a twentieth of the time at most.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHANGE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 type Sizes = BTreeMap<VolumeId, u64>;
 
@@ -81,7 +81,8 @@ impl VolumeSizes {
     /// Counts regularly, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            let (begun, live_bytes, switches) = (Instant::now(), self.chunks.status().live_bytes, self.switches());
+            let (begun, live_bytes, switches) =
+                (Instant::now(), self.chunks.status().live_bytes, self.code_switch_count());
             match stop.run_until_cancelled(self.count()).await {
                 Some(Ok(sizes)) => *self.counted.lock() = sizes,
                 Some(Err(error)) => tracing::warn!(%error, "cannot count the bytes of the volumes; trying again later"),
@@ -97,9 +98,9 @@ impl VolumeSizes {
     async fn wait_for_change(&self, counted_bytes: u64, switches: usize, took: Duration) {
         let end = Instant::now() + self.interval;
         while Instant::now() < end {
-            tokio::time::sleep_until(end.min(Instant::now() + LOOK_EVERY.max(took * 20))).await;
+            tokio::time::sleep_until(end.min(Instant::now() + CHANGE_CHECK_INTERVAL.max(took * 20))).await;
             if self.chunks.status().live_bytes.abs_diff(counted_bytes) > counted_bytes / 10
-                || self.switches() != switches
+                || self.code_switch_count() != switches
             {
                 return;
             }
@@ -107,7 +108,7 @@ impl VolumeSizes {
     }
 
     /// Returns a number that rises whenever a volume switches its code.
-    fn switches(&self) -> usize {
+    fn code_switch_count(&self) -> usize {
         let map = self.replicas.borrow();
         let recoded = map.volumes().filter(|(_, set)| set.recoding.is_sealed && set.data_shards > 0);
         recoded.map(|(_, set)| 1 + usize::from(set.recoding.first_shard)).sum()
@@ -129,7 +130,7 @@ impl VolumeSizes {
             after = Some(*last);
             let map = self.replicas.borrow().clone();
             for (blob, bytes) in page {
-                let is_current = map.set_of_blob(blob).is_ok_and(|set| set.is_of_code(blob));
+                let is_current = map.set_for_blob(blob).is_ok_and(|set| set.is_current_code(blob));
                 let Some(volume) = map.volume_of(blob).filter(|_| is_current) else { continue };
                 *sizes.entry((volume, blob.shard_number())).or_default() += bytes;
                 if blob.shard_number().is_none() && bytes >= self.large_bytes_min {
@@ -142,12 +143,12 @@ impl VolumeSizes {
 
     /// Returns how many bytes each copy or shard of these volumes has, or `None` if no holder of one of them knows it.
     /// The largest answer counts, because a node that has just joined the placement has not counted the volume yet.
-    pub async fn of(&self, volumes: &[VolumeRecord]) -> Option<Sizes> {
+    pub async fn fetch(&self, volumes: &[VolumeRecord]) -> Option<Sizes> {
         self.sums(volumes, Blobs::All).await
     }
 
-    /// Like `of`, for the blobs in volumes of copies that are large enough for any erasure code. Needs format level 3.
-    pub async fn of_large_blobs(&self, volumes: &[VolumeRecord]) -> Option<Sizes> {
+    /// Like `fetch`, for the blobs in volumes of copies that are large enough for any erasure code. Needs format level 3.
+    pub async fn fetch_for_large_blobs(&self, volumes: &[VolumeRecord]) -> Option<Sizes> {
         self.sums(volumes, Blobs::Large).await
     }
 
@@ -166,7 +167,7 @@ impl VolumeSizes {
 
     async fn ask(&self, node: NodeId, blobs: Blobs) -> Result<Sizes> {
         if node == self.node {
-            return self.here(blobs);
+            return self.local_sizes(blobs);
         }
         if !self.peers.is_up(node) {
             return Err(Error::new(ErrorKind::Unavailable, "the node cannot be reached"));
@@ -175,7 +176,7 @@ impl VolumeSizes {
         Ok(SizesAnswer::from_bytes(&answer)?.bytes.into_iter().collect())
     }
 
-    fn here(&self, blobs: Blobs) -> Result<Sizes> {
+    fn local_sizes(&self, blobs: Blobs) -> Result<Sizes> {
         let unknown = || Error::new(ErrorKind::Unavailable, "the sizes of the volumes are not known yet");
         self.counted.lock().get(&blobs).cloned().ok_or_else(unknown)
     }
@@ -189,7 +190,7 @@ impl VolumeSizes {
         let sizes = self.clone();
         move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             let answer = |sizes: Sizes| vec![SizesAnswer { bytes: sizes.into_iter().collect() }.to_bytes()];
-            Box::pin(ready(sizes.here(blobs).map(answer)))
+            Box::pin(ready(sizes.local_sizes(blobs).map(answer)))
         }
     }
 }

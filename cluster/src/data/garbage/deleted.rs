@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
-use super::queue::{FIRST_LOOK_AFTER, Freed};
+use super::queue::{FIRST_CHECK_DELAY, Freed};
 use super::{Sweeper, TICK};
 use crate::data::read::readers::InUse;
 use crate::data::replica_map::ReplicaMap;
@@ -27,10 +27,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// How long the notification of an unreachable disk is retried, which covers a restart. After that, the disk's own pass
 /// finds the blobs.
-const TELL_FOR: Duration = Duration::from_secs(300);
+const NOTIFY_RETRY_TIME: Duration = Duration::from_secs(300);
 
 /// The position of the scan over the freed-blob notes in the metadata store.
-enum Notes {
+enum FreedNotesCursor {
     Done,
     After(Option<BlobId>),
 }
@@ -38,11 +38,11 @@ enum Notes {
 impl Sweeper {
     /// Frees deleted blobs in a loop. Never returns.
     pub(super) async fn free_deleted(&self) {
-        let mut notes = Notes::Done;
+        let mut notes = FreedNotesCursor::Done;
         loop {
             // Under steady overwrites, each second of waiting keeps a second of uploads on the disks.
-            tokio::time::sleep(if self.parts.freed.has_new() { FIRST_LOOK_AFTER / 2 } else { TICK }).await;
-            self.note_answering();
+            tokio::time::sleep(if self.parts.freed.has_new() { FIRST_CHECK_DELAY / 2 } else { TICK }).await;
+            self.refresh_silent_nodes();
             if let Err(error) = self.queue_notes(&mut notes).await {
                 tracing::debug!(%error, "cannot queue the blobs that were deleted earlier yet");
             }
@@ -51,15 +51,15 @@ impl Sweeper {
     }
 
     /// Queues the freed blobs that are only noted in the metadata store, after a restart or an overflow of the queue.
-    async fn queue_notes(&self, notes: &mut Notes) -> Result<()> {
+    async fn queue_notes(&self, notes: &mut FreedNotesCursor) -> Result<()> {
         let parts = &self.parts;
         for _ in 0..TICK_BATCHES_MAX {
-            if matches!(notes, Notes::Done) && parts.freed.is_half_empty() && parts.freed.take_incomplete() {
-                *notes = Notes::After(None);
+            if matches!(notes, FreedNotesCursor::Done) && parts.freed.is_half_empty() && parts.freed.take_incomplete() {
+                *notes = FreedNotesCursor::After(None);
             }
-            let (Notes::After(after), true) = (&*notes, parts.freed.is_half_empty()) else { break };
-            let page = parts.metadata.freed(*after, BATCH_BLOBS).await?;
-            let next = page.last().map_or(Notes::Done, |last| Notes::After(Some(*last)));
+            let (FreedNotesCursor::After(after), true) = (&*notes, parts.freed.is_half_empty()) else { break };
+            let page = parts.metadata.list_freed(*after, BATCH_BLOBS).await?;
+            let next = page.last().map_or(FreedNotesCursor::Done, |last| FreedNotesCursor::After(Some(*last)));
             // A recovery without this disk may have undone a delete.
             let mut unreferenced = BTreeSet::new();
             for (group, blobs) in parts.references.by_group(page.iter().copied()) {
@@ -78,7 +78,7 @@ impl Sweeper {
 
     #[cfg(test)]
     pub(in crate::data) async fn queue_all_notes(&self) -> Result<()> {
-        self.queue_notes(&mut Notes::After(None)).await
+        self.queue_notes(&mut FreedNotesCursor::After(None)).await
     }
 
     pub(in crate::data) async fn free_due(&self) {
@@ -89,17 +89,17 @@ impl Sweeper {
             }
             let map = self.parts.replicas.borrow().clone();
             let (mut kept, unused) = self.split_by_use(&map, due).await;
-            let untold = self.tell(&map, &unused).await;
+            let untold = self.notify_holders(&map, &unused).await;
             let now = self.parts.clock.now();
-            let may_retry = |freed: &Freed| now < freed.since + TELL_FOR.min(self.parts.options.grace);
+            let may_retry = |freed: &Freed| now < freed.since + NOTIFY_RETRY_TIME.min(self.parts.options.grace);
             let has_space = self.parts.freed.is_half_empty();
             let (again, done): (Vec<Freed>, Vec<Freed>) =
                 unused.into_iter().partition(|freed| has_space && untold.contains(&freed.blob) && may_retry(freed));
-            if let Err(error) = self.free_here(&map, &again, &done).await {
+            if let Err(error) = self.free_local_parts(&map, &again, &done).await {
                 tracing::warn!(%error, "cannot free blobs; a later pass will find them");
             }
             kept.extend(again);
-            self.parts.freed.keep(kept);
+            self.parts.freed.requeue(kept);
         }
     }
 
@@ -126,7 +126,7 @@ impl Sweeper {
 
     /// Refreshes the list of unresponsive nodes while no blobs are queued. In that time a node may return and fail
     /// again, or be down long before the next delete.
-    fn note_answering(&self) {
+    fn refresh_silent_nodes(&self) {
         if self.parts.freed.len() == 0 {
             let nodes = self.parts.replicas.borrow().nodes().to_vec();
             let down = nodes.into_iter().filter(|node| *node != self.parts.node && !self.parts.remote.is_up(*node));
@@ -136,29 +136,30 @@ impl Sweeper {
 
     fn is_on_full_disk(&self, map: &ReplicaMap, blob: BlobId) -> bool {
         let spaces = &self.parts.spaces;
-        let is_full = |node: &NodeId| spaces.is_up(*node) && spaces.of(*node).is_some_and(|space| !space.takes_objects);
-        map.set_of_blob(blob).is_ok_and(|set| set.voters.iter().any(is_full))
+        let is_full =
+            |node: &NodeId| spaces.is_up(*node) && spaces.get(*node).is_some_and(|space| !space.takes_objects);
+        map.set_for_blob(blob).is_ok_and(|set| set.voters.iter().any(is_full))
     }
 
     /// Asks the disks that do not know of the delete to free their parts. Returns the blobs for which a disk could not
     /// be reached.
-    async fn tell(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeSet<BlobId> {
+    async fn notify_holders(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeSet<BlobId> {
         let remote = &self.parts.remote;
         let tell = async |(node, parts): (NodeId, Vec<BlobId>)| {
-            let is_told = remote.is_up(node) && remote.tell_free(node, &parts).await.is_ok();
+            let is_told = remote.is_up(node) && remote.notify_freed(node, &parts).await.is_ok();
             if is_told { Vec::new() } else { parts }
         };
-        let untold = join_all(self.to_tell(map, unused).into_iter().map(tell)).await;
+        let untold = join_all(self.holders_to_notify(map, unused).into_iter().map(tell)).await;
         untold.into_iter().flatten().map(|part| part.whole()).collect()
     }
 
     /// Returns the parts to free on each node that has no replica of the owner's group, and so does not know that the
     /// last reference is gone. Only one replica of the group notifies them. For an abandoned blob, its writer notifies
     /// all holders.
-    fn to_tell(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeMap<NodeId, Vec<BlobId>> {
+    fn holders_to_notify(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeMap<NodeId, Vec<BlobId>> {
         let (here, mut to_tell) = (self.parts.node, BTreeMap::<NodeId, Vec<BlobId>>::new());
         for Freed { blob, is_abandoned, .. } in unused {
-            let (Ok(group), Ok(set)) = (map.set_of_owner(blob.owner()), map.set_of_blob(*blob)) else { continue };
+            let (Ok(group), Ok(set)) = (map.set_for_owner(blob.owner()), map.set_for_blob(*blob)) else { continue };
             let mut up = group.voters.iter().filter(|node| **node == here || self.parts.remote.is_up(**node));
             if !is_abandoned && up.next() != Some(&here) {
                 continue;
@@ -172,8 +173,8 @@ impl Sweeper {
     }
 
     /// Frees this node's parts of all these blobs, and removes the notes of those that are `done`.
-    async fn free_here(&self, map: &ReplicaMap, again: &[Freed], done: &[Freed]) -> Result<()> {
-        let parts_here = |freed: &Freed| match map.set_of_blob(freed.blob) {
+    async fn free_local_parts(&self, map: &ReplicaMap, again: &[Freed], done: &[Freed]) -> Result<()> {
+        let parts_here = |freed: &Freed| match map.set_for_blob(freed.blob) {
             Ok(set) => set.parts_on(self.parts.node, freed.blob).collect(),
             Err(_unknown) => vec![freed.blob],
         };

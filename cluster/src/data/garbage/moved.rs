@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
 
 /// The time after a move by which all nodes know of it and read from the new disk.
-const HEARD_AFTER: Duration = Duration::from_secs(5);
+const MOVE_PROPAGATION_TIME: Duration = Duration::from_secs(5);
 
 /// The pause before a pass that had to leave blobs is repeated, and how often it is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(20);
@@ -26,18 +26,18 @@ const RETRIES_MAX: usize = 3;
 impl Sweeper {
     /// Frees the blobs of moved volumes in a loop. Never returns.
     pub(super) async fn free_moved(&self) {
-        let departed = Departed::new(self.parts.clock.clone(), HEARD_AFTER);
+        let departed = Departed::new(self.parts.clock.clone(), MOVE_PROPAGATION_TIME);
         // When passes are due, and how often each may be repeated.
         let mut due: BTreeMap<Instant, usize> = BTreeMap::new();
         loop {
             tokio::time::sleep(TICK).await;
-            if self.look_for_departed_volumes(&departed) {
-                due.insert(Instant::now() + HEARD_AFTER + TICK, RETRIES_MAX);
+            if self.detect_departed_volumes(&departed) {
+                due.insert(Instant::now() + MOVE_PROPAGATION_TIME + TICK, RETRIES_MAX);
             }
             let later = due.split_off(&Instant::now());
             let Some(retries) = std::mem::replace(&mut due, later).into_values().max() else { continue };
             let is_gone = |volume, shard| departed.is_long_gone((volume, shard));
-            let is_whole = self.pass_of_moved(&is_gone).await.unwrap_or_else(|error| {
+            let is_whole = self.sweep_moved_volumes(&is_gone).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot free volumes that have moved away yet");
                 false
             });
@@ -49,7 +49,7 @@ impl Sweeper {
 
     /// Makes one pass over the chunk index, and frees the blobs of the volumes and shards that have moved away. Returns
     /// whether none of them is left.
-    async fn pass_of_moved(&self, is_gone: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
+    async fn sweep_moved_volumes(&self, is_gone: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
         let (mut after, mut is_whole) = (None, true);
         loop {
             let page = self.parts.chunks.blobs(after, PAGE_BLOBS).await?;
@@ -70,13 +70,13 @@ impl Sweeper {
     }
 
     pub(super) async fn no_longer_needed(&self, map: &ReplicaMap, moved: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        self.not_ours(map, self.handed_over(map, moved).await?).await
+        self.blobs_placed_elsewhere(map, self.complete_on_new_disks(map, moved).await?).await
     }
 
     /// Returns the blobs that are referenced, and complete on all their new disks. A new disk that lacks a blob is
     /// notified: an upload that began before the move may have ended on the old disks only, or the volume was rebuilt
     /// from a copy without it.
-    pub(super) async fn handed_over(&self, map: &ReplicaMap, moved: Vec<BlobId>) -> Result<Vec<BlobId>> {
+    pub(super) async fn complete_on_new_disks(&self, map: &ReplicaMap, moved: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let mut referenced: BTreeSet<BlobId> = moved.iter().copied().collect();
         for (group, blobs) in self.parts.references.by_group(moved) {
             let unreferenced = self.parts.references.unreferenced(group, blobs).await?;
@@ -86,10 +86,10 @@ impl Sweeper {
         let own = self.parts.holdings.stored_on(self.parts.node, &blobs).await?;
         let mut asked: BTreeMap<NodeId, Vec<(BlobId, BlobId, u64)>> = BTreeMap::new();
         for (blob, bytes) in blobs.into_iter().zip(own) {
-            let set = map.set_of_blob(blob)?;
+            let set = map.set_for_blob(blob)?;
             // After a recoding, an old shard is replaced by all new shards together. They were complete at the switch,
             // and have another size.
-            let is_recoded = !set.is_of_code(blob);
+            let is_recoded = !set.is_current_code(blob);
             for member in set.members().filter(|member| is_recoded || member.shard == blob.shard_number()) {
                 asked.entry(member.node).or_default().push((
                     blob,
@@ -105,7 +105,7 @@ impl Sweeper {
             for (at, (blob, part, bytes)) in wanted.into_iter().enumerate() {
                 let has_all = stored.get(at).is_some_and(|has| *has >= bytes);
                 if !has_all && at < stored.len() && part == blob {
-                    self.tell_lack(node, blob).await?;
+                    self.notify_missing_blob(node, blob).await?;
                 }
                 *is_there.entry(blob).or_insert(true) &= has_all;
             }
@@ -113,13 +113,13 @@ impl Sweeper {
         Ok(is_there.into_iter().filter_map(|(blob, is_there)| is_there.then_some(blob)).collect())
     }
 
-    async fn tell_lack(&self, node: NodeId, blob: BlobId) -> Result<()> {
+    async fn notify_missing_blob(&self, node: NodeId, blob: BlobId) -> Result<()> {
         let chunks = self.parts.chunks.chunks_of(vec![blob]).await?.pop().unwrap_or_default();
         let bytes = chunks.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
         let layout = chunks.first().map(|(_, chunk_bytes)| BlobLayout { blob, bytes, chunk_bytes: *chunk_bytes });
         // If this copy has a gap, the size of the blob cannot be derived from it.
         if let Some(layout) = layout.filter(|layout| layout.missing(&chunks).is_empty())
-            && let Err(error) = self.parts.remote.tell_lack(node, layout).await
+            && let Err(error) = self.parts.remote.notify_missing(node, layout).await
         {
             tracing::debug!(node = node.0, ?blob, %error, "could not tell a node what it lacks");
         }

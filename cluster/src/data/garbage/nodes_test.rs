@@ -100,9 +100,9 @@ async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_d
     nodes.add_volumes(&[&[2]]);
     let sweeper = old.data.sweeper();
     let map = sweeper.parts.replicas.borrow().clone();
-    assert_eq!(sweeper.handed_over(&map, blobs.clone()).await.expect("asks"), blobs[..1]);
+    assert_eq!(sweeper.complete_on_new_disks(&map, blobs.clone()).await.expect("asks"), blobs[..1]);
     nodes.network.stop(NodeId(2));
-    assert_eq!(sweeper.handed_over(&map, blobs).await.expect("asks"), []);
+    assert_eq!(sweeper.complete_on_new_disks(&map, blobs).await.expect("asks"), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,12 +113,12 @@ async fn a_disk_that_left_keeps_what_its_successor_lacks_and_tells_it() {
     nodes.all().for_each(|node| node.name(blob));
     let sweeper = nodes.node(1).data.sweeper();
     let pass = async || {
-        sweeper.look_for_departed();
+        sweeper.detect_departures();
         nodes.pass_time(2 * GRACE);
         sweeper.pass(&mut None, &CancellationToken::new()).await.expect("sweeps");
         nodes.node(1).blobs().await
     };
-    sweeper.look_for_departed();
+    sweeper.detect_departures();
     nodes.add_volumes(&[&[2]]);
     assert_eq!(pass().await, [blob]);
     nodes.pass_time(Duration::from_secs(5));

@@ -16,10 +16,10 @@ const QUEUE_MAX: usize = 512 * 1024;
 
 /// The delay before a freed blob is first checked for readers. A request that read the record just before the delete
 /// has pinned the blob by then. A later request is refused before it has sent anything, and reads the record again.
-pub(super) const FIRST_LOOK_AFTER: Duration = Duration::from_millis(250);
+pub(super) const FIRST_CHECK_DELAY: Duration = Duration::from_millis(250);
 
 /// The time between two checks of a blob that had to be kept.
-const NEXT_LOOK_AFTER: Duration = Duration::from_secs(5);
+const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freed {
@@ -68,7 +68,7 @@ impl FreedQueue {
         let mut lists = self.lists.lock();
         let (since, room) = (self.clock.now(), QUEUE_MAX.saturating_sub(lists.new.len() + lists.kept.len()));
         lists.is_incomplete |= blobs.len() > room;
-        let at = since + FIRST_LOOK_AFTER.min(self.grace);
+        let at = since + FIRST_CHECK_DELAY.min(self.grace);
         lists.new.extend(blobs.into_iter().take(room).map(|blob| (at, Freed { blob, since, is_abandoned })));
     }
 
@@ -83,8 +83,8 @@ impl FreedQueue {
     }
 
     /// Puts back blobs that were taken and cannot be freed yet.
-    pub fn keep(&self, kept: Vec<Freed>) {
-        let at = self.clock.now() + NEXT_LOOK_AFTER.min(self.grace);
+    pub fn requeue(&self, kept: Vec<Freed>) {
+        let at = self.clock.now() + RECHECK_DELAY.min(self.grace);
         self.lists.lock().kept.extend(kept.into_iter().map(|freed| (at, freed)));
     }
 

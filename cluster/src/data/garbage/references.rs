@@ -36,14 +36,14 @@ pub struct BlobReferences {
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for references to blobs")]
-struct Question {
+struct BlobReferencesRequest {
     group: GroupId,
     blobs: Vec<BlobId>,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("unreferenced blobs")]
-struct Answer {
+struct BlobReferencesResponse {
     unreferenced: Vec<BlobId>,
 }
 
@@ -71,18 +71,18 @@ impl BlobReferences {
 
     /// Returns those of a group's blobs that nothing references. An error means that it cannot be known at the moment.
     pub async fn unreferenced(&self, group: GroupId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let set = self.replicas.borrow().set_of(Holder::Group(group))?;
+        let set = self.replicas.borrow().set_for_holder(Holder::Group(group))?;
         let mut failure = Error::new(ErrorKind::Unavailable, format!("no replica of group {} is up", group.0));
         if set.contains(self.node) {
-            match here(&*self.states, group, blobs.clone()).await {
+            match unreferenced_in_local_group(&*self.states, group, blobs.clone()).await {
                 Ok(unreferenced) => return Ok(unreferenced),
                 Err(error) => failure = error,
             }
         }
-        let question = Question { group, blobs }.to_bytes();
+        let question = BlobReferencesRequest { group, blobs }.to_bytes();
         for voter in set.voters.iter().filter(|voter| **voter != self.node && self.peers.is_up(**voter)) {
             match self.peers.call(*voter, Method::BLOB_REFERENCES, vec![question.clone()], CALL_LIMIT).await {
-                Ok(answer) => return Ok(Answer::from_bytes(&answer)?.unreferenced),
+                Ok(answer) => return Ok(BlobReferencesResponse::from_bytes(&answer)?.unreferenced),
                 Err(error) => failure = error,
             }
         }
@@ -95,14 +95,21 @@ impl BlobReferences {
         move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             let states = states.clone();
             Box::pin(async move {
-                let Question { group, blobs } = Question::from_bytes(&request)?;
-                Ok(vec![Answer { unreferenced: here(&*states, group, blobs).await? }.to_bytes()])
+                let BlobReferencesRequest { group, blobs } = BlobReferencesRequest::from_bytes(&request)?;
+                Ok(vec![
+                    BlobReferencesResponse { unreferenced: unreferenced_in_local_group(&*states, group, blobs).await? }
+                        .to_bytes(),
+                ])
             })
         }
     }
 }
 
-async fn here(states: &dyn GroupStates, group: GroupId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+async fn unreferenced_in_local_group(
+    states: &dyn GroupStates,
+    group: GroupId,
+    blobs: Vec<BlobId>,
+) -> Result<Vec<BlobId>> {
     match states.current(group).await? {
         GroupState::Here(view) => without_reference(view, group, blobs).await,
         GroupState::Elsewhere => {
@@ -144,12 +151,12 @@ mod tests {
     #[test]
     fn bytes_of_version_1() {
         let blob = BlobId::new(OwnerKey(1), 2, 3);
-        let question = Question { group: GroupId(5), blobs: vec![blob] };
+        let question = BlobReferencesRequest { group: GroupId(5), blobs: vec![blob] };
         assert_eq!(question.to_bytes()[..3], [1, 5, 1]);
         assert_eq!((question.to_bytes().len(), &question.to_bytes()[3..]), (25, &blob.as_bytes()[..]));
-        assert_eq!(Question::from_bytes(&question.to_bytes()).expect("reads"), question);
-        let answer = Answer { unreferenced: vec![blob, blob] };
+        assert_eq!(BlobReferencesRequest::from_bytes(&question.to_bytes()).expect("reads"), question);
+        let answer = BlobReferencesResponse { unreferenced: vec![blob, blob] };
         assert_eq!((answer.to_bytes()[..2].to_vec(), answer.to_bytes().len()), (vec![1, 2], 46));
-        assert_eq!(Answer::from_bytes(&answer.to_bytes()).expect("reads"), answer);
+        assert_eq!(BlobReferencesResponse::from_bytes(&answer.to_bytes()).expect("reads"), answer);
     }
 }

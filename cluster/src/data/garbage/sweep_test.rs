@@ -29,7 +29,7 @@ use crate::metadata::key::{OwnerSpace, Referent};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::object::ReferenceRecord;
 use crate::metadata::volume::VolumeRecord;
-use crate::peer::{Alone, Peers};
+use crate::peer::{NoPeers, Peers};
 use crate::store_view::StoreView;
 use crate::testing::TestEngine;
 
@@ -101,7 +101,7 @@ impl Bench {
         let freed = FreedQueue::new(clock.clone(), GRACE);
         let states = Arc::new(States { metadata: engine.metadata_store().clone(), answer: Mutex::new(Answer::Here) });
         let replicas = watch::Sender::new(only_on(NodeId(1)));
-        let peers: Peers = Arc::new(Alone);
+        let peers: Peers = Arc::new(NoPeers);
         let references = BlobReferences::new(NodeId(1), peers.clone(), replicas.subscribe(), states.clone());
         let readers = Readers::new(NodeId(1), clock.clone(), peers.clone());
         let (disk, chunks) = (engine.disk().health().clone(), engine.chunk_store().clone());
@@ -155,7 +155,7 @@ impl Bench {
 
     /// Returns what is stored when the sweep has looked at its queue after so many seconds.
     async fn stored_after(&self, seconds: u64) -> Vec<BlobId> {
-        self.clock.pass(Duration::from_secs(seconds));
+        self.clock.advance(Duration::from_secs(seconds));
         self.sweeper.free_due().await;
         self.stored().await
     }
@@ -174,7 +174,7 @@ async fn orphans_go_after_the_grace_period_and_referenced_blobs_stay() {
     bench.add_reference(referenced);
     bench.pass().await;
     assert_eq!(bench.stored().await, [orphan, referenced], "both are young");
-    bench.clock.pass(GRACE);
+    bench.clock.advance(GRACE);
     let young = bench.store(3).await;
     bench.pass().await;
     assert_eq!(bench.stored().await, [referenced, young]);
@@ -187,14 +187,14 @@ async fn a_blob_that_is_still_written_or_just_was_is_left_alone() {
     let bench = Bench::new(&directory).await;
     let blob = bench.store(1).await;
     let writing = bench.open.register(blob);
-    bench.clock.pass(GRACE * 10);
+    bench.clock.advance(GRACE * 10);
     bench.pass().await;
     assert_eq!(bench.stored().await, [blob], "an upload of a thousand seconds");
     drop(writing);
-    bench.clock.pass(GRACE / 2);
+    bench.clock.advance(GRACE / 2);
     bench.pass().await;
     assert_eq!(bench.stored().await, [blob], "its commit may be on its way");
-    bench.clock.pass(GRACE);
+    bench.clock.advance(GRACE);
     bench.pass().await;
     assert_eq!(bench.stored().await, []);
 }
@@ -205,18 +205,18 @@ async fn nothing_is_freed_on_what_may_be_an_old_state_and_what_moved_away_goes()
     let bench = Bench::new(&directory).await;
     let (orphan, referenced) = (bench.store(1).await, bench.store(2).await);
     bench.add_reference(referenced);
-    bench.clock.pass(GRACE);
+    bench.clock.advance(GRACE);
     bench.answer(Answer::Unknown);
     bench.pass().await;
     assert_eq!(bench.stored().await, [orphan, referenced]);
     assert_eq!(bench.sweeper.status().undecided, 2);
     bench.answer(Answer::Elsewhere);
     bench.replicas.send_replace(only_on(NodeId(2)));
-    assert!(bench.sweeper.look_for_departed());
+    assert!(bench.sweeper.detect_departures());
     bench.pass().await;
     assert_eq!(bench.stored().await, [orphan, referenced], "node 2 may still lack some");
-    bench.clock.pass(GRACE);
-    assert!(!bench.sweeper.look_for_departed(), "known");
+    bench.clock.advance(GRACE);
+    assert!(!bench.sweeper.detect_departures(), "known");
     bench.pass().await;
     assert_eq!(bench.stored().await, [], "another node has them now");
 }
@@ -245,9 +245,9 @@ async fn a_backup_keeps_what_it_may_still_copy() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
     let before = bench.store(1).await;
-    bench.readers.backup_begins(before.owner());
-    bench.clock.pass(Duration::from_secs(50));
-    bench.readers.backup_goes_on(before.owner());
+    bench.readers.start_backup_lease(before.owner());
+    bench.clock.advance(Duration::from_secs(50));
+    bench.readers.renew_backup_lease(before.owner());
     bench.freed.send(vec![before, bench.store(2).await]);
     assert_eq!(bench.stored_after(50).await, [before]);
     assert_eq!(bench.stored_after(10).await, [], "the backup has ended");
@@ -257,7 +257,7 @@ async fn a_backup_keeps_what_it_may_still_copy() {
 async fn a_silent_node_is_waited_for_once() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
-    let set = ReplicaSet::clone(&only_on(NodeId(1)).set_of(Holder::Group(GroupId(1))).expect("is there"));
+    let set = ReplicaSet::clone(&only_on(NodeId(1)).set_for_holder(Holder::Group(GroupId(1))).expect("is there"));
     bench.replicas.send_replace(Arc::new(ReplicaMap::new(PartitionMap::even(1), [set], vec![NodeId(1), NodeId(2)])));
     let blob = bench.store(1).await;
     bench.freed.send(vec![blob]);
@@ -279,5 +279,5 @@ async fn deletes_that_a_restart_left_only_in_the_store_are_freed() {
     bench.add_reference(undone);
     bench.sweeper.queue_all_notes().await.expect("reads");
     assert_eq!(bench.stored_after(2).await, [undone]);
-    assert_eq!(metadata.freed(None, 9).await.expect("reads"), []);
+    assert_eq!(metadata.list_freed(None, 9).await.expect("reads"), []);
 }

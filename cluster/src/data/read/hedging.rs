@@ -33,7 +33,7 @@ pub struct Answers<T> {
 /// Asks the first `needed` sources, and another one for each that fails. If none has answered for `patience`, `may_hurry`
 /// decides whether the next one is asked in parallel to the slow ones. After a refusal it is called again after the same
 /// time.
-pub async fn first_good<T>(
+pub async fn hedged_read<T>(
     attempts: Vec<Attempt<T>>,
     needed: usize,
     patience: Duration,
@@ -74,7 +74,7 @@ mod tests {
 
     use tokio::time::{Instant, sleep};
 
-    use super::{Answers, Attempt, first_good};
+    use super::{Answers, Attempt, hedged_read};
     use crate::error::{Error, ErrorKind, Result};
     use crate::id::NodeId;
 
@@ -94,7 +94,7 @@ mod tests {
             }),
         });
         let start = Instant::now();
-        let Answers { found, faults } = first_good(attempts.collect(), needed, PATIENCE, may_hurry).await;
+        let Answers { found, faults } = hedged_read(attempts.collect(), needed, PATIENCE, may_hurry).await;
         assert!(found.iter().all(|(node, found)| node.0 == *found));
         let found = match found.len() == needed {
             true => Ok(found.into_iter().map(|(_, found)| found).collect()),

@@ -29,7 +29,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(5);
 const BACKUP_LEASE: Duration = Duration::from_secs(60);
 
 /// The allowance for clock skew. A blob's id has the time of the node that received it, whose clock may be ahead.
-const CLOCKS_APART_MS: u64 = 10_000;
+const CLOCK_SKEW_MS: u64 = 10_000;
 
 /// How long new downloads of a released blob are refused. The disks have freed it by then, so later readers find it
 /// gone by themselves.
@@ -91,7 +91,7 @@ pub struct ReadPin {
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for readers of blobs")]
-struct Question {
+struct BlobReadersRequest {
     blobs: Vec<BlobId>,
     /// The blobs are deleted, and will never be referenced again.
     are_deleted: bool,
@@ -99,7 +99,7 @@ struct Question {
 
 #[derive(Debug, Default, PartialEq, Field, Record)]
 #[record("blobs with readers")]
-struct Answer {
+struct BlobReadersResponse {
     read: Vec<BlobId>,
     backed_up: Vec<BlobId>,
 }
@@ -134,13 +134,13 @@ impl Readers {
 
     /// Starts a lease for a backup that now reads the records of this owner and of its user's other keys, and will copy
     /// the blobs that they refer to.
-    pub fn backup_begins(&self, owner: OwnerKey) {
+    pub fn start_backup_lease(&self, owner: OwnerKey) {
         let (now, mut backups) = (self.0.clock.now(), self.0.backups.lock());
         backups.retain(|_, lease| now < lease.until);
         backups.insert(owner, Lease { until: now + BACKUP_LEASE, state_ms: self.0.clock.unix_ms() });
     }
 
-    pub fn backup_goes_on(&self, owner: OwnerKey) {
+    pub fn renew_backup_lease(&self, owner: OwnerKey) {
         let now = self.0.clock.now();
         let mut is_renewed = false;
         for (_, lease) in self.0.backups.lock().range_mut(covering(owner)).filter(|(_, lease)| now < lease.until) {
@@ -149,37 +149,37 @@ impl Readers {
         // There may be no lease here, because a load balancer may have sent the backup's earlier requests to another
         // node.
         if !is_renewed {
-            self.backup_begins(spread::user_key_at(owner).unwrap_or(owner));
+            self.start_backup_lease(spread::user_key_at(owner).unwrap_or(owner));
         }
     }
 
     /// Asks this node and `nodes` which of the blobs are in use. `blobs` are whole blobs, not shards.
     pub async fn in_use(&self, nodes: &[NodeId], blobs: &[BlobId]) -> InUse {
-        self.ask(nodes, Question { blobs: blobs.to_vec(), are_deleted: false }).await
+        self.ask(nodes, BlobReadersRequest { blobs: blobs.to_vec(), are_deleted: false }).await
     }
 
     /// Like `in_use`, for blobs that are about to be freed. A node that is not reading such a blob refuses new
     /// downloads of it.
     pub async fn release(&self, nodes: &[NodeId], deleted: Vec<BlobId>) -> InUse {
-        self.ask(nodes, Question { blobs: deleted, are_deleted: true }).await
+        self.ask(nodes, BlobReadersRequest { blobs: deleted, are_deleted: true }).await
     }
 
-    async fn ask(&self, nodes: &[NodeId], question: Question) -> InUse {
+    async fn ask(&self, nodes: &[NodeId], question: BlobReadersRequest) -> InUse {
         let State { node: here, peers, .. } = &*self.0;
         let request = question.to_bytes();
-        let ask = async |node: NodeId| -> Result<Option<Answer>> {
+        let ask = async |node: NodeId| -> Result<Option<BlobReadersResponse>> {
             if !peers.is_up(node) {
                 return Ok(None);
             }
             let answer = peers.call(node, Method::BLOB_READERS, vec![request.clone()], CALL_LIMIT).await?;
-            Ok(Some(Answer::from_bytes(&answer)?))
+            Ok(Some(BlobReadersResponse::from_bytes(&answer)?))
         };
         let others: Vec<NodeId> = nodes.iter().copied().filter(|node| node != here).collect();
         let answers = join_all(others.iter().map(|node| ask(*node))).await;
         let mut all = InUse::default();
-        for (node, answer) in others.into_iter().zip(answers).chain([(*here, Ok(Some(self.here(&question))))]) {
+        for (node, answer) in others.into_iter().zip(answers).chain([(*here, Ok(Some(self.local_usage(&question))))]) {
             match answer {
-                Ok(Some(Answer { read, backed_up })) => {
+                Ok(Some(BlobReadersResponse { read, backed_up })) => {
                     all.read.extend(read);
                     all.backed_up.extend(backed_up);
                 }
@@ -190,23 +190,24 @@ impl Readers {
         all
     }
 
-    fn here(&self, Question { blobs, are_deleted }: &Question) -> Answer {
+    fn local_usage(&self, BlobReadersRequest { blobs, are_deleted }: &BlobReadersRequest) -> BlobReadersResponse {
         let (now, mut pins, backups) = (self.0.clock.now(), self.0.pins.lock(), self.0.backups.lock());
         let is_backed_up = |blob: &BlobId| {
             let mut leases = backups.range(covering(blob.owner())).map(|(_, lease)| lease);
-            leases.any(|lease| now < lease.until && blob.created_ms() <= lease.state_ms + CLOCKS_APART_MS)
+            leases.any(|lease| now < lease.until && blob.created_ms() <= lease.state_ms + CLOCK_SKEW_MS)
         };
         let (read, unread): (Vec<BlobId>, Vec<BlobId>) = blobs.iter().partition(|blob| pins.counts.contains_key(blob));
         if *are_deleted {
             unread.into_iter().filter(|blob| !is_backed_up(blob)).for_each(|blob| pins.release(blob, now));
         }
-        Answer { read, backed_up: blobs.iter().copied().filter(is_backed_up).collect() }
+        BlobReadersResponse { read, backed_up: blobs.iter().copied().filter(is_backed_up).collect() }
     }
 
     pub fn handler(&self) -> impl Handler {
         let readers = self.clone();
         move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let answer = Question::from_bytes(&request).map(|question| vec![readers.here(&question).to_bytes()]);
+            let answer = BlobReadersRequest::from_bytes(&request)
+                .map(|question| vec![readers.local_usage(&question).to_bytes()]);
             Box::pin(ready(answer.map_err(Into::into)))
         }
     }
@@ -224,7 +225,7 @@ impl ReadPin {
     }
 
     /// Attaches the pin to a stream, so that it lasts until the stream is dropped.
-    pub fn during(self, stream: ContentStream) -> ContentStream {
+    pub fn attach_to(self, stream: ContentStream) -> ContentStream {
         if self.blobs.is_empty() {
             return stream;
         }
@@ -258,10 +259,10 @@ mod tests {
     fn bytes_of_version_1() {
         let blob = BlobId::new(OwnerKey(1), 2, 3);
         assert_eq!(
-            Question { blobs: vec![blob], are_deleted: true }.to_bytes(),
+            BlobReadersRequest { blobs: vec![blob], are_deleted: true }.to_bytes(),
             [&[1, 1], &blob.as_bytes()[..], &[1]].concat()
         );
-        let answer = Answer { read: Vec::new(), backed_up: vec![blob] };
+        let answer = BlobReadersResponse { read: Vec::new(), backed_up: vec![blob] };
         assert_eq!(answer.to_bytes(), [&[1, 0, 1], &blob.as_bytes()[..]].concat());
     }
 }

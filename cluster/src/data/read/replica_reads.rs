@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::counters::Counters;
-use crate::data::read::hedging::{Answers, Attempt, Fault, first_good};
+use crate::data::read::hedging::{Answers, Attempt, Fault, hedged_read};
 use crate::data::read::replica_reads::loads::Loads;
 use crate::data::read::replica_reads::recent_shards::{RecentShards, ShardSet};
 pub(crate) use crate::data::read::replica_reads::shard_reads::RowSources;
@@ -34,8 +34,8 @@ use crate::format_level::FormatLevel;
 use crate::id::{BlobId, ChunkId, NodeId};
 
 /// A read is hedged once it has taken longer than this time and than this many round trips.
-const PATIENCE_MIN: Duration = Duration::from_millis(50);
-const PATIENCE_ROUND_TRIPS: u32 = 4;
+const HEDGE_DELAY_MIN: Duration = Duration::from_millis(50);
+const HEDGE_DELAY_ROUND_TRIPS: u32 = 4;
 
 /// The most hedged requests at the same time. If everything is slow, more requests make it worse.
 const HEDGES_MAX: usize = 32;
@@ -86,9 +86,9 @@ impl ReplicaReads {
     /// Returns verified bytes of a chunk that has `chunk_bytes` in total. A local copy that turns out to be damaged or
     /// missing is repaired.
     pub async fn chunk(&self, chunk: ChunkId, chunk_bytes: u32, range: Range<u32>) -> Result<Bytes> {
-        let set = self.inner.replicas.borrow().set_of_blob(chunk.blob())?;
+        let set = self.inner.replicas.borrow().set_for_blob(chunk.blob())?;
         if set.data_shards > 0 && range.end == chunk_bytes {
-            self.inner.recent.note(chunk, ShardSet::of(0..set.data_shards));
+            self.inner.recent.note(chunk, ShardSet::new(0..set.data_shards));
         }
         let part_bytes = set.part_bytes(chunk_bytes);
         self.chunk_in(set, chunk, part_bytes, range).await
@@ -106,20 +106,20 @@ impl ReplicaReads {
         if set.data_shards > 0 {
             return inner.read_shards(set, chunk, part_bytes, range).await;
         }
-        if set.is_only(inner.node) {
+        if set.is_sole_member(inner.node) {
             return Ok(inner.chunks.read(chunk, range).await?);
         }
-        let piece = ChunkPiece::of_range(chunk, range.clone());
+        let piece = ChunkPiece::from_range(chunk, range.clone());
         let mut attempts = inner.attempts(&set, |node| inner.chunk_at(node, chunk, range.clone(), piece.clone()));
         // The pieces of a longer body stay on one disk, where they follow each other.
         let is_single = chunk.number() == 0 && range == (0..part_bytes) && part_bytes < SINGLE_READ_BYTES_MAX;
-        inner.share_here(&mut attempts, chunk.blob(), is_single && inner.is_on_hard_disks(&set));
-        match inner.first_good(&set, inner.slow_last(attempts)).await {
+        inner.balance_local_disks(&mut attempts, chunk.blob(), is_single && inner.is_on_hard_disks(&set));
+        match inner.read_from_any(&set, inner.slow_last(attempts)).await {
             Ok((bytes, from, faults)) => {
                 if from != inner.node {
                     inner.counters.count_remote_read();
                 }
-                inner.repair_if_bad_here(&faults, chunk);
+                inner.repair_if_bad_locally(&faults, chunk);
                 Ok(bytes)
             }
             Err(faults) => Err(failure(&set, faults, || format!("cannot read chunk {chunk:?}"))),
@@ -127,14 +127,14 @@ impl ReplicaReads {
     }
 
     /// Returns the replicas of a blob, or `None` if its volume is not known, which the read then reports.
-    pub fn set_of(&self, blob: BlobId) -> Option<Arc<ReplicaSet>> {
-        self.inner.replicas.borrow().set_of_blob(blob).ok()
+    pub fn replica_set_for(&self, blob: BlobId) -> Option<Arc<ReplicaSet>> {
+        self.inner.replicas.borrow().set_for_blob(blob).ok()
     }
 
     /// Returns the best sources for a chunk if its parity may be needed, because a disk with a data shard is down or
     /// busy, or was at the last read.
     pub fn row_sources(&self, chunk: ChunkId) -> Option<RowSources> {
-        let set = self.inner.replicas.borrow().set_of_blob(chunk.blob()).ok()?;
+        let set = self.inner.replicas.borrow().set_for_blob(chunk.blob()).ok()?;
         self.inner.row_sources(set, chunk)
     }
 
@@ -146,15 +146,15 @@ impl ReplicaReads {
     /// Returns the payload of a small object.
     pub async fn inline(&self, blob: BlobId) -> Result<Bytes> {
         let inner = &self.inner;
-        let set = inner.replicas.borrow().set_of_owner(blob.owner())?;
-        if set.is_only(inner.node) {
-            return inline_here(inner.metadata.clone(), blob).await;
+        let set = inner.replicas.borrow().set_for_owner(blob.owner())?;
+        if set.is_sole_member(inner.node) {
+            return read_local_inline(inner.metadata.clone(), blob).await;
         }
         // Try the cache first, because ranking the replicas takes longer than a read from memory.
         if let Some(payload) = set.contains(inner.node).then(|| inner.metadata.cached_inline_payload(blob)).flatten() {
             return Ok(payload);
         }
-        let seeks = inner.chunks.rotates() || inner.is_on_hard_disks(&set);
+        let seeks = inner.chunks.is_rotational() || inner.is_on_hard_disks(&set);
         let mut attempts = inner.attempts(&set, |node| {
             let read = inner.inline_at(node, blob);
             // Time the reads. Otherwise a disk would count as idle, and get a hedge for every read that queues at
@@ -164,9 +164,9 @@ impl ReplicaReads {
         // A payload never changes, so any replica that has it will do. Asking another disk of this process pays only if
         // it saves a seek.
         if seeks {
-            inner.share_here(&mut attempts, blob, true);
+            inner.balance_local_disks(&mut attempts, blob, true);
         }
-        match inner.first_good(&set, inner.slow_last(attempts)).await {
+        match inner.read_from_any(&set, inner.slow_last(attempts)).await {
             Ok((payload, ..)) => Ok(payload),
             Err(faults) => Err(failure(&set, faults, || format!("cannot read inline payload {blob:?}"))),
         }
@@ -189,8 +189,8 @@ impl Sources {
 
     /// Spreads reads over the disks of this process by reordering the leading attempts that go to them. With `by_load`,
     /// a shorter queue wins over the disk that may have the blob in its cache.
-    fn share_here<T>(&self, attempts: &mut [Attempt<T>], blob: BlobId, by_load: bool) {
-        let is_here = |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_neighbour(attempt.node);
+    fn balance_local_disks<T>(&self, attempts: &mut [Attempt<T>], blob: BlobId, by_load: bool) {
+        let is_here = |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_in_same_process(attempt.node);
         let here = attempts.iter().take_while(is_here).count();
         share_among_disks(&mut attempts[..here], blob);
         if by_load && let Some(at) = self.loads.shorter_queue(attempts[..here].iter().map(|attempt| attempt.node)) {
@@ -202,10 +202,10 @@ impl Sources {
     /// that are not recorded as SSDs count as hard disks if this node is a hard disk too, or is a recorded SSD.
     fn is_on_hard_disks(&self, set: &ReplicaSet) -> bool {
         let map = self.replicas.borrow();
-        (self.chunks.rotates() || map.is_ssd(self.node)) && !set.voters.iter().any(|node| map.is_ssd(*node))
+        (self.chunks.is_rotational() || map.is_ssd(self.node)) && !set.voters.iter().any(|node| map.is_ssd(*node))
     }
 
-    async fn first_good<T>(
+    async fn read_from_any<T>(
         &self,
         set: &ReplicaSet,
         attempts: Vec<Attempt<T>>,
@@ -232,7 +232,7 @@ impl Sources {
         helps: impl Fn(NodeId, Duration) -> bool,
     ) -> Answers<T> {
         let nearest = attempts.iter().filter_map(|attempt| self.remote.round_trip(attempt.node)).min();
-        let patience = PATIENCE_MIN.max(nearest.unwrap_or_default() * PATIENCE_ROUND_TRIPS);
+        let patience = HEDGE_DELAY_MIN.max(nearest.unwrap_or_default() * HEDGE_DELAY_ROUND_TRIPS);
         let (begun, mut permits) = (Instant::now(), Vec::new());
         let may_hurry = |next| {
             let permit = helps(next, begun.elapsed()).then(|| self.hedges.try_acquire().ok()).flatten();
@@ -240,12 +240,12 @@ impl Sources {
             permits.extend(permit);
             has_permit
         };
-        first_good(attempts, needed, patience, may_hurry).await
+        hedged_read(attempts, needed, patience, may_hurry).await
     }
 
     /// Queues a repair if this node's copy was missing or damaged. `faults` are from a read that other nodes could
     /// answer, and `chunk` is the ID under which this node stores it.
-    fn repair_if_bad_here(&self, faults: &[Fault], chunk: ChunkId) {
+    fn repair_if_bad_locally(&self, faults: &[Fault], chunk: ChunkId) {
         let is_bad = |fault: &Fault| matches!(fault.error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
         if faults.iter().any(|fault| fault.node == self.node && is_bad(fault)) {
             self.counters.count_bad_local_read();
@@ -270,7 +270,7 @@ impl Sources {
 
     fn inline_at(&self, node: NodeId, blob: BlobId) -> BoxFuture<'static, Result<Bytes>> {
         if node == self.node {
-            return Box::pin(inline_here(self.metadata.clone(), blob));
+            return Box::pin(read_local_inline(self.metadata.clone(), blob));
         }
         let remote = self.remote.clone();
         Box::pin(async move { remote.read_inline(node, blob).await })
@@ -284,7 +284,7 @@ fn share_among_disks<T>(disks: &mut [T], blob: BlobId) {
     }
 }
 
-async fn inline_here(metadata: MetadataStore, blob: BlobId) -> Result<Bytes> {
+async fn read_local_inline(metadata: MetadataStore, blob: BlobId) -> Result<Bytes> {
     let gone = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
     metadata.inline_payload(blob).await?.ok_or_else(gone)
 }
@@ -292,7 +292,7 @@ async fn inline_here(metadata: MetadataStore, blob: BlobId) -> Result<Bytes> {
 /// Derives the error from the answers, if no replica returned the data.
 fn failure(set: &ReplicaSet, faults: Vec<Fault>, what: impl Fn() -> String) -> Error {
     let kinds: Vec<(NodeId, ErrorKind)> = faults.iter().map(|fault| (fault.node, fault.error.kind())).collect();
-    let kind = verdict(set, &kinds);
+    let kind = failure_kind(set, &kinds);
     match faults.into_iter().next() {
         Some(first) => {
             Error::caused_by(kind, format!("{}: no replica returned it; node {}", what(), first.node.0), first.error)
@@ -303,9 +303,9 @@ fn failure(set: &ReplicaSet, faults: Vec<Fault>, what: impl Fn() -> String) -> E
 
 /// Chooses the kind of error for a read that no replica answered. Returns `NotFound` only if so many voters lack the
 /// data that it must have been deleted.
-fn verdict(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
+fn failure_kind(set: &ReplicaSet, faults: &[(NodeId, ErrorKind)]) -> ErrorKind {
     let has_not = |voter: &&NodeId| faults.contains(&(**voter, ErrorKind::NotFound));
-    if set.voters.iter().filter(has_not).count() >= set.absent_on() {
+    if set.voters.iter().filter(has_not).count() >= set.absence_quorum() {
         return ErrorKind::NotFound;
     }
     match faults.split_first() {
@@ -326,7 +326,7 @@ mod replica_reads_test;
 
 #[cfg(test)]
 mod tests {
-    use crate::data::read::replica_reads::{share_among_disks, verdict};
+    use crate::data::read::replica_reads::{failure_kind, share_among_disks};
     use crate::data::replica_map::{Holder, ReplicaSet};
     use crate::error::ErrorKind::{Corrupt, Internal, NotFound, OutcomeUnknown, Unavailable};
     use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
@@ -356,10 +356,10 @@ mod tests {
         ] {
             let voters = [NodeId(1), NodeId(2), NodeId(3)];
             let faults: Vec<_> = voters.into_iter().zip(kinds).collect();
-            assert_eq!(verdict(&set(Holder::Group(GroupId(1)), 3), &faults), expected, "{kinds:?}");
+            assert_eq!(failure_kind(&set(Holder::Group(GroupId(1)), 3), &faults), expected, "{kinds:?}");
         }
-        assert_eq!(verdict(&set(Holder::Group(GroupId(1)), 1), &[(NodeId(1), Corrupt)]), Corrupt);
-        assert_eq!(verdict(&set(Holder::Group(GroupId(1)), 1), &[]), Unavailable);
+        assert_eq!(failure_kind(&set(Holder::Group(GroupId(1)), 1), &[(NodeId(1), Corrupt)]), Corrupt);
+        assert_eq!(failure_kind(&set(Holder::Group(GroupId(1)), 1), &[]), Unavailable);
     }
 
     #[test]
@@ -369,7 +369,7 @@ mod tests {
             [([NotFound, NotFound], NotFound), ([NotFound, Unavailable], Unavailable), ([NotFound, Corrupt], Corrupt)]
         {
             let faults: Vec<_> = [NodeId(1), NodeId(2)].into_iter().zip(kinds).collect();
-            assert_eq!(verdict(&volume, &faults), expected, "{kinds:?}");
+            assert_eq!(failure_kind(&volume, &faults), expected, "{kinds:?}");
         }
     }
 

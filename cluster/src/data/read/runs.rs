@@ -29,7 +29,7 @@ const RUNS_AHEAD: usize = 2;
 /// page cache might evict its bytes meanwhile.
 const RUN_TIME_MAX: Duration = Duration::from_secs(8);
 
-pub(super) struct Runs {
+pub(super) struct PrefetchRuns {
     replicas: ReplicaReads,
     budget: ReadBudget,
     blob: BlobId,
@@ -49,7 +49,7 @@ struct Run {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Runs {
+impl PrefetchRuns {
     /// Prepares runs for `chunks`, which are the chunks that are read completely. Returns `None` if runs would gain
     /// nothing.
     pub fn new(
@@ -73,7 +73,7 @@ impl Runs {
 
     /// Advances to the chunk that is read next, and starts further runs. Returns `false` if its run is still being
     /// prefetched and the caller may not wait.
-    pub async fn reach(&mut self, chunk: u32, may_wait: bool) -> bool {
+    pub async fn advance_to(&mut self, chunk: u32, may_wait: bool) -> bool {
         if self.started.front().is_some_and(|run| run.begun.elapsed() > RUN_TIME_MAX) {
             self.started.clear();
             self.rest.start = self.rest.end;
@@ -105,7 +105,7 @@ impl Runs {
         let shares_with_parity = self.budget.has_spare_pieces(0);
         let (replicas, blob, asked) = (self.replicas.clone(), self.blob, chunks.clone());
         let (sender, prefetch) = oneshot::channel();
-        super::run(async move {
+        super::poll_or_spawn(async move {
             replicas.prefetch(blob, asked, shares_with_parity).await;
             let _ = sender.send(());
         });

@@ -10,7 +10,7 @@ use onggi_storage_engine::env::BUFFER_BYTES;
 
 use crate::blocking;
 use crate::data::erasure;
-use crate::data::read::hedging::{Answers, Attempt, first_good};
+use crate::data::read::hedging::{Answers, Attempt, hedged_read};
 use crate::data::replica_map::ReplicaSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
@@ -29,18 +29,18 @@ pub async fn restore(
 ) -> Result<Bytes> {
     let mut places = places(set, &nodes);
     places.retain(|(_, shard)| *shard != wanted);
-    let answers = first_good(attempts(&places, read), set.data_shards.into(), Duration::MAX, |_| false).await;
-    computed(enough(set, answers)?, set.data_shards, wanted).await
+    let answers = hedged_read(attempts(&places, read), set.data_shards.into(), Duration::MAX, |_| false).await;
+    reconstruct_shard(require_enough_shards(set, answers)?, set.data_shards, wanted).await
 }
 
 /// Returns the same range of all data shards, from any `data_shards` shards in `answers`.
 pub async fn row(set: &ReplicaSet, answers: Answers<Shard>) -> Result<Vec<Bytes>> {
-    let found = enough(set, answers)?;
+    let found = require_enough_shards(set, answers)?;
     let mut row = Vec::with_capacity(found.len());
     for wanted in 0..set.data_shards {
         row.push(match found.iter().find(|(shard, _)| *shard == wanted) {
             Some((_, bytes)) => bytes.clone(),
-            None => computed(found.clone(), set.data_shards, wanted).await?,
+            None => reconstruct_shard(found.clone(), set.data_shards, wanted).await?,
         });
     }
     Ok(row)
@@ -55,17 +55,18 @@ pub fn attempts(
     places.iter().copied().map(attempt).collect()
 }
 
-fn enough(set: &ReplicaSet, Answers { found, faults }: Answers<Shard>) -> Result<Vec<Shard>> {
+fn require_enough_shards(set: &ReplicaSet, Answers { found, faults }: Answers<Shard>) -> Result<Vec<Shard>> {
     if found.len() == usize::from(set.data_shards) {
         return Ok(found.into_iter().map(|(_, shard)| shard).collect());
     }
-    let kind = faults.iter().fold(None, |kind, fault| Some(worse(kind, fault.error.kind())));
-    let kind = if found.is_empty() { kind } else { kind.map(|kind| worse(Some(kind), ErrorKind::Corrupt)) };
+    let kind = faults.iter().fold(None, |kind, fault| Some(combine_error_kinds(kind, fault.error.kind())));
+    let kind =
+        if found.is_empty() { kind } else { kind.map(|kind| combine_error_kinds(Some(kind), ErrorKind::Corrupt)) };
     let context = format!("{} of {} shards can be read", found.len(), set.data_shards);
     Err(Error::new(kind.unwrap_or(ErrorKind::Unavailable), context))
 }
 
-async fn computed(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Result<Bytes> {
+async fn reconstruct_shard(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Result<Bytes> {
     // A plain sum takes no longer than a copy, so it runs here. The second parity takes a millisecond, for which small
     // requests must not wait, and so does new memory for a shard that fits no pooled buffer.
     let is_sum = found.iter().all(|(shard, _)| *shard <= data_shards) && wanted <= data_shards;
@@ -86,7 +87,7 @@ fn places(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
 
 /// Combines the errors of two shard reads. The result is `Unavailable` if a node did not answer, because it may have
 /// the shard.
-fn worse(before: Option<ErrorKind>, kind: ErrorKind) -> ErrorKind {
+fn combine_error_kinds(before: Option<ErrorKind>, kind: ErrorKind) -> ErrorKind {
     match (before, kind) {
         (None | Some(ErrorKind::NotFound), ErrorKind::NotFound) => ErrorKind::NotFound,
         (None | Some(ErrorKind::NotFound | ErrorKind::Corrupt), ErrorKind::NotFound | ErrorKind::Corrupt) => {

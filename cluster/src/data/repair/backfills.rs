@@ -31,11 +31,11 @@ const QUESTION_AGE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct Backfills {
     peers: Peers,
-    asked: Arc<Mutex<BTreeMap<(NodeId, GroupId), Question>>>,
+    asked: Arc<Mutex<BTreeMap<(NodeId, GroupId), BackfillTarget>>>,
 }
 
 #[derive(Clone, Copy)]
-struct Question {
+struct BackfillTarget {
     wanted: u64,
     asked: Instant,
 }
@@ -76,7 +76,7 @@ impl Backfills {
     fn wanted(&self, node: NodeId, group: GroupId, last_index: u64, now: Instant) -> u64 {
         let mut asked = self.asked.lock();
         asked.retain(|_, question| now.duration_since(question.asked) < QUESTION_AGE_MAX);
-        let question = asked.entry((node, group)).or_insert(Question { wanted: last_index, asked: now });
+        let question = asked.entry((node, group)).or_insert(BackfillTarget { wanted: last_index, asked: now });
         question.asked = now;
         question.wanted
     }
@@ -121,11 +121,11 @@ pub struct GroupFill {
 }
 
 impl FillReport {
-    pub(crate) fn of(passes: &Passes, counters: &Counters) -> Self {
+    pub(crate) fn new(passes: &Passes, counters: &Counters) -> Self {
         Self { bytes_per_second: counters.repaired_bytes_per_second(), groups: passes.fills() }
     }
 
-    pub fn of_group(&self, group: GroupId) -> Option<&GroupFill> {
+    pub fn for_group(&self, group: GroupId) -> Option<&GroupFill> {
         self.groups.iter().find(|fill| fill.group == group)
     }
 }
@@ -158,7 +158,7 @@ mod tests {
 
     use crate::id::{GroupId, NodeId};
 
-    use crate::peer::Alone;
+    use crate::peer::NoPeers;
 
     #[test]
     fn the_bytes_of_the_question_and_of_the_answer() {
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_question_keeps_its_entry_until_it_is_asked_no_more() {
-        let (backfills, start) = (Backfills::new(Arc::new(Alone)), Instant::now());
+        let (backfills, start) = (Backfills::new(Arc::new(NoPeers)), Instant::now());
         let ask = |index, seconds| backfills.wanted(NodeId(4), GroupId(1), index, start + Duration::from_secs(seconds));
         assert_eq!((ask(10, 0), ask(20, 50), ask(30, 100)), (10, 10, 10));
         assert_eq!(ask(40, 160), 40, "it may have been away");

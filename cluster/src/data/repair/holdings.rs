@@ -34,7 +34,7 @@ pub struct Holdings {
 
 /// Whether the disks that are up have a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
+pub enum BlobAvailability {
     Whole,
     /// Enough disks have part of the blob, but too few have their complete copy or shard. Only a read can show whether
     /// it is recoverable.
@@ -44,13 +44,13 @@ pub enum Held {
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("question for stored bytes")]
-struct Question {
+struct StoredBytesRequest {
     blobs: Vec<BlobId>,
 }
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("stored bytes")]
-struct Answer {
+struct StoredBytesResponse {
     bytes: Vec<u64>,
 }
 
@@ -88,25 +88,26 @@ impl Holdings {
         }
         let mut bytes = Vec::new();
         for page in blobs.chunks(PAGE_BLOBS) {
-            let question = Question { blobs: page.to_vec() }.to_bytes();
+            let question = StoredBytesRequest { blobs: page.to_vec() }.to_bytes();
             let answer = self.peers.call(node, Method::BLOB_STORED, vec![question], CALL_LIMIT).await?;
-            bytes.extend(Answer::from_bytes(&answer)?.bytes);
+            bytes.extend(StoredBytesResponse::from_bytes(&answer)?.bytes);
         }
         Ok(bytes)
     }
 
     /// Returns for each blob whether the disks that are up have enough of it. Fails if one of them does not answer.
-    pub async fn held(&self, layouts: &[BlobLayout]) -> Result<Vec<Held>> {
+    pub async fn availability(&self, layouts: &[BlobLayout]) -> Result<Vec<BlobAvailability>> {
         let map = self.replicas.borrow().clone();
-        let sets = layouts.iter().map(|layout| Ok((layout.blob, ReplicaSet::clone(&*map.set_of_blob(layout.blob)?))));
+        let sets = layouts.iter().map(|layout| Ok((layout.blob, ReplicaSet::clone(&*map.set_for_blob(layout.blob)?))));
         let sets: Vec<(BlobId, ReplicaSet)> = sets.collect::<Result<_>>()?;
         let parts = self.parts(&sets, &|node| self.is_up(node)).await?;
         let judge = |((layout, (_, set)), parts): ((&BlobLayout, &(BlobId, ReplicaSet)), Parts)| {
-            let whole = parts.iter().filter(|(shard, bytes)| **bytes >= layout.part(**shard, set.data_shards).bytes);
+            let whole =
+                parts.iter().filter(|(shard, bytes)| **bytes >= layout.for_shard(**shard, set.data_shards).bytes);
             match usize::from(set.data_shards.max(1)) {
-                needed if whole.count() >= needed => Held::Whole,
-                needed if parts.len() >= needed => Held::Scattered,
-                _ => Held::TooLittle,
+                needed if whole.count() >= needed => BlobAvailability::Whole,
+                needed if parts.len() >= needed => BlobAvailability::Scattered,
+                _ => BlobAvailability::TooLittle,
             }
         };
         Ok(layouts.iter().zip(&sets).zip(parts).map(judge).collect())
@@ -146,7 +147,8 @@ impl Holdings {
             let left = set.voters.iter().filter(|voter| !lost.contains(voter)).count();
             set.data_shards > 0 && left <= usize::from(set.data_shards)
         };
-        let sets = page.iter().filter_map(|(blob, _)| Some((*blob, ReplicaSet::clone(&*map.set_of_blob(*blob).ok()?))));
+        let sets =
+            page.iter().filter_map(|(blob, _)| Some((*blob, ReplicaSet::clone(&*map.set_for_blob(*blob).ok()?))));
         let sets: Vec<(BlobId, ReplicaSet)> = sets.filter(|(_, set)| is_short(set)).collect();
         let parts = self.parts(&sets, &|node| !lost.contains(&node)).await?;
         let remnants = sets.iter().zip(parts).filter(|((_, set), parts)| parts.len() < usize::from(set.data_shards));
@@ -160,8 +162,8 @@ impl Holdings {
         let stored = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             let here = asked.clone();
             Box::pin(async move {
-                let bytes = here.stored_on(here.node, &Question::from_bytes(&request)?.blobs).await?;
-                Ok(vec![Answer { bytes }.to_bytes()])
+                let bytes = here.stored_on(here.node, &StoredBytesRequest::from_bytes(&request)?.blobs).await?;
+                Ok(vec![StoredBytesResponse { bytes }.to_bytes()])
             })
         };
         let drop_remnants = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
@@ -185,8 +187,8 @@ mod tests {
     #[test]
     fn bytes_of_version_1() {
         let blob = BlobId::new(OwnerKey(1), 2, 3);
-        assert_eq!(Question { blobs: vec![blob] }.to_bytes(), [&[1, 1], &blob.as_bytes()[..]].concat());
-        assert_eq!(Answer { bytes: vec![0, 300] }.to_bytes().as_ref(), [1, 2, 0, 0xAC, 2]);
+        assert_eq!(StoredBytesRequest { blobs: vec![blob] }.to_bytes(), [&[1, 1], &blob.as_bytes()[..]].concat());
+        assert_eq!(StoredBytesResponse { bytes: vec![0, 300] }.to_bytes().as_ref(), [1, 2, 0, 0xAC, 2]);
         assert_eq!(DropRequest { lost: vec![NodeId(7)], after: None }.to_bytes().as_ref(), [1, 1, 7, 0]);
         assert_eq!(Dropped { next: None }.to_bytes().as_ref(), [1, 0]);
     }
@@ -202,7 +204,7 @@ mod tests {
         // Node 2 had missed the second blob when node 3 was lost.
         nodes.node(2).engine.chunk_store().free(layouts[1].blob.shard(1)).await.expect("frees");
         let holdings = nodes.node(1).data.client().holdings();
-        assert_eq!(holdings.held(&layouts).await.expect("asks"), [Held::Whole; 2]);
+        assert_eq!(holdings.availability(&layouts).await.expect("asks"), [BlobAvailability::Whole; 2]);
         nodes.network.stop(NodeId(3));
         holdings.drop_remnants(NodeId(1), &[NodeId(2)], None).await.expect_err("node 3 may have the rest");
         assert_eq!(nodes.node(1).blobs().await.len(), 2);

@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::env::spawn_blocking;
-use schedule::{Left, PassEnd};
+use schedule::{MissingTotals, PassEnd};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -67,7 +67,7 @@ pub struct PassesParts {
 #[derive(Default)]
 struct Missing {
     listed: BTreeMap<BlobId, BlobLayout>,
-    left: Left,
+    left: MissingTotals,
     /// Size of all blobs that were compared. A blob counts once for each reference.
     referenced_bytes: u64,
     /// A blob that was referenced a moment ago is incomplete. Its writer may still be sending it.
@@ -100,13 +100,13 @@ impl Passes {
 
     /// Returns the number of passes that read all records of a group, and the blobs and bytes that they left missing.
     pub fn status(&self) -> (u64, u64, u64) {
-        let left = self.parts.schedule.left();
+        let left = self.parts.schedule.missing_totals();
         (self.done.load(Ordering::Relaxed), left.blobs, left.bytes)
     }
 
     async fn work(self, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            if !self.pass_of_next_group(&stop).await {
+            if !self.run_next_pass(&stop).await {
                 let wait = tokio::time::timeout(TICK, self.parts.schedule.changed());
                 let _changed_or_not = stop.run_until_cancelled(wait).await;
             }
@@ -114,7 +114,7 @@ impl Passes {
     }
 
     /// Runs a pass for the next group that is due. Returns `false` if none is.
-    pub(crate) async fn pass_of_next_group(&self, stop: &CancellationToken) -> bool {
+    pub(crate) async fn run_next_pass(&self, stop: &CancellationToken) -> bool {
         let parts = &self.parts;
         let groups = self.shared_groups();
         if parts.repairs.take_overflow() {
@@ -136,7 +136,7 @@ impl Passes {
                 PassEnd::Failed
             }
         };
-        parts.schedule.ended(group, &end, Instant::now(), parts.interval);
+        parts.schedule.finish_pass(group, &end, Instant::now(), parts.interval);
         true
     }
 
@@ -145,7 +145,8 @@ impl Passes {
     fn shared_groups(&self) -> Vec<GroupId> {
         let map = self.parts.replicas.borrow();
         let is_shared = |group: &GroupId| {
-            let is_only = map.set_of(Holder::Group(*group)).is_ok_and(|set| set.is_only(self.parts.node));
+            let is_only =
+                map.set_for_holder(Holder::Group(*group)).is_ok_and(|set| set.is_sole_member(self.parts.node));
             !is_only && !map.is_in_volumes(*group)
         };
         map.groups_on(self.parts.node).into_iter().filter(is_shared).collect()
@@ -164,8 +165,8 @@ impl Passes {
                 if stop.is_cancelled() {
                     return failed.store(true, Ordering::Relaxed);
                 }
-                match self.parts.repairer.bring(&layout, stop).await {
-                    Ok(bytes) => self.parts.schedule.brought(group, bytes),
+                match self.parts.repairer.repair_blob(&layout, stop).await {
+                    Ok(bytes) => self.parts.schedule.record_fetched(group, bytes),
                     Err(error) => {
                         tracing::debug!(?layout, %error, "cannot fetch a blob yet");
                         failed.store(true, Ordering::Relaxed);
@@ -193,11 +194,11 @@ impl Passes {
             let (walked, page) = turn.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "walk", panic))?;
             walk = walked;
             let Some(referenced) = page? else {
-                parts.schedule.walked(group, missing.referenced_bytes);
+                parts.schedule.record_walk(group, missing.referenced_bytes);
                 return Ok(missing);
             };
             self.compare(referenced, &mut missing).await?;
-            parts.schedule.set_left(group, missing.left);
+            parts.schedule.set_missing(group, missing.left);
             if stop.run_until_cancelled(tokio::time::sleep(PAGE_PAUSE)).await.is_none() {
                 return Err(Error::new(ErrorKind::Unavailable, "this node is stopping"));
             }

@@ -35,7 +35,7 @@ pub enum Repair {
     Chunk(ChunkId),
 }
 
-/// A repair that was taken from the queue. Return it with `done` or `again`.
+/// A repair that was taken from the queue. Return it with `done` or `requeue`.
 #[derive(Debug)]
 pub struct Job {
     pub repair: Repair,
@@ -109,7 +109,7 @@ impl RepairQueue {
     }
 
     /// Waits until the queue is not empty, whether a job is due or not.
-    pub async fn filled(&self) {
+    pub async fn wait_until_not_empty(&self) {
         while self.jobs.lock().due.is_empty() {
             self.added.notified().await;
         }
@@ -155,12 +155,12 @@ impl RepairQueue {
     }
 
     /// Queues the job again after a backoff. Returns `false` if it has used up its attempts.
-    pub fn again(&self, job: Job) -> bool {
+    pub fn requeue(&self, job: Job) -> bool {
         self.retry(job, false)
     }
 
-    /// Like `again`, for a blob that nothing refers to. Its commit may still be in flight.
-    pub fn again_unreferenced(&self, job: Job) {
+    /// Like `requeue`, for a blob that nothing refers to. Its commit may still be in flight.
+    pub fn requeue_unreferenced(&self, job: Job) {
         self.retry(job, true);
     }
 
@@ -250,7 +250,7 @@ mod tests {
         assert!(queue.has_just_referenced(layout(1).blob) && !queue.has_just_referenced(layout(3).blob));
         let taken = queue.take_due(10);
         assert_eq!(taken.iter().map(|job| job.repair).collect::<Vec<_>>(), [Repair::Chunk(layout(1).blob.chunk(0))]);
-        clock.pass(Duration::from_secs(2));
+        clock.advance(Duration::from_secs(2));
         let referenced = queue.take_due(10);
         assert_eq!(
             referenced.iter().map(|job| job.repair.blob()).collect::<Vec<_>>(),
@@ -259,7 +259,7 @@ mod tests {
         queue.add_missing(layout(1));
         assert_eq!(queue.take_due(10).len(), 0, "under way");
         assert!(queue.has_just_referenced(layout(2).blob));
-        clock.pass(Duration::from_secs(5));
+        clock.advance(Duration::from_secs(5));
         assert!(!queue.has_just_referenced(layout(2).blob), "long ago");
         queue.done(&referenced[0]);
         queue.add_missing(layout(1));
@@ -272,11 +272,11 @@ mod tests {
         let add: [&dyn Fn(); 2] =
             [&|| queue.add_referenced([layout(1)]), &|| queue.add_damaged(layout(2).blob.chunk(0))];
         for add in add {
-            let mut filled = std::pin::pin!(queue.filled());
+            let mut filled = std::pin::pin!(queue.wait_until_not_empty());
             assert!(filled.as_mut().now_or_never().is_none(), "nothing is there");
             add();
             assert!(filled.now_or_never().is_some());
-            assert!(queue.filled().now_or_never().is_some(), "it waits for its time");
+            assert!(queue.wait_until_not_empty().now_or_never().is_some(), "it waits for its time");
             queue.jobs.lock().due.clear();
         }
     }
@@ -288,15 +288,15 @@ mod tests {
         queue.add_missing(layout(1));
         let mut pauses = Vec::new();
         loop {
-            let before = clock.passed();
+            let before = clock.elapsed();
             let job = loop {
                 match queue.take_due(1).pop() {
                     Some(job) => break job,
-                    None => clock.pass(Duration::from_millis(500)),
+                    None => clock.advance(Duration::from_millis(500)),
                 };
             };
-            pauses.push((clock.passed() - before).as_millis() / 500);
-            if !queue.again(job) {
+            pauses.push((clock.elapsed() - before).as_millis() / 500);
+            if !queue.requeue(job) {
                 break;
             }
         }

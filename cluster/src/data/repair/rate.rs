@@ -42,14 +42,14 @@ impl RepairRate {
     }
 
     /// Charges `bytes`, and waits until the data so far is within the limit.
-    pub async fn keep_pace(&self, bytes: u64) {
+    pub async fn throttle(&self, bytes: u64) {
         let free_at = self.limit().charge(bytes, Instant::now());
         sleep_until(free_at).await;
     }
 
-    /// Like `keep_pace`, for data that must not wait beyond `latest`. Other data does not make up for the time that was
+    /// Like `throttle`, for data that must not wait beyond `latest`. Other data does not make up for the time that was
     /// skipped.
-    pub async fn keep_pace_until(&self, bytes: u64, latest: Instant) {
+    pub async fn throttle_until(&self, bytes: u64, latest: Instant) {
         let free_at = self.limit().charge_until(bytes, Instant::now(), latest);
         sleep_until(free_at).await;
     }
@@ -83,13 +83,13 @@ mod tests {
         machines.serve(host, 10, 5).await;
         let clients = tokio::spawn(machines.serve(host, 4, 50));
         while !clients.is_finished() {
-            rate.keep_pace(10).await;
+            rate.throttle(10).await;
         }
     }
 
     async fn ms_for_800_bytes(rate: &RepairRate) -> u128 {
         let begun = Instant::now();
-        rate.keep_pace(800).await;
+        rate.throttle(800).await;
         begun.elapsed().as_millis()
     }
 
@@ -99,10 +99,10 @@ mod tests {
         let rate = RepairRate::new(&OPTIONS, machines.hosts.clone());
         assert_eq!(ms_for_800_bytes(&rate).await, 800, "the others were not asked yet");
         assert_eq!(ms_for_800_bytes(&rate).await, 100);
-        machines.each[0].note_use();
+        machines.each[0].note_client_activity();
         assert_eq!(ms_for_800_bytes(&rate).await, 800);
         assert_eq!(ms_for_800_bytes(&rate).await, 100);
-        machines.each[2].note_use();
+        machines.each[2].note_client_activity();
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(ms_for_800_bytes(&rate).await, 800);
     }

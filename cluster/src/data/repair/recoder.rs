@@ -67,7 +67,7 @@ struct Missing {
 }
 
 impl Job {
-    fn of(old: &Arc<ReplicaSet>, node: NodeId) -> Option<Self> {
+    fn for_node(old: &Arc<ReplicaSet>, node: NodeId) -> Option<Self> {
         let next = old.recoding.next.as_ref().filter(|next| !next.finished.contains(&node))?;
         let place = next.target.iter().position(|other| *other == node)? as u16;
         Some(Self { old: old.clone(), next: next.clone(), place })
@@ -126,13 +126,13 @@ impl Recoder {
         }
         let map = self.replicas.borrow().clone();
         let is_up = |node: &NodeId| *node == self.node || self.lists.peers.is_up(*node);
-        let jobs = map.volumes().filter_map(|(volume, set)| Some((volume, Job::of(set, self.node)?)));
+        let jobs = map.volumes().filter_map(|(volume, set)| Some((volume, Job::for_node(set, self.node)?)));
         jobs.filter(|(_, job)| job.old.voters.iter().all(is_up)).collect()
     }
 
     /// Returns whether this node is rebuilding a volume and making progress. Such a rebuild gets the whole repair rate.
     fn is_rebuilding(&self) -> bool {
-        self.repairer.has_brought_within(REBUILD_STALL)
+        self.repairer.has_fetched_within(REBUILD_STALL)
             && self.replicas.borrow().volumes().any(|(_, set)| set.learners().any(|learner| learner.node == self.node))
     }
 
@@ -164,7 +164,7 @@ impl Recoder {
     ) -> Result<BTreeSet<VolumeId>> {
         let (mut failed, mut after) = (BTreeSet::new(), None);
         loop {
-            self.check_turn(stop)?;
+            self.check_may_continue(stop)?;
             let list = self.lists.page(source, Listing::Sealed, volumes, after).await?;
             let missing = self.missing(list.blobs, jobs).await?;
             let recode = async |missing: Missing| {
@@ -190,7 +190,7 @@ impl Recoder {
         }
     }
 
-    fn check_turn(&self, stop: &CancellationToken) -> Result<()> {
+    fn check_may_continue(&self, stop: &CancellationToken) -> Result<()> {
         match stop.is_cancelled() || self.is_rebuilding() {
             true => Err(Error::new(ErrorKind::Unavailable, "this node is stopping, or rebuilds another disk")),
             false => Ok(()),
@@ -201,7 +201,12 @@ impl Recoder {
         let map = self.replicas.borrow().clone();
         let of_old_code = |ListedBlob { blob, chunks, is_open }| {
             let volume = map.volume_of(blob)?;
-            jobs.get(&volume)?.old.is_of_code(blob).then(|| Missing { volume, blob: blob.whole(), is_open, chunks })
+            jobs.get(&volume)?.old.is_current_code(blob).then(|| Missing {
+                volume,
+                blob: blob.whole(),
+                is_open,
+                chunks,
+            })
         };
         let mut missing: Vec<Missing> = listed.into_iter().filter_map(of_old_code).collect();
         let parts = missing.iter().map(|missing| jobs[&missing.volume].part_of(missing.blob)).collect();
@@ -223,7 +228,7 @@ impl Recoder {
 
     async fn recode(&self, missing: &Missing, job: &Job, stop: &CancellationToken) -> Result<()> {
         for (number, old_part_bytes) in missing.chunks.iter().copied() {
-            self.check_turn(stop)?;
+            self.check_may_continue(stop)?;
             let (padded, shard_bytes) = job.sizes(old_part_bytes);
             // A data shard is a range of the chunk, and parity needs all of it.
             let start = u32::from(job.place) * shard_bytes;

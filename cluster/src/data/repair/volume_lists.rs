@@ -19,7 +19,7 @@ use crate::peer::{Caller, Handler, Handlers, Method, Payload, Peers};
 const CALL_LIMIT: Duration = Duration::from_secs(20);
 /// The most blobs on one page of a list, and the most index entries that the asked node scans for it.
 const PAGE_BLOBS: usize = 256;
-const PAGE_LOOKS: usize = 16 * 1024;
+const PAGE_SCANNED_MAX: usize = 16 * 1024;
 /// The most chunks on one page. A page ends after the blob with which it exceeds this.
 const PAGE_CHUNKS: usize = 64 * 1024;
 
@@ -119,7 +119,7 @@ impl VolumeLists {
             return Err(Error::new(ErrorKind::Unavailable, "this node is still fetching a blob of these volumes"));
         }
         let (mut after, mut looks, mut chunks, mut listed) = (request.after, 0, 0, Vec::new());
-        while listed.len() < PAGE_BLOBS && looks < PAGE_LOOKS && chunks < PAGE_CHUNKS {
+        while listed.len() < PAGE_BLOBS && looks < PAGE_SCANNED_MAX && chunks < PAGE_CHUNKS {
             let page = self.chunks.blobs(after, PAGE_BLOBS).await?;
             let Some((last, _)) = page.last() else { return Ok(List { blobs: listed, next: None }) };
             (after, looks) = (Some(*last), looks + page.len());
@@ -137,7 +137,7 @@ impl VolumeLists {
 /// of the list.
 fn check_known(map: &ReplicaMap, listing: Listing, volumes: &BTreeSet<VolumeId>) -> Result<()> {
     for volume in volumes {
-        let set = map.set_of(Holder::Volume(*volume))?;
+        let set = map.set_for_holder(Holder::Volume(*volume))?;
         if listing == Listing::Sealed && !set.recoding.is_sealed {
             return Err(Error::new(ErrorKind::Unavailable, format!("volume {} is not sealed here yet", volume.0)));
         }

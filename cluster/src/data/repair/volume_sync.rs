@@ -63,7 +63,7 @@ pub type JoinPlacement = Arc<dyn Fn(VolumeId, Arc<ReplicaSet>) -> BoxFuture<'sta
 
 /// The result of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Compared {
+enum ComparisonResult {
     /// Nothing is missing here.
     Complete,
     /// Nothing was found missing, but too many of the other replicas are down to be sure.
@@ -85,28 +85,28 @@ impl VolumeSync {
         while !stop.is_cancelled() {
             // A node that was down could not report who missed its last writes, and writes under a lower tolerance
             // waited for fewer replicas.
-            let (still_away, failures_now) = (self.away(), tolerance());
+            let (still_away, failures_now) = (self.unreachable_holders(), tolerance());
             if away.difference(&still_away).next().is_some() || failures_now > failures {
-                conditions.note_missed(*node);
+                conditions.note_missed_write(*node);
             }
             (away, failures) = (still_away, failures_now);
-            if conditions.doubts() != doubts {
+            if conditions.missed_write_count() != doubts {
                 due = due.min(Instant::now() + TICK);
             }
             let is_due = Instant::now() >= due;
-            doubts = conditions.doubts();
+            doubts = conditions.missed_write_count();
             let volumes = self.volumes(is_due);
-            let mut compared = Compared::Complete;
+            let mut compared = ComparisonResult::Complete;
             if !volumes.is_empty() {
                 stop.run_until_cancelled(self.count_missing(&volumes)).await;
                 compared = self.round(volumes, &stop).await;
                 if is_due {
-                    due = Instant::now() + if compared == Compared::Failed { RETRY_PAUSE } else { *interval };
-                } else if compared == Compared::Failed {
+                    due = Instant::now() + if compared == ComparisonResult::Failed { RETRY_PAUSE } else { *interval };
+                } else if compared == ComparisonResult::Failed {
                     stop.run_until_cancelled(tokio::time::sleep(RETRY_PAUSE)).await;
                 }
             }
-            if is_due && compared == Compared::Complete {
+            if is_due && compared == ComparisonResult::Complete {
                 conditions.note_compared(doubts);
                 self.unfetchable.lock().clear();
             }
@@ -115,7 +115,7 @@ impl VolumeSync {
     }
 
     /// Returns the nodes that cannot be reached and share a volume with this one.
-    fn away(&self) -> BTreeSet<NodeId> {
+    fn unreachable_holders(&self) -> BTreeSet<NodeId> {
         let map = self.parts.replicas.borrow();
         let shared = map.volumes().filter(|(_, set)| set.contains(self.parts.node));
         let others = shared.flat_map(|(_, set)| set.voters.iter().copied());
@@ -127,7 +127,7 @@ impl VolumeSync {
         let map = self.parts.replicas.borrow();
         let node = self.parts.node;
         let wanted = |set: &ReplicaSet| match all {
-            true => set.contains(node) && !set.is_only(node),
+            true => set.contains(node) && !set.is_sole_member(node),
             false => set.learners().any(|learner| learner.node == node),
         };
         map.volumes().filter(|(_, set)| wanted(set)).map(|(volume, set)| (volume, set.clone())).collect()
@@ -144,7 +144,7 @@ impl VolumeSync {
         }
         for (source, shared) in sources {
             match self.count_with(source, &shared).await {
-                Ok(bytes) => spaces.expect(bytes),
+                Ok(bytes) => spaces.set_missing_bytes(bytes),
                 Err(error) => tracing::debug!(source = source.0, %error, "cannot count the blobs of volumes yet"),
             }
         }
@@ -169,7 +169,7 @@ impl VolumeSync {
     }
 
     /// Compares these volumes with all holders that are up.
-    async fn round(&self, volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>, stop: &CancellationToken) -> Compared {
+    async fn round(&self, volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>, stop: &CancellationToken) -> ComparisonResult {
         let mut sources: BTreeMap<NodeId, Vec<VolumeId>> = BTreeMap::new();
         for (volume, set) in &volumes {
             for holder in set.voters.iter().filter(|holder| **holder != self.parts.node) {
@@ -194,7 +194,7 @@ impl VolumeSync {
                 }
             }
             if stop.is_cancelled() {
-                return Compared::Failed;
+                return ComparisonResult::Failed;
             }
         }
         let mut has_seen_enough = true;
@@ -211,9 +211,9 @@ impl VolumeSync {
             }
         }
         match (whole, has_seen_enough) {
-            (true, true) => Compared::Complete,
-            (true, false) => Compared::Partly,
-            (false, _) => Compared::Failed,
+            (true, true) => ComparisonResult::Complete,
+            (true, false) => ComparisonResult::Partly,
+            (false, _) => ComparisonResult::Failed,
         }
     }
 
@@ -223,7 +223,7 @@ impl VolumeSync {
     fn has_listed_survivors(&self, set: &ReplicaSet, seen: usize) -> bool {
         let VolumeSyncParts { node, peers, replicas, .. } = &*self.parts;
         let up = set.voters.iter().filter(|voter| *voter != node && peers.is_up(**voter)).count();
-        seen >= up && seen + set.wanted(replicas.borrow().failures_to_tolerate()) > set.voters.len()
+        seen >= up && seen + set.preferred_write_quorum(replicas.borrow().failures_to_tolerate()) > set.voters.len()
     }
 
     /// Fetches what `source` has in these volumes and this node lacks. Returns the volumes that are still incomplete.
@@ -256,9 +256,11 @@ impl VolumeSync {
         // The other node has other shards, with chunks of the same sizes. If it has two, it lists each blob twice.
         let mut wanted: BTreeMap<BlobId, (bool, BTreeSet<StoredChunk>)> = BTreeMap::new();
         for ListedBlob { blob, chunks, is_open } in listed {
-            let set = map.set_of_blob(blob)?;
+            let set = map.set_for_blob(blob)?;
             // Parts of an earlier or a later code have other sizes.
-            for part in set.parts_on(self.parts.node, blob).filter(|part| set.is_of_code(blob) && set.is_of_code(*part))
+            for part in set
+                .parts_on(self.parts.node, blob)
+                .filter(|part| set.is_current_code(blob) && set.is_current_code(*part))
             {
                 let (may_get_name, of_part) = wanted.entry(part).or_default();
                 *may_get_name |= is_open;
@@ -288,7 +290,7 @@ impl VolumeSync {
             if stop.is_cancelled() {
                 return Some((blob, ErrorKind::Unavailable));
             }
-            match self.parts.repairer.bring_chunks(blob, &chunks).await {
+            match self.parts.repairer.fetch_chunks(blob, &chunks).await {
                 Ok(()) => {
                     map.volume_of(blob).inspect(|volume| self.parts.spaces.count_arrived(*volume, bytes_of(&chunks)));
                     None
@@ -303,13 +305,13 @@ impl VolumeSync {
         let mut failed: Vec<(BlobId, ErrorKind)> = fetched.into_iter().flatten().collect();
         let unreferenced =
             self.parts.references.all_unreferenced(failed.iter().map(|(blob, _)| *blob).collect()).await?;
-        failed.retain(|(blob, kind)| !unreferenced.contains(blob) || !self.has_broken_off(*blob, *kind));
+        failed.retain(|(blob, kind)| !unreferenced.contains(blob) || !self.is_aborted_upload(*blob, *kind));
         Ok(failed.into_iter().filter_map(|(blob, _)| map.volume_of(blob)).collect())
     }
 
     /// Returns whether an unreferenced blob that cannot be fetched was never acknowledged. Otherwise the remains of an upload
     /// that failed with a disk would hold up the rebuild for a grace period.
-    fn has_broken_off(&self, blob: BlobId, failure: ErrorKind) -> bool {
+    fn is_aborted_upload(&self, blob: BlobId, failure: ErrorKind) -> bool {
         if matches!(failure, ErrorKind::NotFound | ErrorKind::Corrupt) {
             return true;
         }
@@ -326,7 +328,7 @@ fn bytes_of(chunks: &[StoredChunk]) -> u64 {
 
 /// Returns how many holders must be listed to see every blob that was acknowledged.
 fn lists_needed(set: &ReplicaSet) -> usize {
-    set.voters.len() + 1 - set.needed()
+    set.voters.len() + 1 - set.write_quorum()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ impl SetClock {
         Arc::new(Self { begun: Instant::now(), passed_ms: AtomicU64::new(0), wall_ms: AtomicU64::new(1_000_000) })
     }
 
-    pub fn pass(&self, time: Duration) {
+    pub fn advance(&self, time: Duration) {
         self.passed_ms.fetch_add(time.as_millis() as u64, Ordering::Relaxed);
         self.jump(time);
     }
@@ -27,7 +27,7 @@ impl SetClock {
         self.wall_ms.fetch_add(time.as_millis() as u64, Ordering::Relaxed);
     }
 
-    pub fn passed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         Duration::from_millis(self.passed_ms.load(Ordering::Relaxed))
     }
 }
@@ -38,6 +38,6 @@ impl Clock for SetClock {
     }
 
     fn now(&self) -> Instant {
-        self.begun + self.passed()
+        self.begun + self.elapsed()
     }
 }

@@ -117,15 +117,15 @@ impl TestNodes {
 
     pub fn tolerate(&self, failures: usize) {
         let map = ReplicaMap::clone(&self.replicas.borrow());
-        self.replicas.send_replace(Arc::new(map.tolerating(failures)));
+        self.replicas.send_replace(Arc::new(map.with_failures_to_tolerate(failures)));
     }
 
     pub fn pass_time(&self, time: Duration) {
-        self.clock.pass(time);
+        self.clock.advance(time);
     }
 
     pub fn passed(&self) -> Duration {
-        self.clock.passed()
+        self.clock.elapsed()
     }
 
     /// Kills the process, so that everything is lost that was only in memory.
@@ -156,7 +156,7 @@ impl TestNodes {
             installing: Arc::default(),
         };
         let level = FormatLevel::default();
-        level.heard(level.newest()).expect("is known");
+        level.observe(level.newest()).expect("is known");
         let data = DataNode::new(DataNodeOptions {
             node: id,
             device: None,
@@ -264,7 +264,7 @@ impl TestNode {
     /// Makes all repairs that are due.
     pub async fn repair(&self) {
         let stop = CancellationToken::new();
-        while self.data.repairer().work_off(&stop).await > 0 {}
+        while self.data.repairer().process_due_jobs(&stop).await > 0 {}
     }
 
     pub async fn read(&self, content: &NewContent, range: std::ops::Range<u64>) -> Result<Bytes> {
@@ -280,7 +280,7 @@ impl TestNode {
 
 pub fn layout_of(content: &NewContent) -> BlobLayout {
     match content.content {
-        Content::Blob { blob, chunk_bytes } => BlobLayout::of_body(blob, content.bytes, chunk_bytes),
+        Content::Blob { blob, chunk_bytes } => BlobLayout::for_body(blob, content.bytes, chunk_bytes),
         ref other => panic!("{other:?} is not a blob"),
     }
 }

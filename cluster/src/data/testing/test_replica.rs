@@ -79,7 +79,7 @@ impl TestReplica {
                     Write::PutInline { blob, payload } => batch.put_inline(blob, &payload),
                     Write::DeleteInline { blob } => batch.delete_inline(blob),
                     Write::ReferenceBlob { blob, bytes, chunk_bytes } => {
-                        referenced.push(BlobLayout::of_body(blob, bytes, chunk_bytes))
+                        referenced.push(BlobLayout::for_body(blob, bytes, chunk_bytes))
                     }
                     Write::FreeBlob { blob } => freed.push(blob),
                     Write::FoundGroup { group } => panic!("group {} was created by a split", group.0),

@@ -16,10 +16,10 @@ use crate::data::chunk_message as message;
 use crate::data::counters::Counters;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::ReplicaMapWatch;
-use crate::data::write::intakes::Intakes;
+use crate::data::write::intakes::DiskWriteRates;
 use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::error::{Error, ErrorKind, Result};
-use crate::peer::{Caller, Handler, Handlers, InPieces, Method, Payload, Way, concatenate, payload_bytes};
+use crate::peer::{CallPath, Caller, Handler, Handlers, InPieces, Method, Payload, concatenate, payload_bytes};
 
 /// The most concurrent appends. Each holds its chunk in memory, so further ones are refused rather than queued. The
 /// limits of the senders (`remote_chunks`) keep a few nodes far below this.
@@ -38,7 +38,7 @@ struct InboundParts {
     metadata: MetadataStore,
     received: ReceivedBlobs,
     repairs: RepairQueue,
-    intakes: Intakes,
+    intakes: DiskWriteRates,
     replicas: ReplicaMapWatch,
     counters: Arc<Counters>,
     appends: Semaphore,
@@ -51,7 +51,7 @@ impl Inbound {
         metadata: MetadataStore,
         received: ReceivedBlobs,
         repairs: RepairQueue,
-        intakes: Intakes,
+        intakes: DiskWriteRates,
         replicas: ReplicaMapWatch,
         counters: Arc<Counters>,
     ) -> Self {
@@ -71,16 +71,16 @@ impl Inbound {
             .with(Method::CHUNK_READ, self.serve_in_pieces(|inner, way, request| Box::pin(inner.read(way, request))))
             .with(Method::CHUNK_PREFETCH, self.serve(|inner, request| Box::pin(inner.prefetch(request))))
             .with(Method::INLINE_READ, self.serve(|inner, request| Box::pin(inner.read_inline(request))))
-            .with(Method::BLOB_LACKS, self.serve(|inner, request| Box::pin(inner.note_lack(request))))
+            .with(Method::BLOB_LACKS, self.serve(|inner, request| Box::pin(inner.handle_missing_notice(request))))
             .with(Method::BLOB_FREE, self.serve(|inner, request| Box::pin(inner.free(request))))
     }
 
     fn serve_in_pieces(
         &self,
-        work: fn(Arc<InboundParts>, Way, Payload) -> BoxFuture<'static, Result<Payload>>,
+        work: fn(Arc<InboundParts>, CallPath, Payload) -> BoxFuture<'static, Result<Payload>>,
     ) -> impl Handler {
         let inner = self.inner.clone();
-        InPieces(move |way: Way, request: Payload| work(inner.clone(), way, request))
+        InPieces(move |way: CallPath, request: Payload| work(inner.clone(), way, request))
     }
 
     fn serve(&self, work: fn(Arc<InboundParts>, Bytes) -> BoxFuture<'static, Result<Payload>>) -> impl Handler {
@@ -91,11 +91,11 @@ impl Inbound {
 
 impl InboundParts {
     /// Stores a chunk. This is idempotent: a chunk that is here with its full length is not written again.
-    async fn append(self: Arc<Self>, way: Way, request: Payload) -> Result<Payload> {
+    async fn append(self: Arc<Self>, way: CallPath, request: Payload) -> Result<Payload> {
         let Ok(_permit) = self.appends.try_acquire() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many chunks are being received"));
         };
-        let (chunk, payload) = message::read_append_request(request, way)?;
+        let (chunk, payload) = message::decode_append_request(request, way)?;
         self.received.touch(chunk.blob())?;
         let bytes = payload_bytes(&payload);
         if self.received.has(chunk) || self.is_durable(chunk, bytes).await? {
@@ -122,7 +122,7 @@ impl InboundParts {
     }
 
     async fn sync(self: Arc<Self>, request: Bytes) -> Result<Payload> {
-        let layout = message::read_sync_request(&request)?;
+        let layout = message::decode_sync_request(&request)?;
         self.received.touch(layout.blob)?;
         self.chunks.sync(&self.received.unsynced(layout.blob)).await?;
         // The index knows which chunks from before a restart are durable.
@@ -134,29 +134,29 @@ impl InboundParts {
         }
         self.received.close(layout.blob);
         // Checked after the sync, so that a list from after the seal has every blob that was confirmed.
-        if let Ok(set) = self.replicas.borrow().set_of_blob(layout.blob) {
+        if let Ok(set) = self.replicas.borrow().set_for_blob(layout.blob) {
             set.check_unsealed()?;
         }
         Ok(Vec::new())
     }
 
     /// Queues a repair after the writer of a blob has reported that this node did not get all of it.
-    async fn note_lack(self: Arc<Self>, request: Bytes) -> Result<Payload> {
-        self.repairs.add_referenced([message::read_sync_request(&request)?]);
+    async fn handle_missing_notice(self: Arc<Self>, request: Bytes) -> Result<Payload> {
+        self.repairs.add_referenced([message::decode_sync_request(&request)?]);
         Ok(Vec::new())
     }
 
     /// Frees blobs. The request comes from a replica of the owners' group when nothing references or reads them, or
     /// from their writer when it abandoned them. That is final, because the IDs of blobs are not reused.
     async fn free(self: Arc<Self>, request: Bytes) -> Result<Payload> {
-        let blobs = message::read_free_request(&request)?;
+        let blobs = message::decode_free_request(&request)?;
         blobs.iter().for_each(|blob| self.received.close(*blob));
         self.chunks.free_all(blobs).await?;
         Ok(Vec::new())
     }
 
-    async fn read(self: Arc<Self>, way: Way, request: Payload) -> Result<Payload> {
-        let piece = message::read_read_request(&concatenate(request))?;
+    async fn read(self: Arc<Self>, way: CallPath, request: Payload) -> Result<Payload> {
+        let piece = message::decode_read_request(&concatenate(request))?;
         let _permit = self.reads.acquire().await.map_err(closed)?;
         let bytes = match piece.end {
             Some(end) => self.chunks.read(piece.chunk, piece.start..end).await?,
@@ -166,13 +166,13 @@ impl InboundParts {
     }
 
     async fn prefetch(self: Arc<Self>, request: Bytes) -> Result<Payload> {
-        let (blob, chunks) = message::read_prefetch_request(&request)?;
+        let (blob, chunks) = message::decode_prefetch_request(&request)?;
         self.chunks.prefetch(blob, chunks).await;
         Ok(Vec::new())
     }
 
     async fn read_inline(self: Arc<Self>, request: Bytes) -> Result<Payload> {
-        let blob = message::read_inline_request(&request)?;
+        let blob = message::decode_inline_request(&request)?;
         let _permit = self.reads.acquire().await.map_err(closed)?;
         let gone = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
         let payload = self.metadata.inline_payload(blob).await?.ok_or_else(gone)?;

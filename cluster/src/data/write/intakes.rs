@@ -37,26 +37,26 @@ const SILENT_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("intake of a disk")]
-struct Answer {
+struct DiskIntakeResponse {
     busy_for_ms: u64,
 }
 
 /// The write throughput of each disk. Clones are cheap and share their state.
 #[derive(Clone)]
-pub struct Intakes {
+pub struct DiskWriteRates {
     node: NodeId,
     peers: Peers,
-    disks: Arc<Mutex<BTreeMap<NodeId, Intake>>>,
+    disks: Arc<Mutex<BTreeMap<NodeId, DiskWriteRate>>>,
 }
 
 #[derive(Default)]
-struct Intake {
+struct DiskWriteRate {
     busy_until: Option<Instant>,
     asked_at: Option<Instant>,
     silent_at: Option<Instant>,
 }
 
-impl Intakes {
+impl DiskWriteRates {
     pub fn new(node: NodeId, peers: Peers) -> Self {
         Self { node, peers, disks: Arc::default() }
     }
@@ -93,7 +93,7 @@ impl Intakes {
         }
         let (intakes, call) = (self.clone(), self.peers.call(node, Method::DISK_INTAKE, Payload::new(), ASK_AHEAD));
         spawn(async move {
-            if let Some(answer) = call.await.ok().and_then(|bytes| Answer::from_bytes(&bytes).ok()) {
+            if let Some(answer) = call.await.ok().and_then(|bytes| DiskIntakeResponse::from_bytes(&bytes).ok()) {
                 intakes.change(node, |busy_for| busy_for.max(Duration::from_millis(answer.busy_for_ms)));
             }
         });
@@ -102,7 +102,7 @@ impl Intakes {
     pub fn handler(&self) -> impl Handler {
         let intakes = self.clone();
         move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let answer = Answer { busy_for_ms: intakes.busy_for(intakes.node).as_millis() as u64 };
+            let answer = DiskIntakeResponse { busy_for_ms: intakes.busy_for(intakes.node).as_millis() as u64 };
             Box::pin(ready(Ok(vec![answer.to_bytes()])))
         }
     }
@@ -114,7 +114,7 @@ impl Intakes {
     }
 }
 
-impl Intake {
+impl DiskWriteRate {
     fn busy_for(&self, now: Instant) -> Duration {
         self.busy_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
     }
@@ -139,8 +139,8 @@ mod tests {
     const WRITER: NodeId = NodeId(1);
     const DISK: NodeId = NodeId(2);
 
-    fn start(network: &Network, node: NodeId) -> Intakes {
-        let intakes = Intakes::new(node, network.peers(node));
+    fn start(network: &Network, node: NodeId) -> DiskWriteRates {
+        let intakes = DiskWriteRates::new(node, network.peers(node));
         network.serve(node, Handlers::new().with(Method::DISK_INTAKE, intakes.handler()));
         intakes
     }
@@ -186,6 +186,6 @@ mod tests {
 
     #[test]
     fn bytes_of_version_1() {
-        assert_eq!(Answer { busy_for_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
+        assert_eq!(DiskIntakeResponse { busy_for_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
     }
 }

@@ -126,7 +126,7 @@ impl OpenBlob {
     }
 
     /// Protects a second ID of the same body.
-    pub fn also_as(&self, blob: BlobId) -> OpenBlob {
+    pub fn protect_alias(&self, blob: BlobId) -> OpenBlob {
         self.blobs.register(blob)
     }
 
@@ -269,18 +269,18 @@ mod tests {
         let (quick, slow) = (blob(1), blob(2));
         let (quick_open, slow_open) = (blobs.register(quick), blobs.receive(slow));
         assert_eq!(blobs.writers(), 1, "what is received is not written here");
-        clock.pass(Duration::from_millis(20));
+        clock.advance(Duration::from_millis(20));
         drop(quick_open);
         assert_eq!(blobs.writers(), 0);
         assert!(blobs.protects(quick), "young");
-        clock.pass(Duration::from_millis(480));
+        clock.advance(Duration::from_millis(480));
         assert!(!blobs.protects(quick));
         assert!(blobs.protects(slow), "still written");
         drop(slow_open);
-        clock.pass(Duration::from_millis(99));
+        clock.advance(Duration::from_millis(99));
         blobs.forget_expired();
         assert!(blobs.protects(slow), "its commit may be on its way");
-        clock.pass(Duration::from_millis(1));
+        clock.advance(Duration::from_millis(1));
         assert!(!blobs.protects(slow));
         blobs.forget_expired();
         assert!(blobs.inner.protected.lock().is_empty());
@@ -292,10 +292,10 @@ mod tests {
         let blob = BlobId::new(OwnerKey(1), 1, 1);
         let (first, second) = (blobs.register(blob), blobs.register(blob));
         drop(first);
-        clock.pass(Duration::from_millis(500));
+        clock.advance(Duration::from_millis(500));
         assert!(blobs.protects(blob));
         drop(second);
-        clock.pass(Duration::from_millis(500));
+        clock.advance(Duration::from_millis(500));
         assert!(!blobs.protects(blob));
     }
 
@@ -306,7 +306,7 @@ mod tests {
         drop(blobs.register(blob));
         clock.jump(Duration::from_secs(1_000));
         assert!(blobs.protects(blob), "its commit may be on its way");
-        clock.pass(Duration::from_millis(100));
+        clock.advance(Duration::from_millis(100));
         assert!(!blobs.protects(blob));
     }
 }

@@ -21,11 +21,11 @@ struct Replica {
     node: NodeId,
     /// How many of the sent chunks it has stored. They may arrive in any order.
     stored: u32,
-    fate: Fate,
+    fate: ReplicaWriteState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum ReplicaWriteState {
     Writing,
     Synced,
     Lost(ErrorKind),
@@ -34,7 +34,7 @@ enum Fate {
 impl Quorum {
     pub fn new(voters: Vec<NodeId>, needed: usize, learners: impl IntoIterator<Item = NodeId>) -> Self {
         let nodes = voters.iter().copied().chain(learners);
-        let replicas = nodes.map(|node| Replica { node, stored: 0, fate: Fate::Writing }).collect();
+        let replicas = nodes.map(|node| Replica { node, stored: 0, fate: ReplicaWriteState::Writing }).collect();
         Self { replicas, voter_sets: vec![(voters, needed)], sent: 0 }
     }
 
@@ -45,28 +45,28 @@ impl Quorum {
         }
     }
 
-    pub fn send(&mut self) {
+    pub fn record_sent(&mut self) {
         self.sent += 1;
     }
 
-    pub fn stored(&mut self, replica: usize) {
+    pub fn record_stored(&mut self, replica: usize) {
         self.replicas[replica].stored += 1;
     }
 
-    pub fn synced(&mut self, replica: usize) {
+    pub fn record_synced(&mut self, replica: usize) {
         if self.is_writing(replica) {
-            self.replicas[replica].fate = Fate::Synced;
+            self.replicas[replica].fate = ReplicaWriteState::Synced;
         }
     }
 
-    pub fn lose(&mut self, replica: usize, kind: ErrorKind) {
+    pub fn mark_lost(&mut self, replica: usize, kind: ErrorKind) {
         if self.is_writing(replica) {
-            self.replicas[replica].fate = Fate::Lost(kind);
+            self.replicas[replica].fate = ReplicaWriteState::Lost(kind);
         }
     }
 
     pub fn is_writing(&self, replica: usize) -> bool {
-        self.replicas[replica].fate == Fate::Writing
+        self.replicas[replica].fate == ReplicaWriteState::Writing
     }
 
     /// Returns the replicas that have neither synced nor are lost.
@@ -78,14 +78,15 @@ impl Quorum {
         self.replicas[replica].stored == self.sent
     }
 
-    pub fn on_their_way(&self, replica: usize) -> u32 {
+    pub fn chunks_in_flight(&self, replica: usize) -> u32 {
         self.sent - self.replicas[replica].stored
     }
 
     /// Returns the smallest number such that enough of each voter set have at most this many chunks in flight.
-    pub fn on_their_way_to_majority(&self) -> u32 {
+    pub fn chunks_in_flight_to_quorum(&self) -> u32 {
         let of_set = |(voters, needed): &(Vec<NodeId>, usize)| {
-            let mut on_their_way: Vec<u32> = self.of(voters).map(|replica| self.sent - replica.stored).collect();
+            let mut on_their_way: Vec<u32> =
+                self.live_replicas(voters).map(|replica| self.sent - replica.stored).collect();
             on_their_way.sort_unstable();
             on_their_way.get(needed - 1).copied().unwrap_or(self.sent)
         };
@@ -93,38 +94,40 @@ impl Quorum {
     }
 
     pub fn is_durable(&self) -> bool {
-        self.voter_sets.iter().all(|(voters, needed)| self.synced_of(voters) >= *needed)
+        self.voter_sets.iter().all(|(voters, needed)| self.synced_count(voters) >= *needed)
     }
 
     pub fn is_durable_on(&self, voters: &[NodeId]) -> bool {
-        self.synced_of(voters) >= majority(voters.len())
+        self.synced_count(voters) >= majority(voters.len())
     }
 
-    fn synced_of(&self, voters: &[NodeId]) -> usize {
-        self.of(voters).filter(|replica| replica.fate == Fate::Synced).count()
+    fn synced_count(&self, voters: &[NodeId]) -> usize {
+        self.live_replicas(voters).filter(|replica| replica.fate == ReplicaWriteState::Synced).count()
     }
 
     /// Returns whether the body is not durable on these voters yet, but can become so.
     pub fn may_become_durable_on(&self, voters: &[NodeId]) -> bool {
-        !self.is_durable_on(voters) && self.of(voters).count() >= majority(voters.len())
+        !self.is_durable_on(voters) && self.live_replicas(voters).count() >= majority(voters.len())
     }
 
     pub fn synced_on(&self) -> Vec<NodeId> {
-        let synced = self.replicas.iter().filter(|replica| replica.fate == Fate::Synced);
+        let synced = self.replicas.iter().filter(|replica| replica.fate == ReplicaWriteState::Synced);
         synced.map(|replica| replica.node).collect()
     }
 
     /// Returns why the body can never become durable, if that is the case.
     pub fn failure(&self) -> Option<ErrorKind> {
-        self.voter_sets.iter().find(|(voters, needed)| self.of(voters).count() < *needed).map(|(voters, _)| {
-            let mut kinds = voters.iter().filter_map(|voter| self.loss_of(*voter));
-            let first = kinds.next().unwrap_or(ErrorKind::Unavailable);
-            // A node that was not reached, or did not answer, may be available for the next attempt.
-            match first {
-                ErrorKind::Full | ErrorKind::Internal if kinds.all(|kind| kind == first) => first,
-                _ => ErrorKind::Unavailable,
-            }
-        })
+        self.voter_sets.iter().find(|(voters, needed)| self.live_replicas(voters).count() < *needed).map(
+            |(voters, _)| {
+                let mut kinds = voters.iter().filter_map(|voter| self.loss_of(*voter));
+                let first = kinds.next().unwrap_or(ErrorKind::Unavailable);
+                // A node that was not reached, or did not answer, may be available for the next attempt.
+                match first {
+                    ErrorKind::Full | ErrorKind::Internal if kinds.all(|kind| kind == first) => first,
+                    _ => ErrorKind::Unavailable,
+                }
+            },
+        )
     }
 
     /// Returns whether the body can become durable without this replica.
@@ -132,7 +135,7 @@ impl Quorum {
         let node = self.replicas[replica].node;
         self.voter_sets
             .iter()
-            .all(|(voters, needed)| self.of(voters).filter(|other| other.node != node).count() >= *needed)
+            .all(|(voters, needed)| self.live_replicas(voters).filter(|other| other.node != node).count() >= *needed)
     }
 
     /// Returns the voters among `laggards` if fewer than `wanted` of the original voters would be left without them,
@@ -141,7 +144,7 @@ impl Quorum {
         let (voters, needed) = &self.voter_sets[0];
         let voting = laggards.iter().copied().filter(|replica| voters.contains(&self.replicas[*replica].node));
         let voting: Vec<usize> = voting.collect();
-        if wanted > *needed && self.of(voters).count() < wanted + voting.len() { voting } else { Vec::new() }
+        if wanted > *needed && self.live_replicas(voters).count() < wanted + voting.len() { voting } else { Vec::new() }
     }
 
     /// Returns the error of a voter that is up but has refused the body, if fewer than `wanted` of the original voters
@@ -150,19 +153,19 @@ impl Quorum {
         let (voters, _) = &self.voter_sets[0];
         let mut kinds = voters.iter().filter_map(|voter| self.loss_of(*voter));
         let refusal = kinds.find(|kind| matches!(kind, ErrorKind::Full | ErrorKind::Overloaded))?;
-        (self.of(voters).count() < wanted).then_some(refusal)
+        (self.live_replicas(voters).count() < wanted).then_some(refusal)
     }
 
     /// Returns the replicas of `voters` that are not lost. A voter that was added later did not get any chunks.
-    fn of<'a>(&'a self, voters: &'a [NodeId]) -> impl Iterator<Item = &'a Replica> {
-        let is_lost = |replica: &Replica| matches!(replica.fate, Fate::Lost(_));
+    fn live_replicas<'a>(&'a self, voters: &'a [NodeId]) -> impl Iterator<Item = &'a Replica> {
+        let is_lost = |replica: &Replica| matches!(replica.fate, ReplicaWriteState::Lost(_));
         self.replicas.iter().filter(move |replica| voters.contains(&replica.node) && !is_lost(replica))
     }
 
     fn loss_of(&self, voter: NodeId) -> Option<ErrorKind> {
         match self.replicas.iter().find(|replica| replica.node == voter) {
             None => Some(ErrorKind::Unavailable),
-            Some(Replica { fate: Fate::Lost(kind), .. }) => Some(*kind),
+            Some(Replica { fate: ReplicaWriteState::Lost(kind), .. }) => Some(*kind),
             Some(_) => None,
         }
     }
@@ -177,43 +180,43 @@ mod tests {
     }
 
     fn sent(quorum: &mut Quorum, chunks: u32, stored: &[u32]) {
-        (0..chunks).for_each(|_| quorum.send());
+        (0..chunks).for_each(|_| quorum.record_sent());
         for (replica, stored) in stored.iter().enumerate() {
-            (0..*stored).for_each(|_| quorum.stored(replica));
+            (0..*stored).for_each(|_| quorum.record_stored(replica));
         }
     }
 
     #[test]
     fn durable_is_a_majority_of_the_voters_and_learners_do_not_count() {
         let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, nodes(&[4]));
-        quorum.synced(0);
-        quorum.synced(3);
+        quorum.record_synced(0);
+        quorum.record_synced(3);
         assert!(!quorum.is_durable());
-        quorum.synced(2);
+        quorum.record_synced(2);
         assert!(quorum.is_durable());
         let mut alone = Quorum::new(nodes(&[7]), 1, []);
         assert!(!alone.is_durable());
-        alone.synced(0);
+        alone.record_synced(0);
         assert!(alone.is_durable());
     }
 
     #[test]
     fn voters_that_changed_meanwhile_must_agree_too() {
         let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, []);
-        quorum.synced(0);
-        quorum.synced(1);
+        quorum.record_synced(0);
+        quorum.record_synced(1);
         assert!(quorum.is_durable());
         quorum.require(&nodes(&[2, 3, 4]));
         assert!(!quorum.is_durable(), "node 2 alone of the new ones");
         assert_eq!(quorum.failure(), None, "node 3 may still come");
-        quorum.lose(2, ErrorKind::OutcomeUnknown);
+        quorum.mark_lost(2, ErrorKind::OutcomeUnknown);
         assert_eq!(quorum.failure(), Some(ErrorKind::Unavailable));
         let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, nodes(&[4]));
         quorum.require(&nodes(&[2, 3, 4]));
-        quorum.synced(1);
-        quorum.synced(3);
+        quorum.record_synced(1);
+        quorum.record_synced(3);
         assert!(!quorum.is_durable(), "node 2 alone of the old ones");
-        quorum.synced(0);
+        quorum.record_synced(0);
         assert!(quorum.is_durable());
     }
 
@@ -221,9 +224,9 @@ mod tests {
     fn the_slowest_of_the_fastest_majority_sets_the_pace() {
         let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, nodes(&[4]));
         sent(&mut quorum, 5, &[5, 3, 0, 0]);
-        assert_eq!(quorum.on_their_way_to_majority(), 2);
-        quorum.lose(0, ErrorKind::Unavailable);
-        assert_eq!(quorum.on_their_way_to_majority(), 5, "now the third is needed");
+        assert_eq!(quorum.chunks_in_flight_to_quorum(), 2);
+        quorum.mark_lost(0, ErrorKind::Unavailable);
+        assert_eq!(quorum.chunks_in_flight_to_quorum(), 5, "now the third is needed");
     }
 
     #[test]
@@ -238,7 +241,7 @@ mod tests {
             (vec![Corrupt, Corrupt], Some(Unavailable)),
         ] {
             let mut quorum = Quorum::new(nodes(&[1, 2, 3]), 2, []);
-            kinds.iter().enumerate().for_each(|(replica, kind)| quorum.lose(replica, *kind));
+            kinds.iter().enumerate().for_each(|(replica, kind)| quorum.mark_lost(replica, *kind));
             assert_eq!(quorum.failure(), expected, "{kinds:?}");
         }
     }
@@ -246,10 +249,10 @@ mod tests {
     #[test]
     fn what_is_lost_stays_lost_and_what_is_synced_stays_synced() {
         let mut quorum = Quorum::new(nodes(&[1, 2]), 2, []);
-        quorum.lose(0, ErrorKind::Full);
-        quorum.synced(0);
-        quorum.synced(1);
-        quorum.lose(1, ErrorKind::Full);
+        quorum.mark_lost(0, ErrorKind::Full);
+        quorum.record_synced(0);
+        quorum.record_synced(1);
+        quorum.mark_lost(1, ErrorKind::Full);
         assert!(!quorum.is_durable());
         assert_eq!(quorum.writing(), Vec::<usize>::new());
         assert_eq!(quorum.failure(), Some(ErrorKind::Full));

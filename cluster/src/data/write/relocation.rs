@@ -16,12 +16,12 @@ use crate::data::garbage::FreedQueue;
 use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::replicated_blob::ReplicatedBlob;
-use crate::data::write::{BlobWriter, Destination, Way, volume_choice};
+use crate::data::write::{BlobWriter, Destination, WriteTarget, volume_choice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 
 /// The time slice for which the copy and the client each keep the other waiting.
-pub(super) const TURN: Duration = Duration::from_millis(250);
+pub(super) const COPY_TIME_SLICE: Duration = Duration::from_millis(250);
 
 /// Protects the chunks that are being copied, and has them freed when it is dropped. Those of a restore, which has no
 /// queue, are left to the sweep.
@@ -54,22 +54,22 @@ impl BlobWriter {
     /// Switches the body to the volume `to`, which gets all further chunks. `copy_backlog` copies the earlier ones.
     pub(super) fn relocate(&mut self, to: Arc<ReplicaSet>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (Some(Way::Replicated(mut old)), Holder::Volume(volume)) = (self.way.take(), to.holder) else {
+            let (Some(WriteTarget::Replicated(mut old)), Holder::Volume(volume)) = (self.way.take(), to.holder) else {
                 return Err(Error::new(ErrorKind::Internal, "only a body in a volume can move"));
             };
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
             let moved = self.blob.id().moved_to(volume);
             if !old.has_sent() {
-                return self.open_way(moved, to);
+                return self.open_target(moved, to);
             }
-            let (sent, from) = old.settle(self.blob.id(), self.options.chunk_bytes).await;
-            let second = self.blob.also_as(moved);
+            let (sent, from) = old.prepare_relocation(self.blob.id(), self.options.chunk_bytes).await;
+            let second = self.blob.protect_alias(moved);
             // From here on, both IDs are freed if the move fails or is cancelled.
             let first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
             let (paused_at, paused_with) = (Instant::now(), self.next_chunk);
             self.backlog = Some(Box::new(Backlog { first, sent, from, copied: 0, paused_at, paused_with }));
             let new = ReplicatedBlob::begin(self.destination.clone(), to, false)?;
-            self.way = Some(Way::Replicated(Box::new(new)));
+            self.way = Some(WriteTarget::Replicated(Box::new(new)));
             Ok(())
         })
     }
@@ -77,15 +77,15 @@ impl BlobWriter {
     /// Returns whether the backlog should be copied now. The client's time slice is short, because the reply has to
     /// wait for whatever is left to copy at the end of the body.
     pub(super) fn is_copy_due(&self) -> bool {
-        self.backlog
-            .as_ref()
-            .is_some_and(|backlog| self.next_chunk > backlog.paused_with || backlog.paused_at.elapsed() >= TURN)
+        self.backlog.as_ref().is_some_and(|backlog| {
+            self.next_chunk > backlog.paused_with || backlog.paused_at.elapsed() >= COPY_TIME_SLICE
+        })
     }
 
     /// Copies one chunk after the other, until all have been sent or `time` is over.
     pub(super) fn copy_backlog(&mut self, time: Duration) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (Some(backlog), Some(Way::Replicated(new))) = (&mut self.backlog, &mut self.way) else {
+            let (Some(backlog), Some(WriteTarget::Replicated(new))) = (&mut self.backlog, &mut self.way) else {
                 return Err(Error::new(ErrorKind::Internal, "only a body that has moved has chunks to copy"));
             };
             let begun = Instant::now();
@@ -96,7 +96,7 @@ impl BlobWriter {
                     return Ok(());
                 }
                 // Wait before the read, so that this body holds no more chunks in memory than any other.
-                new.make_room().await?;
+                new.wait_for_capacity().await?;
                 let (number, bytes) = (backlog.copied, backlog.sent.bytes_of_chunk(backlog.copied));
                 let (chunk, part_bytes) = (backlog.first.blob.id().chunk(number), backlog.from.part_bytes(bytes));
                 let read = self.destination.reads.chunk_in(backlog.from.clone(), chunk, part_bytes, 0..bytes).await;
@@ -112,11 +112,12 @@ impl BlobWriter {
 
 impl Destination {
     /// Returns another volume, in which a body needs no slow disk, and if possible none that it has `lost`.
-    pub(super) fn instead_of(&self, set: &ReplicaSet, lost: &[NodeId]) -> Option<Arc<ReplicaSet>> {
+    pub(super) fn alternative_volume(&self, set: &ReplicaSet, lost: &[NodeId]) -> Option<Arc<ReplicaSet>> {
         let map = ReplicaMap::clone(&self.replicas.borrow());
         let others = map.with_new_blobs_in(|volume| Holder::Volume(volume) != set.holder);
         let without = |avoided: &[NodeId]| {
-            let look = |node: NodeId| if avoided.contains(&node) { (false, None) } else { self.look_for_fast(node) };
+            let look =
+                |node: NodeId| if avoided.contains(&node) { (false, None) } else { self.disk_status_unless_slow(node) };
             volume_choice::choose(&others, set.data_shards.into(), &look, || self.random.next_u64()).ok().flatten()
         };
         without(lost).or_else(|| without(&[]))

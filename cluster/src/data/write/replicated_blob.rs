@@ -25,14 +25,14 @@ use crate::id::{BlobId, ChunkId, NodeId};
 use crate::peer::payload_bytes;
 
 /// How often a waiting writer checks whether the replicas are still up.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A replica that is slower than the majority may delay the body by 1/N of the time so far. This absorbs variations,
 /// but not a permanently slow replica.
-const PATIENCE_PART: u32 = 4;
+const LAGGARD_WAIT_DIVISOR: u32 = 4;
 
 /// The least time that slower replicas are granted, so that a body can also wait at its start.
-const PATIENCE_MIN: Duration = Duration::from_millis(100);
+const LAGGARD_WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum time of one wait for slower replicas.
 const STALL_MAX: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ const WANTED_STALL_MAX: Duration = Duration::from_secs(5);
 const COPY_BYTES_PER_SECOND: f64 = (200 << 20) as f64;
 
 /// The longest wait for a slow disk before the body moves. It adds to the time of the copy if the disk hangs.
-const HELD_MAX: Duration = Duration::from_secs(1);
+const SLOW_DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Time that replicas beyond the majority get after the reply.
 const BACKGROUND_LIMIT: Duration = Duration::from_secs(2);
@@ -74,7 +74,7 @@ pub struct ReplicatedBlob {
 }
 
 /// How the wait for the replicas ended.
-pub enum Waited {
+pub enum ReplicaWaitOutcome {
     Done,
     /// The body needs a slow or lost disk here, and should move to this volume.
     Move(Arc<ReplicaSet>),
@@ -97,13 +97,14 @@ impl ReplicatedBlob {
     /// Starts writing a body. Fails with `Unavailable` immediately if no majority is up.
     pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>, may_move: bool) -> Result<Self> {
         // No node is listed twice, because volumes in which a node has two shards accept no new blobs.
-        let quorum = Quorum::new(set.voters.clone(), set.needed(), set.learners().map(|member| member.node));
+        let quorum = Quorum::new(set.voters.clone(), set.write_quorum(), set.learners().map(|member| member.node));
         let part = |member: Member| {
             let replica = destination.replica(member.node);
             Part { replica, member, appended: Vec::new(), on_their_way: Vec::new(), syncing: false }
         };
         let parts = set.members().map(part).collect();
-        let (steps, begun, waited, wanted) = (JoinSet::new(), Instant::now(), Duration::ZERO, destination.wanted(&set));
+        let (steps, begun, waited, wanted) =
+            (JoinSet::new(), Instant::now(), Duration::ZERO, destination.preferred_write_quorum(&set));
         let mut blob = Self {
             destination,
             set,
@@ -118,12 +119,12 @@ impl ReplicatedBlob {
             sent_bytes: 0,
             held_since: None,
         };
-        blob.drop_those_down();
+        blob.drop_unavailable_replicas();
         blob.check()?;
         Ok(blob)
     }
 
-    /// Sends a chunk to all replicas. Call `make_room` first.
+    /// Sends a chunk to all replicas. Call `wait_for_capacity` first.
     pub fn append(&mut self, chunk: ChunkId, payload: Vec<Bytes>) {
         self.sent_bytes += payload_bytes(&payload) as u64;
         let chunks = match self.set.data_shards {
@@ -133,7 +134,7 @@ impl ReplicatedBlob {
                 (0..).zip(erasure::encode(&payload, data_shards, self.set.parity_shards())).map(of_shard).collect()
             }
         };
-        self.quorum.send();
+        self.quorum.record_sent();
         for replica in self.quorum.writing() {
             let part = &self.parts[replica];
             let (to, chunk) = (part.replica.clone(), chunks[usize::from(part.member.shard.unwrap_or(0))].clone());
@@ -148,23 +149,23 @@ impl ReplicatedBlob {
     }
 
     /// Waits until the whole body is durable on a majority.
-    pub async fn sync(&mut self, layout: BlobLayout) -> Result<Waited> {
+    pub async fn sync(&mut self, layout: BlobLayout) -> Result<ReplicaWaitOutcome> {
         let mut stalled = Duration::ZERO;
         loop {
-            self.take_in_finished();
-            self.drop_those_down();
+            self.collect_finished_steps();
+            self.drop_unavailable_replicas();
             self.start_syncs(layout);
             if let Some(other) = self.check_or_move()? {
-                return Ok(Waited::Move(other));
+                return Ok(ReplicaWaitOutcome::Move(other));
             }
             if !self.quorum.is_durable() {
-                if let Some(other) = self.way_out() {
-                    return Ok(Waited::Move(other));
+                if let Some(other) = self.relocation_target_if_due() {
+                    return Ok(ReplicaWaitOutcome::Move(other));
                 }
-                self.wait(LOOK_EVERY).await;
+                self.wait(POLL_INTERVAL).await;
                 continue;
             }
-            let set = self.destination.set_of(self.set.holder)?;
+            let set = self.destination.set_for_holder(self.set.holder)?;
             if let Holder::Group(_) = set.holder {
                 // The voters are read at the last moment, because the commit will name the nodes that have the blob.
                 self.quorum.require(&set.voters);
@@ -175,15 +176,15 @@ impl ReplicatedBlob {
             if self.wait_for_wanted(&self.quorum.writing(), &mut stalled).await {
                 continue;
             }
-            // Bodies of few chunks never wait in `make_room`, and would pile up behind a busy disk.
+            // Bodies of few chunks never wait in `wait_for_capacity`, and would pile up behind a busy disk.
             if self.wait_for_busy(&self.behind_by(1), &mut stalled).await {
                 continue;
             }
             // The voters after a move may already count before this node learns of it, so these nodes get some time,
             // too.
-            let patience = self.patience().min(STALL_MAX.saturating_sub(stalled));
+            let patience = self.laggard_wait_budget().min(STALL_MAX.saturating_sub(stalled));
             if patience.is_zero() || !self.quorum.may_become_durable_on(&set.target) {
-                return Ok(Waited::Done);
+                return Ok(ReplicaWaitOutcome::Done);
             }
             stalled += self.wait_for_laggards(patience).await;
         }
@@ -193,19 +194,19 @@ impl ReplicatedBlob {
     /// background for a while.
     pub fn finish(self, layout: BlobLayout) -> Vec<NodeId> {
         let synced_on = self.quorum.synced_on();
-        self.note_if_short(&synced_on);
-        self.go_on_in_background(layout);
+        self.note_if_under_replicated(&synced_on);
+        self.finish_in_background(layout);
         synced_on
     }
 
     /// Returns another volume, if the body has waited long enough for a slow disk that it needs.
-    fn way_out(&mut self) -> Option<Arc<ReplicaSet>> {
-        if !self.may_move || self.slow().is_empty() {
+    fn relocation_target_if_due(&mut self) -> Option<Arc<ReplicaSet>> {
+        if !self.may_move || self.slow_replicas().is_empty() {
             self.held_since = None;
             return None;
         }
         let held = self.held_since.get_or_insert_with(Instant::now).elapsed();
-        let is_due = held >= HELD_MAX || held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
+        let is_due = held >= SLOW_DISK_WAIT_MAX || held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
         if is_due { self.other_volume() } else { None }
     }
 
@@ -232,7 +233,7 @@ impl ReplicatedBlob {
         if self.has_sent() && fast < usize::from(self.set.data_shards.max(1)) {
             return None;
         }
-        self.destination.instead_of(&self.set, &lost)
+        self.destination.alternative_volume(&self.set, &lost)
     }
 
     pub fn has_sent(&self) -> bool {
@@ -244,54 +245,54 @@ impl ReplicatedBlob {
         self.sent_bytes = bytes;
     }
 
-    fn slow(&self) -> Vec<usize> {
+    fn slow_replicas(&self) -> Vec<usize> {
         let is_slow = |replica: &usize| self.destination.remote.is_slow(self.parts[*replica].member.node);
         self.quorum.writing().into_iter().filter(is_slow).collect()
     }
 
     /// Prepares a move: drops the slow disks, and lets the others sync the chunks that were sent, which makes them
     /// readable. Returns the layout of those chunks and their volume. At least one chunk must have been sent.
-    pub async fn settle(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
+    pub async fn prepare_relocation(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
         let layout = BlobLayout { blob, bytes: self.sent_bytes, chunk_bytes };
         let why = Error::new(ErrorKind::Unavailable, "the disk is slow");
-        self.slow().into_iter().for_each(|replica| self.lose(replica, &why));
+        self.slow_replicas().into_iter().for_each(|replica| self.drop_replica(replica, &why));
         while !self.quorum.writing().is_empty() && !self.broken {
             self.start_syncs(layout);
-            self.wait(LOOK_EVERY).await;
-            self.drop_those_down();
+            self.wait(POLL_INTERVAL).await;
+            self.drop_unavailable_replicas();
         }
         (layout, self.set.clone())
     }
 
     /// Waits while too many chunks are in flight to a majority, and a little for the other replicas.
-    pub async fn make_room(&mut self) -> Result<Waited> {
+    pub async fn wait_for_capacity(&mut self) -> Result<ReplicaWaitOutcome> {
         let in_flight_max = APPENDS_IN_FLIGHT_MAX as u32;
         let mut stalled = Duration::ZERO;
         loop {
-            self.take_in_finished();
-            self.drop_those_down();
+            self.collect_finished_steps();
+            self.drop_unavailable_replicas();
             if let Some(other) = self.check_or_move()? {
-                return Ok(Waited::Move(other));
+                return Ok(ReplicaWaitOutcome::Move(other));
             }
-            if self.quorum.on_their_way_to_majority() >= in_flight_max {
-                if let Some(other) = self.way_out() {
-                    return Ok(Waited::Move(other));
+            if self.quorum.chunks_in_flight_to_quorum() >= in_flight_max {
+                if let Some(other) = self.relocation_target_if_due() {
+                    return Ok(ReplicaWaitOutcome::Move(other));
                 }
-                self.wait(LOOK_EVERY).await;
+                self.wait(POLL_INTERVAL).await;
                 continue;
             }
             let laggards = self.behind_by(in_flight_max);
             if laggards.is_empty() {
-                return Ok(Waited::Done);
+                return Ok(ReplicaWaitOutcome::Done);
             }
             if self.wait_for_wanted(&laggards, &mut stalled).await || self.wait_for_busy(&laggards, &mut stalled).await
             {
                 continue;
             }
-            let patience = self.patience().min(STALL_MAX.saturating_sub(stalled));
+            let patience = self.laggard_wait_budget().min(STALL_MAX.saturating_sub(stalled));
             if patience.is_zero() {
                 for laggard in laggards {
-                    self.lose(laggard, &Error::new(ErrorKind::Unavailable, "the replica is too slow"));
+                    self.drop_replica(laggard, &Error::new(ErrorKind::Unavailable, "the replica is too slow"));
                 }
                 continue;
             }
@@ -301,7 +302,7 @@ impl ReplicatedBlob {
 
     /// Returns the replicas to which at least `chunks` chunks are in flight.
     fn behind_by(&self, chunks: u32) -> Vec<usize> {
-        self.quorum.writing().into_iter().filter(|replica| self.quorum.on_their_way(*replica) >= chunks).collect()
+        self.quorum.writing().into_iter().filter(|replica| self.quorum.chunks_in_flight(*replica) >= chunks).collect()
     }
 
     /// Waits if the body needs these replicas to survive as many failures as the cluster promises, and returns whether
@@ -319,18 +320,20 @@ impl ReplicatedBlob {
             return false;
         }
         let since = Instant::now();
-        self.wait(LOOK_EVERY).await;
+        self.wait(POLL_INTERVAL).await;
         *stalled += since.elapsed();
         true
     }
 
     /// Lowers the reported fault tolerance before the reply, if the body is on fewer of the volume's current voters
     /// than it should be.
-    fn note_if_short(&self, synced_on: &[NodeId]) {
-        let (Holder::Volume(_), Ok(set)) = (self.set.holder, self.destination.set_of(self.set.holder)) else { return };
+    fn note_if_under_replicated(&self, synced_on: &[NodeId]) {
+        let (Holder::Volume(_), Ok(set)) = (self.set.holder, self.destination.set_for_holder(self.set.holder)) else {
+            return;
+        };
         let lacking = || set.voters.iter().filter(|node| !synced_on.contains(node));
-        if set.voters.len() - lacking().count() < self.destination.wanted(&set) {
-            lacking().for_each(|node| self.destination.conditions.note_missed(*node));
+        if set.voters.len() - lacking().count() < self.destination.preferred_write_quorum(&set) {
+            lacking().for_each(|node| self.destination.conditions.note_missed_write(*node));
         }
     }
 
@@ -344,7 +347,7 @@ impl ReplicatedBlob {
             return false;
         }
         let since = Instant::now();
-        self.wait(limit.min(LOOK_EVERY)).await;
+        self.wait(limit.min(POLL_INTERVAL)).await;
         *stalled += since.elapsed();
         true
     }
@@ -356,15 +359,15 @@ impl ReplicatedBlob {
     /// Waits for slower replicas, charges the time to this body's budget, and returns how long it waited.
     async fn wait_for_laggards(&mut self, patience: Duration) -> Duration {
         let since = Instant::now();
-        self.wait(patience.min(LOOK_EVERY)).await;
+        self.wait(patience.min(POLL_INTERVAL)).await;
         let waited = since.elapsed();
         self.waited += waited;
         waited
     }
 
     /// Returns how much longer this body may wait for slow replicas.
-    fn patience(&self) -> Duration {
-        (self.begun.elapsed() / PATIENCE_PART).max(PATIENCE_MIN).saturating_sub(self.waited)
+    fn laggard_wait_budget(&self) -> Duration {
+        (self.begun.elapsed() / LAGGARD_WAIT_DIVISOR).max(LAGGARD_WAIT_MIN).saturating_sub(self.waited)
     }
 
     fn check(&self) -> Result<()> {
@@ -388,7 +391,7 @@ impl ReplicatedBlob {
             let part = &mut self.parts[replica];
             if self.quorum.has_all(replica) && !part.syncing {
                 part.syncing = true;
-                let layout = layout.part(part.member.shard, self.set.data_shards);
+                let layout = layout.for_shard(part.member.shard, self.set.data_shards);
                 let (to, appended) = (part.replica.clone(), std::mem::take(&mut part.appended));
                 let step = async move { (replica, to.sync(layout, appended).await.map(|()| Step::Synced)) };
                 self.start(replica, step);
@@ -409,30 +412,30 @@ impl ReplicatedBlob {
         // laggards are known.
         self.with_shards(&self.behind_by(1)).for_each(|node| self.destination.intakes.refresh(node));
         match tokio::time::timeout(limit, self.steps.join_next()).await {
-            Ok(Some(ended)) => self.take_in(ended),
+            Ok(Some(ended)) => self.handle_step_result(ended),
             Ok(None) => tokio::time::sleep(limit).await,
             Err(_elapsed) => {}
         }
     }
 
-    fn take_in_finished(&mut self) {
+    fn collect_finished_steps(&mut self) {
         while let Some(ended) = self.steps.try_join_next() {
-            self.take_in(ended);
+            self.handle_step_result(ended);
         }
     }
 
-    fn take_in(&mut self, ended: std::result::Result<(usize, Result<Step>), tokio::task::JoinError>) {
+    fn handle_step_result(&mut self, ended: std::result::Result<(usize, Result<Step>), tokio::task::JoinError>) {
         match ended {
             Ok((replica, Ok(Step::Appended(appended)))) => {
-                self.quorum.stored(replica);
+                self.quorum.record_stored(replica);
                 self.parts[replica].appended.extend(appended);
             }
-            Ok((replica, Ok(Step::Synced))) => self.quorum.synced(replica),
+            Ok((replica, Ok(Step::Synced))) => self.quorum.record_synced(replica),
             Ok((replica, Err(error))) => {
                 if error.kind() == ErrorKind::OutcomeUnknown {
                     self.destination.intakes.note_silent(self.parts[replica].member.node);
                 }
-                self.lose(replica, &error);
+                self.drop_replica(replica, &error);
             }
             // The step was aborted because its replica was dropped.
             Err(stopped) => self.broken |= stopped.is_panic(),
@@ -440,25 +443,25 @@ impl ReplicatedBlob {
     }
 
     /// Drops replicas that are down, and slow disks that the body does not need.
-    fn drop_those_down(&mut self) {
+    fn drop_unavailable_replicas(&mut self) {
         for replica in self.quorum.writing() {
             if !self.parts[replica].replica.is_up() {
-                self.lose(replica, &Error::new(ErrorKind::Unavailable, "the replica is down"));
+                self.drop_replica(replica, &Error::new(ErrorKind::Unavailable, "the replica is down"));
             }
         }
-        for replica in self.slow() {
+        for replica in self.slow_replicas() {
             if self.quorum.can_spare(replica) {
-                self.lose(replica, &Error::new(ErrorKind::Unavailable, "the disk is slow"));
+                self.drop_replica(replica, &Error::new(ErrorKind::Unavailable, "the disk is slow"));
             }
         }
     }
 
     /// Drops a replica from this body. If the blob is referenced, repair completes it there.
-    fn lose(&mut self, replica: usize, why: &Error) {
+    fn drop_replica(&mut self, replica: usize, why: &Error) {
         if !self.quorum.is_writing(replica) {
             return;
         }
-        self.quorum.lose(replica, why.kind());
+        self.quorum.mark_lost(replica, why.kind());
         self.destination.counters.count_dropped_replica();
         let part = &mut self.parts[replica];
         // Aborting the steps releases the memory of the chunks in flight.
@@ -469,49 +472,49 @@ impl ReplicatedBlob {
 
     /// Lets slow replicas finish in the background. The holders of a volume that still lack something are then
     /// notified; a group's replicas find out from its log.
-    fn go_on_in_background(mut self, layout: BlobLayout) {
+    fn finish_in_background(mut self, layout: BlobLayout) {
         if self.quorum.writing().is_empty() {
-            if !self.lacking().is_empty() {
-                spawn(async move { self.tell_lacking(layout).await });
+            if !self.incomplete_members().is_empty() {
+                spawn(async move { self.notify_incomplete_members(layout).await });
             }
             return;
         }
         let permit = self.destination.background.clone().try_acquire_owned();
         let Ok(permit) = permit else {
             let full = Error::new(ErrorKind::Overloaded, "too many bodies wait for slow replicas");
-            self.quorum.writing().into_iter().for_each(|replica| self.lose(replica, &full));
-            spawn(async move { self.tell_lacking(layout).await });
+            self.quorum.writing().into_iter().for_each(|replica| self.drop_replica(replica, &full));
+            spawn(async move { self.notify_incomplete_members(layout).await });
             return;
         };
         spawn(async move {
             let end = Instant::now() + BACKGROUND_LIMIT;
             while !self.quorum.writing().is_empty() && Instant::now() < end && !self.broken {
                 self.start_syncs(layout);
-                self.wait(LOOK_EVERY).await;
-                self.drop_those_down();
+                self.wait(POLL_INTERVAL).await;
+                self.drop_unavailable_replicas();
             }
             let slow = Error::new(ErrorKind::Unavailable, "the replica is too slow");
-            self.quorum.writing().into_iter().for_each(|replica| self.lose(replica, &slow));
+            self.quorum.writing().into_iter().for_each(|replica| self.drop_replica(replica, &slow));
             drop(permit);
-            self.tell_lacking(layout).await;
+            self.notify_incomplete_members(layout).await;
         });
     }
 
     /// Returns the members that should have the blob by now, and have not synced it. The volume may have got new ones.
-    fn lacking(&self) -> Vec<Member> {
+    fn incomplete_members(&self) -> Vec<Member> {
         let Holder::Volume(_) = self.set.holder else { return Vec::new() };
         // A volume that is being recoded may have another code by now, which has the blob.
-        let current = self.destination.set_of(self.set.holder).ok().filter(|set| !set.recoding.is_sealed);
+        let current = self.destination.set_for_holder(self.set.holder).ok().filter(|set| !set.recoding.is_sealed);
         let synced_on = self.quorum.synced_on();
         let members = self.parts.iter().map(|part| part.member);
         let synced: Vec<Member> = members.filter(|member| synced_on.contains(&member.node)).collect();
         current.as_deref().unwrap_or(&self.set).members().filter(|member| !synced.contains(member)).collect()
     }
 
-    async fn tell_lacking(&self, layout: BlobLayout) {
-        for member in self.lacking() {
-            let part = layout.part(member.shard, self.set.data_shards);
-            self.destination.tell_lack(member.node, part).await;
+    async fn notify_incomplete_members(&self, layout: BlobLayout) {
+        for member in self.incomplete_members() {
+            let part = layout.for_shard(member.shard, self.set.data_shards);
+            self.destination.notify_missing(member.node, part).await;
         }
     }
 }

@@ -11,10 +11,10 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{NodeId, VolumeId};
 
 /// How many volumes are sampled at random before all of them are examined.
-const DRAWS: usize = 8;
+const RANDOM_SAMPLES: usize = 8;
 
 /// Returns whether a disk is up, and its last known free space.
-pub type Look<'a> = &'a dyn Fn(NodeId) -> (bool, Option<DiskSpace>);
+pub type DiskStatusFn<'a> = &'a dyn Fn(NodeId) -> (bool, Option<DiskSpace>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fitness {
@@ -34,13 +34,13 @@ enum Fitness {
 pub fn choose(
     map: &ReplicaMap,
     shards_max: u64,
-    look: Look<'_>,
+    look: DiskStatusFn<'_>,
     mut random: impl FnMut() -> u64,
 ) -> Result<Option<Arc<ReplicaSet>>> {
     let mut result = Ok(None);
     let fitting = map.new_volumes().iter().rev().filter(|((data, _), _)| u64::from(*data) <= shards_max);
     for (_, volumes) in fitting {
-        result = choose_of(map, volumes, look, &mut random).map(Some);
+        result = choose_among(map, volumes, look, &mut random).map(Some);
         if result.is_ok() {
             break;
         }
@@ -55,7 +55,7 @@ pub fn choose(
 pub fn choose_for_small(
     map: &ReplicaMap,
     group: &ReplicaSet,
-    look: Look<'_>,
+    look: DiskStatusFn<'_>,
     mut random: impl FnMut() -> u64,
 ) -> Option<Arc<ReplicaSet>> {
     let space = |node: &NodeId| match look(*node) {
@@ -72,25 +72,25 @@ pub fn choose_for_small(
         matches!(fitness(map, set, look), Fitness::Whole { .. })
             && set.voters.iter().filter_map(space).any(|space| space.free_bytes > fullest.free_bytes.saturating_mul(2))
     };
-    let draws = (0..DRAWS).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
-    let drawn = draws.filter_map(|volume| map.set_of(Holder::Volume(volume)).ok()).find(is_better);
+    let draws = (0..RANDOM_SAMPLES).map(|_| volumes[(random() % volumes.len() as u64) as usize]);
+    let drawn = draws.filter_map(|volume| map.set_for_holder(Holder::Volume(volume)).ok()).find(is_better);
     match drawn {
         // The group may refuse the body, so any volume will do.
-        None if !fullest.takes_objects => choose_of(map, volumes, look, &mut random).ok(),
+        None if !fullest.takes_objects => choose_among(map, volumes, look, &mut random).ok(),
         drawn => drawn,
     }
 }
 
 /// Returns whether `node` is a metadata disk that still stores small bodies. They are what such a disk is for, so it
 /// takes them until only a quarter of it is left for other metadata.
-pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: Look<'_>) -> bool {
+pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: DiskStatusFn<'_>) -> bool {
     map.metadata_disks().contains(&node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
 }
 
-fn choose_of(
+fn choose_among(
     map: &ReplicaMap,
     volumes: &[VolumeId],
-    look: Look<'_>,
+    look: DiskStatusFn<'_>,
     random: &mut impl FnMut() -> u64,
 ) -> Result<Arc<ReplicaSet>> {
     if volumes.is_empty() {
@@ -99,8 +99,8 @@ fn choose_of(
     let mut draw = |volumes: &[VolumeId]| volumes[(random() % volumes.len() as u64) as usize];
     // The better of two random ones keeps the disks evenly full, without all writers going to the emptiest.
     let mut found: Vec<(Fitness, Arc<ReplicaSet>)> = Vec::with_capacity(2);
-    for _ in 0..DRAWS {
-        let set = map.set_of(Holder::Volume(draw(volumes)))?;
+    for _ in 0..RANDOM_SAMPLES {
+        let set = map.set_for_holder(Holder::Volume(draw(volumes)))?;
         let fitness = fitness(map, &set, look);
         if matches!(fitness, Fitness::Whole { .. }) {
             found.push((fitness, set));
@@ -112,7 +112,7 @@ fn choose_of(
     if let Some((_, set)) = found.into_iter().max_by_key(|(fitness, _)| *fitness) {
         return Ok(set);
     }
-    let all = volumes.iter().filter_map(|volume| map.set_of(Holder::Volume(*volume)).ok());
+    let all = volumes.iter().filter_map(|volume| map.set_for_holder(Holder::Volume(*volume)).ok());
     let best = all.map(|set| (fitness(map, &set, look), set)).max_by_key(|(fitness, _)| *fitness);
     match best {
         Some((Fitness::Whole { .. } | Fitness::Partial { .. }, set)) => Ok(set),
@@ -121,9 +121,9 @@ fn choose_of(
     }
 }
 
-fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: Look<'_>) -> Fitness {
+fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: DiskStatusFn<'_>) -> Fitness {
     let holders: Vec<(bool, Option<DiskSpace>)> = set.voters.iter().map(|node| look(*node)).collect();
-    let needed = set.needed();
+    let needed = set.write_quorum();
     let up = holders.iter().filter(|(is_up, _)| *is_up);
     // A node that was not asked yet probably has space.
     let free = |space: &Option<DiskSpace>| match space {
@@ -133,7 +133,7 @@ fn fitness(map: &ReplicaMap, set: &ReplicaSet, look: Look<'_>) -> Fitness {
     };
     let able: Vec<u64> = up.clone().filter_map(|(_, space)| free(space)).collect();
     // A disk that is down is one of the failures that the cluster tolerates. A full one is not.
-    let wanted = set.wanted(map.failures_to_tolerate()).min(up.clone().count()).max(needed);
+    let wanted = set.preferred_write_quorum(map.failures_to_tolerate()).min(up.clone().count()).max(needed);
     let free_bytes = able.iter().copied().min().unwrap_or(0);
     match able.len() {
         able if able == holders.len() && set.learners().next().is_none() => Fitness::Whole { free_bytes },
@@ -214,7 +214,8 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_down_may_be_left_out_and_a_full_one_may_not_where_two_failures_are_tolerated() {
-        let is_chosen = |holders: &[u64]| choose(&map_of(&[holders]).tolerating(2), 2, &look, || 0).is_ok();
+        let is_chosen =
+            |holders: &[u64]| choose(&map_of(&[holders]).with_failures_to_tolerate(2), 2, &look, || 0).is_ok();
         assert_eq!([is_chosen(&[1, 2, 5]), is_chosen(&[1, 2, 3, 5])], [true; 2]);
         assert_eq!([is_chosen(&[1, 2, 4]), is_chosen(&[1, 2, 3, 4])], [false; 2]);
     }

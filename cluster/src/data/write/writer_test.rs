@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::chunk_message;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNodes, body, layout_of};
-use crate::data::write::intakes::Intakes;
+use crate::data::write::intakes::DiskWriteRates;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::membership::disk_kind::DiskKind;
@@ -72,14 +72,14 @@ async fn small_bodies_go_to_a_volume_when_the_disks_of_their_group_are_full() {
     nodes.add_volumes(&[&[1, 2], &[2, 3], &[4, 5]]);
     tokio::spawn(nodes.node(1).data.spaces().clone().run(CancellationToken::new()));
     let body = body(1024, 1);
-    until("all disks are known", async || (2..=5).all(|node| nodes.node(1).data.spaces().of(NodeId(node)).is_some()))
+    until("all disks are known", async || (2..=5).all(|node| nodes.node(1).data.spaces().get(NodeId(node)).is_some()))
         .await;
     let content = nodes.node(1).put(&body).await.expect("is stored");
     assert!(matches!(content.content, Content::Inline { .. }), "no disk has more free space than another");
 
     nodes.node(2).faults.full.store(true, Ordering::Relaxed);
     until("it is known to be full", async || {
-        nodes.node(1).data.spaces().of(NodeId(2)).is_some_and(|space| !space.takes_objects)
+        nodes.node(1).data.spaces().get(NodeId(2)).is_some_and(|space| !space.takes_objects)
     })
     .await;
     let content = nodes.node(1).put(&body).await.expect("is stored");
@@ -247,7 +247,7 @@ async fn a_long_queue_at_a_busy_disk_is_waited_for_but_not_for_ever() {
         let nodes = TestNodes::start(4, 3).await;
         nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
         // Other nodes keep the disk busy.
-        let intakes = Intakes::new(NodeId(4), nodes.network.peers(NodeId(4)));
+        let intakes = DiskWriteRates::new(NodeId(4), nodes.network.peers(NodeId(4)));
         let handlers = delayed(&nodes, 4, Duration::from_millis(queue_ms)).with(Method::DISK_INTAKE, intakes.handler());
         nodes.network.serve(NodeId(4), handlers);
         tokio::spawn(async move {
@@ -471,12 +471,13 @@ async fn where_two_failures_are_tolerated_a_reply_waits_for_every_disk_that_work
     let (body, conditions) = (body(BODY_BYTES, 1), nodes.node(4).data.conditions());
     // Returns the holders at the reply, and whether node 4 is then told that it missed a write.
     let put = async || {
-        let (blob, doubts) = (blob_of(&nodes.node(1).put(&body).await.expect("is stored")), conditions.doubts());
+        let (blob, doubts) =
+            (blob_of(&nodes.node(1).put(&body).await.expect("is stored")), conditions.missed_write_count());
         let holders = holders(&nodes, blob, &body).await;
         nodes.network.serve(NodeId(4), nodes.node(4).data.handlers(Handlers::new()));
         let asking = nodes.node(1).data.conditions().clone().run(CancellationToken::new());
         let _never_ends = tokio::time::timeout(Duration::from_millis(500), asking).await;
-        (holders, conditions.doubts() > doubts)
+        (holders, conditions.missed_write_count() > doubts)
     };
     slow_down(&nodes, 4, Duration::from_millis(700));
     assert_eq!(put().await, (vec![2, 3, 4], false));

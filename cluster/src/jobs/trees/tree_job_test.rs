@@ -87,7 +87,7 @@ async fn what_is_past_its_time_goes() {
 
     let keep = |retention| {
         let (client, stop) = (cluster.metadata(), CancellationToken::new());
-        async move { client.keep_trees(retention, &stop).await.expect("keeps") }
+        async move { client.apply_retention_to_trees(retention, &stop).await.expect("keeps") }
     };
     keep(TreeRetention::default()).await;
     assert_eq!(left(&cluster, bucket).await, (1, 1, 1), "only the session has expired");
@@ -137,11 +137,11 @@ async fn an_upload_by_parts_lives_as_long_as_parts_come() {
     assert_eq!(idle_at(uploads[0].initiated_ms).await, [], "a part has come since");
 
     let stop = CancellationToken::new();
-    cluster.metadata().keep_trees(TreeRetention::default(), &stop).await.expect("keeps");
+    cluster.metadata().apply_retention_to_trees(TreeRetention::default(), &stop).await.expect("keeps");
     assert_eq!(idle_at(u64::MAX).await.len(), 1);
     tokio::time::sleep(Duration::from_millis(20)).await;
     let short = TreeRetention { uploads: Duration::from_millis(10), ..TreeRetention::default() };
-    cluster.metadata().keep_trees(short, &stop).await.expect("keeps");
+    cluster.metadata().apply_retention_to_trees(short, &stop).await.expect("keeps");
     assert_eq!(idle_at(u64::MAX).await, []);
     let read = move |view: &dyn MetadataView| parts(view, owner, bucket, upload, 0, 10);
     let parts = cluster.metadata().read(Route::Owner(owner), read).await.expect("reads");

@@ -38,7 +38,7 @@ impl Store {
         let cluster = start(engine).await;
         initialize(&cluster).await;
         let metadata = cluster.metadata();
-        metadata.hear_of_level(Level(4));
+        metadata.set_level_for_test(Level(4));
         let new = NewBucket { object_lock: true, ..NewBucket::default() };
         let created = metadata.create_bucket_with(UserId::ROOT, "vault".to_owned(), new).await.unwrap();
         let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
@@ -81,7 +81,7 @@ impl Store {
 }
 
 async fn create_disabled_key(ring: &KeyRing) -> SealedKey {
-    ring.change(KEY, ring.creation(KEY, None, None).await.unwrap()).await.unwrap();
+    ring.change(KEY, ring.prepare_creation(KEY, None, None).await.unwrap()).await.unwrap();
     let (_, sealed) = ring.generate(UserId::ROOT, KeyChoice::new(KEY)).await.unwrap();
     ring.change(KEY, KeyChange::EnableKey(false)).await.unwrap();
     sealed

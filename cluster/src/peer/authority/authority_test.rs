@@ -76,7 +76,7 @@ fn a_region_is_a_client_and_a_server_and_its_token_a_client() {
     let check = |certificate: &Bytes, at_ms, usage| verify(authority.certificate(), certificate, at_ms, usage);
     for usage in [KeyUsage::client_auth, KeyUsage::server_auth] {
         let name = check(&region.certificate, NOW_MS + 29 * DAY_MS, usage());
-        assert_eq!(name, Ok(RegionName::of(CLUSTER).to_string()));
+        assert_eq!(name, Ok(RegionName::for_cluster(CLUSTER).to_string()));
         assert!(check(&region.certificate, NOW_MS + 31 * DAY_MS, usage()).is_err());
     }
     let name = RegionName { cluster: CLUSTER, token: Some(TokenId([5; 16])) };

@@ -53,7 +53,7 @@ pub struct RegionName {
 }
 
 impl RegionName {
-    pub fn of(cluster: ClusterId) -> Self {
+    pub fn for_cluster(cluster: ClusterId) -> Self {
         Self { cluster, token: None }
     }
 

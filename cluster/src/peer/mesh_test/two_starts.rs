@@ -41,11 +41,11 @@ async fn of_a_node_that_runs_twice_one_is_let_in() {
 async fn a_start_that_fell_silent_makes_way_for_the_next() {
     let berta = mesh(&authority(CLUSTER), BERTA, AddressBook::new(BTreeMap::new()));
     let server = Server::new(berta, Handlers::new(), CancellationToken::new());
-    let first = server.count(ANNA, 1).expect("is let in");
-    assert!(server.count(ANNA, 1).is_some() && server.count(ANNA, 2).is_none());
+    let first = server.register_connection(ANNA, 1).expect("is let in");
+    assert!(server.register_connection(ANNA, 1).is_some() && server.register_connection(ANNA, 2).is_none());
     tokio::time::advance(patient().down_after).await;
-    first.heard();
-    assert!(server.count(ANNA, 2).is_none());
+    first.record_heard();
+    assert!(server.register_connection(ANNA, 2).is_none());
     tokio::time::advance(patient().down_after).await;
-    assert!(server.count(ANNA, 2).is_some());
+    assert!(server.register_connection(ANNA, 2).is_some());
 }

@@ -32,7 +32,7 @@ struct GoneAnswer {
 }
 
 impl GoneNodes {
-    pub fn now(&self) -> Vec<NodeId> {
+    pub fn current(&self) -> Vec<NodeId> {
         self.nodes.lock().clone()
     }
 
@@ -45,7 +45,7 @@ impl GoneNodes {
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
         let gone = self.clone();
         let answer = move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            Box::pin(ready(Ok(vec![GoneAnswer { nodes: gone.now() }.to_bytes()])))
+            Box::pin(ready(Ok(vec![GoneAnswer { nodes: gone.current() }.to_bytes()])))
         };
         handlers.with(Method::GONE_NODES, answer)
     }
@@ -64,7 +64,7 @@ impl GoneNodes {
 const GONE_ONE_IN: usize = 3;
 
 /// Returns why nothing should be moved at the moment, if that is so. In `nodes`, a node is up unless it counts as gone.
-pub fn reason(nodes: &[NodeView], groups: &[GroupView]) -> Option<String> {
+pub fn suspension_reason(nodes: &[NodeView], groups: &[GroupView]) -> Option<String> {
     let holds = |node: &NodeView| {
         groups.iter().any(|group| group.voters.contains(&node.node) || group.target.contains(&node.node))
     };
@@ -97,7 +97,7 @@ mod tests {
 
     use crate::id::{GroupId, HostId, NodeId};
 
-    use crate::placement::mover::gone_nodes::{GoneAnswer, reason};
+    use crate::placement::mover::gone_nodes::{GoneAnswer, suspension_reason};
     use crate::placement::planner::{GroupView, NodeState, NodeView};
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
                 });
             }
         }
-        assert_eq!(reason(&nodes, &groups).as_deref(), expected, "{text}");
+        assert_eq!(suspension_reason(&nodes, &groups).as_deref(), expected, "{text}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
-use super::step::{Progress, Seen, Step, next_step};
+use super::step::{LearnerProgress, ObservedMembers, Step, next_step};
 use crate::blocking;
 use crate::client::placement::Placement;
 use crate::data::{Conditions, DiskSpaces};
@@ -19,7 +19,7 @@ use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{GroupRecord, NodeState};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
-use crate::placement::Parts;
+use crate::placement::NodeComponents;
 use crate::placement::planner::{self, NodeView};
 use crate::raft::Group;
 
@@ -46,7 +46,7 @@ type Leaders = Arc<BTreeMap<GroupId, NodeId>>;
 
 #[derive(Clone)]
 pub struct GroupMover {
-    parts: Parts,
+    parts: NodeComponents,
     has_bytes: HasBytes,
     spaces: DiskSpaces,
     conditions: Conditions,
@@ -55,7 +55,7 @@ pub struct GroupMover {
 }
 
 impl GroupMover {
-    pub fn new(parts: Parts, has_bytes: HasBytes, spaces: DiskSpaces, conditions: Conditions) -> Self {
+    pub fn new(parts: NodeComponents, has_bytes: HasBytes, spaces: DiskSpaces, conditions: Conditions) -> Self {
         Self { parts, has_bytes, spaces, conditions, leaders: None }
     }
 
@@ -64,13 +64,13 @@ impl GroupMover {
         let mut next_spread = Instant::now() + SPREAD_INTERVAL;
         let mut full_since: Option<Instant> = None;
         loop {
-            let placement = self.parts.placement.now();
+            let placement = self.parts.placement.current();
             self.note_reserves(&placement);
             let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
-            let due: Vec<Arc<Group>> = led.filter(|group| !self.is_there(group, &placement)).collect();
+            let due: Vec<Arc<Group>> = led.filter(|group| !self.needs_no_step(group, &placement)).collect();
             // This node may become the leader of a group that another one leads at the moment.
             let is_quiet = due.is_empty() && !placement.has_moves();
-            join_all(due.into_iter().map(|group| self.carry(group, &placement))).await;
+            join_all(due.into_iter().map(|group| self.advance_move(group, &placement))).await;
             full_since = self.is_full(self.parts.node).then(|| full_since.unwrap_or_else(Instant::now));
             if self.parts.metadata.clock().status().is_far_off() {
                 let here = host_of(self.parts.node, &placement);
@@ -97,19 +97,19 @@ impl GroupMover {
         }
     }
 
-    /// Returns whether the group needs no step. This is checked before `carry`, whose future takes much memory for each
+    /// Returns whether the group needs no step. This is checked before `advance_move`, whose future takes much memory for each
     /// of many groups.
-    fn is_there(&self, group: &Group, placement: &Placement) -> bool {
+    fn needs_no_step(&self, group: &Group, placement: &Placement) -> bool {
         let record = placement.groups.get(&group.id());
-        record.is_none_or(|record| next_step(record, &self.look(group, placement)) == Step::Nothing)
+        record.is_none_or(|record| next_step(record, &self.observe_members(group, placement)) == Step::Nothing)
     }
 
-    async fn carry(&self, group: Arc<Group>, placement: &Placement) {
+    async fn advance_move(&self, group: Arc<Group>, placement: &Placement) {
         let Some(record) = placement.groups.get(&group.id()) else { return };
         let step = async {
-            let mut seen = self.look(&group, placement);
+            let mut seen = self.observe_members(&group, placement);
             seen.progress = self.progress(&group, record, &seen.voters).await;
-            self.take(&group, next_step(record, &seen), record, placement).await
+            self.execute_step(&group, next_step(record, &seen), record, placement).await
         };
         match tokio::time::timeout(STEP_TIME_MAX, step).await {
             Ok(Ok(())) => {}
@@ -123,27 +123,27 @@ impl GroupMover {
         group: &Group,
         record: &GroupRecord,
         voters: &BTreeSet<NodeId>,
-    ) -> BTreeMap<NodeId, Progress> {
+    ) -> BTreeMap<NodeId, LearnerProgress> {
         let mut progress = BTreeMap::new();
         for node in record.target.iter().filter(|node| !voters.contains(node)) {
             // Without an answer, the node is not up, or the group is not open there yet.
             let has_bytes =
                 self.parts.peers.is_up(*node) && (self.has_bytes)(*node, group.id()).await.unwrap_or_default();
-            progress.insert(*node, Progress { entries_behind: group.entries_behind(*node), has_bytes });
+            progress.insert(*node, LearnerProgress { entries_behind: group.entries_behind(*node), has_bytes });
         }
         progress
     }
 
     /// Returns the current members of a group. It omits the progress of learners, which only decides how long to wait
     /// for them.
-    fn look(&self, group: &Group, placement: &Placement) -> Seen {
+    fn observe_members(&self, group: &Group, placement: &Placement) -> ObservedMembers {
         let audience = if group.id() == GroupId::SYSTEM { members(placement) } else { BTreeSet::new() };
-        Seen {
+        ObservedMembers {
             leader: self.parts.node,
             voters: group.voters(),
             learners: group.learners(),
             settled: group.members_are_settled(),
-            half_changed: group.half_changed_voters(),
+            half_changed: group.pending_joint_voters(),
             progress: BTreeMap::new(),
             audience,
         }
@@ -202,7 +202,7 @@ impl GroupMover {
     }
 
     fn is_full(&self, node: NodeId) -> bool {
-        self.spaces.of(node).is_some_and(|space| !space.takes_objects)
+        self.spaces.get(node).is_some_and(|space| !space.takes_objects)
     }
 
     fn may_lead(&self, node: NodeId, placement: &Placement) -> bool {
@@ -210,7 +210,7 @@ impl GroupMover {
         self.parts.peers.is_up(node) && !self.parts.peers.is_slow(node) && !is_far_off
     }
 
-    async fn take(&self, group: &Group, step: Step, record: &GroupRecord, placement: &Placement) -> Result<()> {
+    async fn execute_step(&self, group: &Group, step: Step, record: &GroupRecord, placement: &Placement) -> Result<()> {
         if step != Step::Nothing && !matches!(step, Step::Wait(_)) {
             tracing::info!(group = group.id().0, ?step, "moving a group");
         }

@@ -22,7 +22,7 @@ use crate::metadata::command::Change;
 use crate::metadata::membership::{GroupRecord, NodeRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
-use crate::placement::Parts;
+use crate::placement::NodeComponents;
 use crate::placement::mover::gone_nodes::{self, GoneNodes};
 use crate::placement::mover::volume_rebalancer::VolumeRebalancer;
 use crate::placement::planner::{GroupView, NodeView, classes, on_disks, plan};
@@ -53,7 +53,7 @@ struct Planned {
 
 #[derive(Clone)]
 pub struct Rebalancer {
-    parts: Parts,
+    parts: NodeComponents,
     hosts: Hosts,
     /// How long a node is down before its replicas are created elsewhere.
     gone_after: Duration,
@@ -72,7 +72,7 @@ impl Rebalancer {
     /// Creates the rebalancer. It sets `is_held` while nothing is moved because too many nodes look gone. That flag is
     /// always `false` on a node that does not lead the system group.
     pub fn new(
-        parts: Parts,
+        parts: NodeComponents,
         volumes: VolumeRebalancer,
         hosts: Hosts,
         gone_after: Duration,
@@ -96,36 +96,36 @@ impl Rebalancer {
     pub async fn run(mut self) {
         loop {
             if self.parts.groups.system().is_leader() {
-                let placement = self.parts.placement.now();
-                if let Err(error) = self.direct(&placement).await {
+                let placement = self.parts.placement.current();
+                if let Err(error) = self.rebalance(&placement).await {
                     tracing::warn!(%error, "cannot move groups; trying again");
                 }
             } else {
                 // The next leader finds out for itself.
                 self.down.clear();
                 self.gone.set(Vec::new());
-                self.release();
+                self.resume_moves();
             }
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    async fn direct(&mut self, placement: &Arc<Placement>) -> Result<()> {
-        if !placement.is_on_record() || placement.nodes.is_empty() {
+    async fn rebalance(&mut self, placement: &Arc<Placement>) -> Result<()> {
+        if !placement.is_recorded() || placement.nodes.is_empty() {
             return Ok(());
         }
-        let nodes: Vec<NodeView> = placement.nodes.values().map(|record| self.look(placement, record)).collect();
-        let groups: Vec<GroupView> = placement.groups.values().map(GroupView::of).collect();
-        if let Some(why) = gone_nodes::reason(&nodes, &groups) {
+        let nodes: Vec<NodeView> = placement.nodes.values().map(|record| self.node_view(placement, record)).collect();
+        let groups: Vec<GroupView> = placement.groups.values().map(GroupView::from_record).collect();
+        if let Some(why) = gone_nodes::suspension_reason(&nodes, &groups) {
             self.gone.set(Vec::new());
-            self.hold(&why);
+            self.suspend_moves(&why);
             return Ok(());
         }
         self.gone.set(nodes.iter().filter(|view| !view.up).map(|view| view.node).collect());
-        self.release();
+        self.resume_moves();
         let is_away = |since: &Instant| since.elapsed() >= AWAY_AFTER;
         let away = self.down.iter().filter(|(_, since)| is_away(since)).map(|(node, _)| *node).collect();
-        self.volumes.direct(placement, &nodes, &away).await?;
+        self.volumes.rebalance(placement, &nodes, &away).await?;
         let targets = self.plan(placement, nodes, groups).await?;
 
         let on_the_way = placement.groups.values().filter(|record| !record.is_settled()).count();
@@ -166,7 +166,7 @@ impl Rebalancer {
         Ok(targets)
     }
 
-    fn hold(&mut self, why: &str) {
+    fn suspend_moves(&mut self, why: &str) {
         self.is_held.store(true, Ordering::Relaxed);
         let now = Instant::now();
         if self.next_hold_warning.is_none_or(|next| next <= now) {
@@ -179,7 +179,7 @@ impl Rebalancer {
         }
     }
 
-    fn release(&mut self) {
+    fn resume_moves(&mut self) {
         if self.is_held.swap(false, Ordering::Relaxed) {
             tracing::info!("groups are moved again");
             self.next_hold_warning = None;
@@ -196,7 +196,7 @@ impl Rebalancer {
         }
     }
 
-    fn look(&mut self, placement: &Placement, record: &NodeRecord) -> NodeView {
+    fn node_view(&mut self, placement: &Placement, record: &NodeRecord) -> NodeView {
         let up = if record.node == self.parts.node || self.parts.peers.is_up(record.node) {
             self.down.remove(&record.node);
             true

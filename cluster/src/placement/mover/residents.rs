@@ -19,36 +19,36 @@ use crate::client::placement::Placement;
 use crate::error::{Error, Result};
 use crate::id::GroupId;
 use crate::metadata::membership::GroupRecord;
-use crate::placement::Parts;
+use crate::placement::NodeComponents;
 
 /// Interval for trying again to open or retire a group.
 const RETRY: Duration = Duration::from_secs(1);
 /// Interval for checking while a group is being split, or waits until its keys are free. Commands of its owners cannot
 /// be committed before it is open.
-const WAITING: Duration = Duration::from_millis(20);
+const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
 pub struct LocalGroups {
-    parts: Parts,
+    parts: NodeComponents,
     /// Groups that are elsewhere and have left nothing on this node.
     gone: BTreeSet<GroupId>,
 }
 
 impl LocalGroups {
-    pub fn new(parts: Parts) -> Self {
+    pub fn new(parts: NodeComponents) -> Self {
         Self { parts, gone: BTreeSet::new() }
     }
 
     /// Runs until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
-            let settled = match self.settle().await {
+            let settled = match self.reconcile().await {
                 Ok(settled) => self.finish_retirements().await.map(|()| settled),
                 Err(error) => Err(error),
             };
             let pause = match settled {
-                Ok(Settled::All) => RETRY,
-                Ok(Settled::Waiting) => WAITING,
+                Ok(ReconcileOutcome::All) => RETRY,
+                Ok(ReconcileOutcome::Waiting) => SPLIT_POLL_INTERVAL,
                 Err(error) => {
                     tracing::warn!(%error, "cannot open or retire a group; trying again");
                     RETRY
@@ -65,45 +65,45 @@ impl LocalGroups {
 
     /// Opens and retires all groups that are due, concurrently. When a node starts, its groups share the syncs of their
     /// elections.
-    pub async fn settle(&self) -> Result<Settled> {
-        let placement = self.parts.placement.now();
+    pub async fn reconcile(&self) -> Result<ReconcileOutcome> {
+        let placement = self.parts.placement.current();
         let of_owners = placement.known_groups().filter(|group| *group != GroupId::SYSTEM);
         // There are many groups, and opening one takes much memory, so nothing is started for a group that needs no
         // change.
-        let of_owners = of_owners.filter(|group| !self.is_at_rest(&placement, *group));
+        let of_owners = of_owners.filter(|group| !self.needs_no_change(&placement, *group));
         // Run each to completion, even if another fails. A group whose opening is cancelled could be opened twice.
-        let settled = join_all(of_owners.map(|group| self.settle_one(group, &placement))).await;
-        let settled: Vec<Settled> = settled.into_iter().collect::<Result<_>>()?;
-        Ok(settled.into_iter().find(|one| *one == Settled::Waiting).unwrap_or(Settled::All))
+        let settled = join_all(of_owners.map(|group| self.reconcile_group(group, &placement))).await;
+        let settled: Vec<ReconcileOutcome> = settled.into_iter().collect::<Result<_>>()?;
+        Ok(settled.into_iter().find(|one| *one == ReconcileOutcome::Waiting).unwrap_or(ReconcileOutcome::All))
     }
 
-    fn is_at_rest(&self, placement: &Placement, group: GroupId) -> bool {
+    fn needs_no_change(&self, placement: &Placement, group: GroupId) -> bool {
         match self.parts.groups.find(group) {
-            Some(_open) => !self.lives_elsewhere(placement, group),
+            Some(_open) => !self.is_settled_elsewhere(placement, group),
             None => placement.groups.contains_key(&group) && !self.belongs_here(placement, group),
         }
     }
 
-    async fn settle_one(&self, group: GroupId, placement: &Placement) -> Result<Settled> {
+    async fn reconcile_group(&self, group: GroupId, placement: &Placement) -> Result<ReconcileOutcome> {
         let is_open = self.parts.groups.find(group).is_some();
-        if !is_open && self.is_due(placement, group).await? {
+        if !is_open && self.should_open(placement, group).await? {
             return self.open(group, placement).await;
         }
-        if is_open && self.lives_elsewhere(placement, group) && self.lives_elsewhere_now(group).await? {
+        if is_open && self.is_settled_elsewhere(placement, group) && self.confirm_settled_elsewhere(group).await? {
             self.retire(group, placement).await?;
         }
         // The group may still come here: its split may be neither published nor applied on this node yet.
         let comes_perhaps = !is_open && !placement.groups.contains_key(&group);
-        Ok(if comes_perhaps { Settled::Waiting } else { Settled::All })
+        Ok(if comes_perhaps { ReconcileOutcome::Waiting } else { ReconcileOutcome::All })
     }
 
-    async fn open(&self, group: GroupId, placement: &Placement) -> Result<Settled> {
+    async fn open(&self, group: GroupId, placement: &Placement) -> Result<ReconcileOutcome> {
         let keys = placement.keys_of(group);
         // Without any split, the keys of two groups cannot overlap.
         let others = placement.known_groups().map(|other| placement.keys_of(other));
-        if !placement.splits.is_empty() && !self.parts.groups.has_space_for(&keys, others).await? {
+        if !placement.splits.is_empty() && !self.parts.groups.can_open_without_overlap(&keys, others).await? {
             tracing::debug!(group = group.0, "a group waits for the one that it was split from");
-            return Ok(Settled::Waiting);
+            return Ok(ReconcileOutcome::Waiting);
         }
         let (groups, parent) = (self.parts.groups.clone(), placement.splits.get(&group).map(|split| split.parent));
         let open = async move {
@@ -111,20 +111,20 @@ impl LocalGroups {
             tracing::info!(group = group.0, "opened a group on this node");
             if opened.is_new() && parent.and_then(|parent| groups.find(parent)).is_some_and(|parent| parent.is_leader())
             {
-                spawn(async move { opened.stand_first().await });
+                spawn(async move { opened.run_first_election().await });
             }
             Ok::<(), Error>(())
         };
-        self.parts.groups.now_or_late(group, open.boxed()).await?;
-        Ok(Settled::All)
+        self.parts.groups.run_now_or_in_background(group, open.boxed()).await?;
+        Ok(ReconcileOutcome::All)
     }
 
     async fn retire(&self, group: GroupId, placement: &Placement) -> Result<()> {
         let (groups, keys) = (self.parts.groups.clone(), placement.keys_of(group));
-        self.parts.groups.now_or_late(group, async move { groups.retire(keys).await }.boxed()).await
+        self.parts.groups.run_now_or_in_background(group, async move { groups.retire(keys).await }.boxed()).await
     }
 
-    async fn is_due(&self, placement: &Placement, group: GroupId) -> Result<bool> {
+    async fn should_open(&self, placement: &Placement, group: GroupId) -> Result<bool> {
         if placement.groups.contains_key(&group) {
             return Ok(self.belongs_here(placement, group));
         }
@@ -135,13 +135,13 @@ impl LocalGroups {
 
     /// Checks each group that has moved away until nothing of it is left on this node.
     async fn finish_retirements(&mut self) -> Result<()> {
-        let placement = self.parts.placement.now();
+        let placement = self.parts.placement.current();
         let elsewhere: BTreeSet<GroupId> = placement
             .groups
             .keys()
             .copied()
             .filter(|group| *group != GroupId::SYSTEM && self.parts.groups.find(*group).is_none())
-            .filter(|group| self.lives_elsewhere(&placement, *group))
+            .filter(|group| self.is_settled_elsewhere(&placement, *group))
             .collect();
         self.gone.retain(|group| elsewhere.contains(group));
         for group in elsewhere {
@@ -149,7 +149,7 @@ impl LocalGroups {
                 continue;
             }
             if self.parts.groups.has_leftovers(group).await? {
-                if self.lives_elsewhere_now(group).await? {
+                if self.confirm_settled_elsewhere(group).await? {
                     self.retire(group, &placement).await?;
                 }
                 continue;
@@ -166,20 +166,20 @@ impl LocalGroups {
         placement.replicas(group).contains(&self.parts.node)
     }
 
-    fn lives_elsewhere(&self, placement: &Placement, group: GroupId) -> bool {
+    fn is_settled_elsewhere(&self, placement: &Placement, group: GroupId) -> bool {
         // A group that is not on record yet is settled nowhere.
         let settled = |record: &GroupRecord| record.step > 0 && record.is_settled();
         placement.groups.get(&group).is_some_and(settled) && !self.belongs_here(placement, group)
     }
 
-    async fn lives_elsewhere_now(&self, group: GroupId) -> Result<bool> {
+    async fn confirm_settled_elsewhere(&self, group: GroupId) -> Result<bool> {
         let placement = self.parts.metadata.read(Route::System, |view| Placement::read(view)).await?;
-        Ok(placement.is_some_and(|placement| self.lives_elsewhere(&placement, group)))
+        Ok(placement.is_some_and(|placement| self.is_settled_elsewhere(&placement, group)))
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Settled {
+pub enum ReconcileOutcome {
     All,
     /// A group has to wait for a split.
     Waiting,

@@ -14,8 +14,8 @@ use crate::metadata::membership::{NodeState, SplitRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::spread;
 use crate::metadata::system_change::SystemChange;
-use crate::placement::{GroupLoad, LoadReporter, Parts, SplitPoint};
-use crate::raft::work::{Middle, SMALLER_HALF_PART, Work};
+use crate::placement::{GroupLoad, LoadReporter, NodeComponents, SplitPoint};
+use crate::raft::work::{GroupOperations, Middle, SMALLER_HALF_DIVISOR};
 use crate::raft::{Group, GroupSet};
 
 // `AutoSplit` begins to split a group that has grown too large, or has been too busy for long, if a split would help.
@@ -26,18 +26,18 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
 pub struct Splitter {
-    parts: Parts,
+    parts: NodeComponents,
 }
 
 impl Splitter {
-    pub fn new(parts: Parts) -> Self {
+    pub fn new(parts: NodeComponents) -> Self {
         Self { parts }
     }
 
     /// Runs until dropped.
     pub async fn run(mut self) {
         loop {
-            let placement = self.parts.placement.now();
+            let placement = self.parts.placement.current();
             let split = placement.split_under_way();
             if let Some(split) = split
                 && let Some(parent) = self.parts.groups.find(split.parent).filter(|parent| parent.is_leader())
@@ -99,14 +99,14 @@ fn is_divided(parent: &Group, split: &SplitRecord) -> bool {
 
 /// A group is split for its work if that was too much in this many consecutive checks. Each check costs a walk over its
 /// owners.
-const BUSY_LOOKS: u32 = 10;
+const BUSY_CHECKS: u32 = 10;
 
 /// While spread users have fewer than `SPREAD_GROUPS_PER_NODE` groups for each node, a split within a user needs only
-/// 1/`SPREAD_LIMIT_PART` of the limits. By default that is 100 operations a second, which is noticeable on a hard disk,
+/// 1/`SPREAD_LIMIT_DIVISOR` of the limits. By default that is 100 operations a second, which is noticeable on a hard disk,
 /// or 200,000 entries: a user who keeps a few nodes busy should use the idle ones long before a group reaches its
 /// limit.
 const SPREAD_GROUPS_PER_NODE: usize = 2;
-const SPREAD_LIMIT_PART: u64 = 50;
+const SPREAD_LIMIT_DIVISOR: u64 = 50;
 
 /// Groups are never merged, and different users are busy each year, so without a limit the number of splits would keep
 /// growing. This many groups for each node are enough to distribute the work. Idle ones take a hundredth of a core
@@ -131,24 +131,24 @@ impl AutoSplit {
     pub async fn run(self) {
         let mut busy = BusyGroups::default();
         loop {
-            tokio::time::sleep(self.split_after / BUSY_LOOKS).await;
+            tokio::time::sleep(self.split_after / BUSY_CHECKS).await;
             let led = self.groups.all().into_iter().filter(|group| group.is_leader() && group.id() != GroupId::SYSTEM);
             let led: Vec<Arc<Group>> = led.collect();
-            let limit = |work: &Work| self.limit(self.operations_max, work.middle);
-            busy.look(led.iter().map(|group| (group.id(), group.work().unwrap_or_default())), limit);
+            let limit = |work: &GroupOperations| self.limit(self.operations_max, work.middle);
+            busy.record_check(led.iter().map(|group| (group.id(), group.work().unwrap_or_default())), limit);
             for group in led.iter().map(|group| group.id()) {
-                if let Err(error) = self.look(group, &mut busy).await {
+                if let Err(error) = self.split_if_needed(group, &mut busy).await {
                     tracing::debug!(group = group.0, %error, "cannot check whether a group is too large");
                 }
             }
         }
     }
 
-    async fn look(&self, group: GroupId, busy: &mut BusyGroups) -> Result<()> {
+    async fn split_if_needed(&self, group: GroupId, busy: &mut BusyGroups) -> Result<()> {
         let load = self.load_reporter.survey(group).await?.load;
         let point = if is_too_large(&load, self.limit(self.entries_max, load.middle)) {
             SplitPoint::Entries
-        } else if busy.is_for_long(group) && self.may_have_more_groups() {
+        } else if busy.has_been_busy_for_long(group) && self.may_have_more_groups() {
             SplitPoint::Work
         } else {
             return Ok(());
@@ -163,12 +163,12 @@ impl AutoSplit {
     }
 
     fn may_have_more_groups(&self) -> bool {
-        let placement = self.placement.now();
+        let placement = self.placement.current();
         placement.map.partitions().len() < GROUPS_PER_NODE_MAX * active_nodes(&placement)
     }
 
     fn limit(&self, usual: u64, middle: Option<Middle>) -> u64 {
-        limit(&self.placement.now(), usual, middle)
+        limit(&self.placement.current(), usual, middle)
     }
 }
 
@@ -178,7 +178,7 @@ fn limit(placement: &Placement, usual: u64, middle: Option<Middle>) -> u64 {
     let is_early = nodes > 1
         && middle.is_some_and(|middle| spread::is_within_user(middle.boundary))
         && placement.spread_groups().len() < SPREAD_GROUPS_PER_NODE * nodes;
-    if is_early { usual / SPREAD_LIMIT_PART } else { usual }
+    if is_early { usual / SPREAD_LIMIT_DIVISOR } else { usual }
 }
 
 fn active_nodes(placement: &Placement) -> usize {
@@ -188,11 +188,11 @@ fn active_nodes(placement: &Placement) -> usize {
 /// Returns whether a group should be split for its size. The smaller half must have a minimum share of the limit. So a
 /// half has to grow much before it is split again, and a group in which one key has nearly everything is not split.
 fn is_too_large(load: &GroupLoad, entries_max: u64) -> bool {
-    load.entries() > entries_max && load.smaller_half() >= entries_max / SMALLER_HALF_PART
+    load.entries() > entries_max && load.smaller_half() >= entries_max / SMALLER_HALF_DIVISOR
 }
 
-fn is_too_busy(work: &Work, operations_max: u64) -> bool {
-    work.operations > operations_max && work.smaller_half() >= work.operations / SMALLER_HALF_PART
+fn is_too_busy(work: &GroupOperations, operations_max: u64) -> bool {
+    work.operations > operations_max && work.smaller_half() >= work.operations / SMALLER_HALF_DIVISOR
 }
 
 /// The number of consecutive checks in which a group that this node leads was too busy.
@@ -204,13 +204,17 @@ struct BusyGroups {
 impl BusyGroups {
     /// Records one check. `led` has every group that this node leads. The count of any other group, and of one that is
     /// not too busy, starts again.
-    fn look(&mut self, led: impl Iterator<Item = (GroupId, Work)>, limit: impl Fn(&Work) -> u64) {
+    fn record_check(
+        &mut self,
+        led: impl Iterator<Item = (GroupId, GroupOperations)>,
+        limit: impl Fn(&GroupOperations) -> u64,
+    ) {
         let busy = led.filter(|(_, work)| is_too_busy(work, limit(work)));
         self.looks = busy.map(|(group, _)| (group, self.looks.get(&group).map_or(1, |looks| looks + 1))).collect();
     }
 
-    fn is_for_long(&self, group: GroupId) -> bool {
-        self.looks.get(&group).is_some_and(|looks| *looks >= BUSY_LOOKS)
+    fn has_been_busy_for_long(&self, group: GroupId) -> bool {
+        self.looks.get(&group).is_some_and(|looks| *looks >= BUSY_CHECKS)
     }
 
     fn forget(&mut self, group: GroupId) {
@@ -226,10 +230,10 @@ mod tests {
     use crate::metadata::membership::partition_map::PartitionMap;
     use crate::metadata::membership::{GroupRecord, SplitRecord};
     use crate::placement::GroupLoad;
-    use crate::placement::mover::splitter::{BUSY_LOOKS, BusyGroups, is_too_busy, is_too_large, limit};
+    use crate::placement::mover::splitter::{BUSY_CHECKS, BusyGroups, is_too_busy, is_too_large, limit};
     use crate::placement::mover::targets;
     use crate::placement::planner::{self, GroupView, NodeView};
-    use crate::raft::work::{Halving, Middle, Work};
+    use crate::raft::work::{GroupOperations, Middle, SplitPointFinder};
     use crate::testing::node_record;
 
     fn middle(below: u64) -> Option<Middle> {
@@ -238,7 +242,7 @@ mod tests {
 
     /// Carries out the plan for all groups.
     async fn settle(placement: &mut Placement, nodes: &[NodeView]) {
-        let groups = placement.groups.values().map(GroupView::of).collect();
+        let groups = placement.groups.values().map(GroupView::from_record).collect();
         let planned = targets(nodes.to_vec(), groups, placement).await.unwrap();
         for (group, target) in planned {
             placement.groups.insert(group, GroupRecord::settled(group, target));
@@ -249,18 +253,18 @@ mod tests {
     #[tokio::test]
     async fn twelve_busy_buckets_of_one_user_end_evenly_on_six_nodes() {
         let keys: Vec<OwnerKey> = (1..=12).map(|number| UserId::ROOT.key_of(BucketId::spread(number))).collect();
-        let mut placement = Placement::alone(PartitionMap::even(16), NodeId(1));
+        let mut placement = Placement::single_node(PartitionMap::even(16), NodeId(1));
         placement.nodes = (1..=6).map(|node| (NodeId(node), node_record(NodeId(node)))).collect();
-        let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::of(record, true)).collect();
+        let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::from_record(record, true)).collect();
         for child in (17..).map(GroupId) {
             settle(&mut placement, &nodes).await;
             let too_busy = |group: GroupId| {
                 let here: Vec<OwnerKey> =
                     keys.iter().copied().filter(|key| placement.group_of(*key) == group).collect();
                 let operations = 3600 * here.len() as u64;
-                let mut halving = Halving::of(operations);
-                here.into_iter().for_each(|key| halving.pass(key, 3600));
-                let work = Work { operations, middle: halving.middle() };
+                let mut halving = SplitPointFinder::new(operations);
+                here.into_iter().for_each(|key| halving.add_owner(key, 3600));
+                let work = GroupOperations { operations, middle: halving.middle() };
                 work.middle.filter(|_| is_too_busy(&work, limit(&placement, 300_000, work.middle)))
             };
             let Some(Middle { boundary, .. }) = placement.groups.keys().copied().find_map(too_busy) else { break };
@@ -308,32 +312,32 @@ mod tests {
             (90_000, 89_000, false),
         ] {
             assert_eq!(
-                is_too_busy(&Work { operations, middle: middle(below) }, 1000),
+                is_too_busy(&GroupOperations { operations, middle: middle(below) }, 1000),
                 expected,
                 "{below} of {operations}"
             );
         }
-        assert!(!is_too_busy(&Work { operations: 90_000, middle: None }, 1000));
+        assert!(!is_too_busy(&GroupOperations { operations: 90_000, middle: None }, 1000));
     }
 
     #[test]
     fn it_must_be_busy_for_long_and_begins_anew_after_a_split_a_pause_or_another_leader() {
         let (group, other) = (GroupId(1), GroupId(2));
-        let work = |operations| Work { operations, middle: middle(operations / 2) };
+        let work = |operations| GroupOperations { operations, middle: middle(operations / 2) };
         let mut busy = BusyGroups::default();
         let mut after = |looks: u32, led: &[(GroupId, u64)]| {
             for _ in 0..looks {
-                busy.look(led.iter().map(|(group, operations)| (*group, work(*operations))), |_| 1000);
+                busy.record_check(led.iter().map(|(group, operations)| (*group, work(*operations))), |_| 1000);
             }
-            busy.is_for_long(group)
+            busy.has_been_busy_for_long(group)
         };
-        assert!(!after(BUSY_LOOKS - 1, &[(group, 5000)]));
+        assert!(!after(BUSY_CHECKS - 1, &[(group, 5000)]));
         assert!(after(1, &[(group, 5000), (other, 5000)]) && after(5, &[(group, 1001)]), "until it is split");
-        assert!(!after(1, &[(group, 900)]) && !after(BUSY_LOOKS - 1, &[(group, 5000)]), "it was calm for a minute");
+        assert!(!after(1, &[(group, 900)]) && !after(BUSY_CHECKS - 1, &[(group, 5000)]), "it was calm for a minute");
         assert!(after(1, &[(group, 5000)]));
         assert!(!after(1, &[(other, 5000)]) && !after(1, &[(group, 5000)]), "another node led it");
-        assert!(after(BUSY_LOOKS, &[(group, 5000)]));
+        assert!(after(BUSY_CHECKS, &[(group, 5000)]));
         busy.forget(group);
-        assert!(!busy.is_for_long(group));
+        assert!(!busy.has_been_busy_for_long(group));
     }
 }

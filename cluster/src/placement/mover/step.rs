@@ -14,7 +14,7 @@ const ENTRIES_BEHIND_MAX: u64 = 512;
 
 /// The state of a group as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedMembers {
     pub leader: NodeId,
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
@@ -24,14 +24,14 @@ pub struct Seen {
     /// gone.
     pub half_changed: Option<BTreeSet<NodeId>>,
     /// The progress of the learners.
-    pub progress: BTreeMap<NodeId, Progress>,
+    pub progress: BTreeMap<NodeId, LearnerProgress>,
     /// Nodes that should be permanent learners while they are members: all nodes for the system group, none for other
     /// groups.
     pub audience: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct LearnerProgress {
     /// `None`: the node has not received anything yet.
     pub entries_behind: Option<u64>,
     /// The node has every byte that the group's records reference.
@@ -52,7 +52,7 @@ pub enum Step {
     Record(GroupRecord),
 }
 
-pub fn next_step(record: &GroupRecord, seen: &Seen) -> Step {
+pub fn next_step(record: &GroupRecord, seen: &ObservedMembers) -> Step {
     if let Some(voters) = &seen.half_changed {
         return Step::ChangeVoters(voters.clone());
     }
@@ -69,7 +69,7 @@ pub fn next_step(record: &GroupRecord, seen: &Seen) -> Step {
         return Step::AddLearner(*node);
     }
     if seen.voters != target {
-        if let Some(node) = target.difference(&seen.voters).find(|node| !is_there(seen, **node)) {
+        if let Some(node) = target.difference(&seen.voters).find(|node| !has_caught_up(seen, **node)) {
             return Step::Wait(*node);
         }
         if !target.contains(&seen.leader) {
@@ -93,12 +93,12 @@ pub fn next_step(record: &GroupRecord, seen: &Seen) -> Step {
 
 /// Returns whether some of the voters have taken over the group. On the way to a target, the voters never get fewer. If
 /// they did, some were lost, and an operator declared them lost (docs/internals/consensus.md).
-fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, seen: &Seen) -> bool {
+fn was_taken_over(record: &GroupRecord, target: &BTreeSet<NodeId>, seen: &ObservedMembers) -> bool {
     let voters: BTreeSet<NodeId> = record.voters.iter().copied().collect();
     seen.voters.len() < voters.len() && seen.voters.is_subset(&voters) && seen.voters != *target
 }
 
-fn is_there(seen: &Seen, node: NodeId) -> bool {
+fn has_caught_up(seen: &ObservedMembers, node: NodeId) -> bool {
     let progress = seen.progress.get(&node).copied().unwrap_or_default();
     progress.has_bytes && progress.entries_behind.is_some_and(|behind| behind <= ENTRIES_BEHIND_MAX)
 }
@@ -118,10 +118,10 @@ mod tests {
     }
 
     /// Moves the group until nothing is left to do, as openraft would. Returns the steps as text.
-    fn carry(record: GroupRecord, leader: u64, audience: &[u64]) -> (Vec<String>, GroupRecord, Seen) {
+    fn carry(record: GroupRecord, leader: u64, audience: &[u64]) -> (Vec<String>, GroupRecord, ObservedMembers) {
         let mut record = record;
         let voters = record.voters.iter().copied().collect();
-        let mut seen = Seen {
+        let mut seen = ObservedMembers {
             leader: NodeId(leader),
             voters,
             learners: BTreeSet::new(),
@@ -150,7 +150,7 @@ mod tests {
                 }
                 Step::ChangeVoters(voters) => {
                     for node in voters.difference(&seen.voters) {
-                        assert!(is_there(&seen, *node), "{node:?} gets a vote too early");
+                        assert!(has_caught_up(&seen, *node), "{node:?} gets a vote too early");
                         assert!(seen.learners.remove(node));
                     }
                     assert!(voters.contains(&seen.leader));
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn the_record_of_a_group_that_was_taken_over_follows_it() {
-        let seen = |voters: &[u64]| Seen {
+        let seen = |voters: &[u64]| ObservedMembers {
             leader: NodeId(2),
             voters: nodes(voters),
             learners: nodes(&[]),
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn nothing_is_done_while_a_change_is_under_way() {
         let record = record(&[1], &[1, 2, 3]);
-        let seen = Seen {
+        let seen = ObservedMembers {
             leader: NodeId(1),
             voters: nodes(&[1]),
             learners: nodes(&[]),
@@ -241,7 +241,7 @@ mod tests {
         };
         assert_eq!(next_step(&record, &seen), Step::Nothing);
         // The node that began the change is gone, and nobody else would finish it.
-        let seen = Seen { half_changed: Some(nodes(&[2, 3])), ..seen };
+        let seen = ObservedMembers { half_changed: Some(nodes(&[2, 3])), ..seen };
         assert_eq!(next_step(&record, &seen), Step::ChangeVoters(nodes(&[2, 3])));
     }
 }

@@ -22,9 +22,9 @@ use crate::metadata::volume::{OLD_PARTS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeView, member_hosts};
 use crate::placement::tolerance::failures_to_keep;
 use crate::placement::volumes::{
-    Aim, DiskView, Sizes, VolumeStep, balance, begin_recodings, home, steps, tend_recodings,
+    DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, steps,
 };
-use crate::placement::{LoadReporter, Parts, Tolerance};
+use crate::placement::{LoadReporter, NodeComponents, Tolerance};
 
 /// The first format level that has volumes.
 const LEVEL: Level = Level(2);
@@ -39,7 +39,7 @@ const OLD_VOLUME_BYTES: u64 = 1 << 30;
 
 #[derive(Clone)]
 pub struct VolumeRebalancer {
-    parts: Parts,
+    parts: NodeComponents,
     spaces: DiskSpaces,
     sizes: VolumeSizes,
     code: Code,
@@ -50,7 +50,7 @@ pub struct VolumeRebalancer {
 
 impl VolumeRebalancer {
     pub fn new(
-        parts: Parts,
+        parts: NodeComponents,
         spaces: DiskSpaces,
         sizes: VolumeSizes,
         code: Code,
@@ -62,18 +62,20 @@ impl VolumeRebalancer {
 
     /// Commits the next changes of volumes. `nodes` are all nodes, which are up unless they count as gone. `away` are
     /// the nodes that have not answered for some seconds.
-    pub async fn direct(&self, placement: &Placement, nodes: &[NodeView], away: &BTreeSet<NodeId>) -> Result<()> {
+    pub async fn rebalance(&self, placement: &Placement, nodes: &[NodeView], away: &BTreeSet<NodeId>) -> Result<()> {
         let nodes = with_unreported_kinds(nodes, placement, &self.host);
         let held = placement.groups.values().map(|record| record.target.as_slice());
-        let Some(home) = home(&nodes, held).filter(|_| self.parts.metadata.level() >= LEVEL) else { return Ok(()) };
+        let Some(home) = home_host(&nodes, held).filter(|_| self.parts.metadata.level() >= LEVEL) else {
+            return Ok(());
+        };
         let disk = |node: &NodeView| DiskView {
             node: node.clone(),
             is_away: away.contains(&node.node),
-            space: self.spaces.of(node.node),
+            space: self.spaces.get(node.node),
         };
         let disks: Vec<DiskView> = nodes.iter().map(disk).collect();
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
-        let aim = Aim { home, code: self.code, failures: placement.failures_to_tolerate };
+        let aim = VolumeGoal { home, code: self.code, failures: placement.failures_to_tolerate };
         let has_safety_level = self.parts.metadata.level() >= SAFETY_LEVEL;
         let kept = failures_to_keep(aim.failures, &nodes, self.host.fast_disks());
         let failures = self.tolerance.failures_after(kept, self.code, &nodes, home);
@@ -81,14 +83,14 @@ impl VolumeRebalancer {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
         }
-        let (mut steps, mut recodings) = (steps(&disks, aim, &volumes), tend_recodings(&disks, aim, &volumes));
+        let (mut steps, mut recodings) = (steps(&disks, aim, &volumes), advance_recodings(&disks, aim, &volumes));
         if steps.is_empty()
-            && let Some(sizes) = self.sizes.of(&volumes).await
+            && let Some(sizes) = self.sizes.fetch(&volumes).await
         {
             let has_shards = volumes.iter().any(|volume| volume.data_shards > 0);
             if has_safety_level
                 && has_shards
-                && let Some(large) = self.sizes.of_large_blobs(&volumes).await
+                && let Some(large) = self.sizes.fetch_for_large_blobs(&volumes).await
             {
                 recodings.extend(begin_recodings(&disks, aim, &volumes, &Sizes { all: &sizes, large: &large }));
             }

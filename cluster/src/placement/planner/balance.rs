@@ -50,7 +50,7 @@ pub fn reclaim(layout: &mut Layout<'_>) {
     }
     layout.loosen();
     let mut failed = 0;
-    for (group, from, home) in layout.homeward() {
+    for (group, from, home) in layout.moves_back() {
         if layout.copies() == fewest || failed == FAILED_RECLAIMS_MAX {
             return;
         }
@@ -85,19 +85,19 @@ fn emptiest_first(layout: &Layout<'_>, which: impl Fn(&Layout<'_>, usize) -> boo
 /// Moves one replica from a node of `from` to a node of `to`, if possible without a copy, and if possible in one step.
 fn shift(layout: &mut Layout<'_>, from: &[usize], to: &[usize]) -> bool {
     let any = |layout: &Layout<'_>, from, to| layout.cheapest(from, to);
-    shift_freely(layout, from, to) || direct(layout, from, to, any) || chained(layout, from, to, any)
+    shift_freely(layout, from, to) || move_directly(layout, from, to, any) || move_by_chain(layout, from, to, any)
 }
 
 fn shift_freely(layout: &mut Layout<'_>, from: &[usize], to: &[usize]) -> bool {
     let free = |layout: &Layout<'_>, from, to| layout.freely_movable(from, to);
     let loose: Vec<usize> = from.iter().copied().filter(|disk| layout.has_loose(*disk)).collect();
-    direct(layout, &loose, to, free) || chained(layout, &loose, to, free)
+    move_directly(layout, &loose, to, free) || move_by_chain(layout, &loose, to, free)
 }
 
 /// The group that may move from one node to another, if there is one.
 type Edge = Option<usize>;
 
-fn direct(
+fn move_directly(
     layout: &mut Layout<'_>,
     from: &[usize],
     to: &[usize],
@@ -110,13 +110,13 @@ fn direct(
     true
 }
 
-fn chained(
+fn move_by_chain(
     layout: &mut Layout<'_>,
     from: &[usize],
     to: &[usize],
     edge: impl Fn(&Layout<'_>, usize, usize) -> Edge,
 ) -> bool {
-    shortest_chain(layout, from, to, edge).is_some_and(|chain| follow(layout, chain))
+    shortest_chain(layout, from, to, edge).is_some_and(|chain| apply_chain(layout, chain))
 }
 
 /// Finds the shortest chain of moves by a breadth-first search over nodes. Nearly all nodes are one step from each
@@ -156,7 +156,7 @@ fn chain_to(end: usize, by: &[Option<(usize, usize)>]) -> Vec<Step> {
 
 /// Makes the moves of a chain, beginning with the last one. If a group occurs twice and blocks its own move, nothing is
 /// changed and the result is `false`.
-fn follow(layout: &mut Layout<'_>, chain: Vec<Step>) -> bool {
+fn apply_chain(layout: &mut Layout<'_>, chain: Vec<Step>) -> bool {
     for (done, step) in chain.iter().enumerate() {
         if !layout.may_move(step.group, step.from, step.to) {
             for Step { group, from, to } in chain[..done].iter().rev() {

@@ -21,13 +21,15 @@ pub fn on_disks(nodes: &[NodeView], groups: &[GroupView], replication: usize) ->
     let (mut targets, mut by_host) = (BTreeMap::new(), BTreeMap::<HostId, Vec<GroupView>>::new());
     for group in groups {
         let Some(host) = home(nodes, group) else { continue };
-        if let Some(four) = on_four(nodes, host, replication) {
+        if let Some(four) = target_on_four_disks(nodes, host, replication) {
             targets.insert(group.group, four);
             continue;
         }
         let is_there = |view: &&NodeView| view.host == host && view.state != NodeState::Removed && view.up;
         match nodes.iter().filter(is_there).collect::<Vec<_>>().as_slice() {
-            [one, other] if group.target.len() < 3 => drop(targets.insert(group.group, on_two(one, other, group))),
+            [one, other] if group.target.len() < 3 => {
+                drop(targets.insert(group.group, target_on_two_disks(one, other, group)))
+            }
             [_] if group.target.len() < 2 => {}
             _ => by_host.entry(host).or_default().push(group.clone()),
         }
@@ -39,7 +41,7 @@ pub fn on_disks(nodes: &[NodeView], groups: &[GroupView], replication: usize) ->
 
 /// Returns the target on a host with two disks. Both disks have a voter, so either has everything that was
 /// acknowledged. When one fails, the process makes the other one the only voter (`onggi`'s `node::takeover`).
-fn on_two(one: &NodeView, other: &NodeView, group: &GroupView) -> Vec<NodeId> {
+fn target_on_two_disks(one: &NodeView, other: &NodeView, group: &GroupView) -> Vec<NodeId> {
     let both: Vec<&NodeView> = if one.node < other.node { vec![one, other] } else { vec![other, one] };
     let stays = |view: &&NodeView| view.state == NodeState::Active && view.weight > 0;
     let staying: Vec<NodeId> = both.iter().copied().filter(stays).map(|view| view.node).collect();
@@ -48,7 +50,7 @@ fn on_two(one: &NodeView, other: &NodeView, group: &GroupView) -> Vec<NodeId> {
 
 /// Returns all four disks of the host as the target, if it has exactly four and five voters are wanted. Any two of them
 /// have everything that was acknowledged, and can take over like one of two.
-fn on_four(nodes: &[NodeView], host: HostId, replication: usize) -> Option<Vec<NodeId>> {
+fn target_on_four_disks(nodes: &[NodeView], host: HostId, replication: usize) -> Option<Vec<NodeId>> {
     let holds = |view: &&NodeView| view.host == host && view.state == NodeState::Active && view.weight > 0;
     let disks: BTreeMap<NodeId, bool> = nodes.iter().filter(holds).map(|view| (view.node, view.up)).collect();
     (replication > 3 && disks.len() == 4 && disks.values().all(|up| *up)).then(|| disks.into_keys().collect())

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::GroupView;
-use super::topology::{Topology, tie};
+use super::topology::{Topology, tie_breaker};
 use crate::id::{GroupId, NodeId};
 use crate::placement::planner::topology::{Share, shares};
 
@@ -33,7 +33,7 @@ struct Placed {
 
 impl<'a> Layout<'a> {
     /// Starts with the current placement, without the replicas that the rules do not permit.
-    pub fn keep(topology: &'a Topology, groups: &[&GroupView], size: usize) -> Self {
+    pub fn from_current(topology: &'a Topology, groups: &[&GroupView], size: usize) -> Self {
         let place = |view: &&GroupView| {
             let mut before: Vec<usize> = view.target.iter().filter_map(|node| topology.index_of(*node)).collect();
             before.sort_unstable();
@@ -60,7 +60,8 @@ impl<'a> Layout<'a> {
         for group in 0..self.groups.len() {
             while self.groups[group].holders.len() < self.size {
                 let may = |disk: &usize| {
-                    self.on_host_of(group, *disk) == 0 && self.in_zone_of(group, *disk) < self.per_zone_max
+                    self.replicas_on_same_host(group, *disk) == 0
+                        && self.replicas_in_same_zone(group, *disk) < self.per_zone_max
                 };
                 let best = (0..self.topology.len()).filter(may).min_by(|a, b| {
                     let (fill_a, fill_b) = (self.fill_class(*a), self.fill_class(*b));
@@ -68,7 +69,7 @@ impl<'a> Layout<'a> {
                         .0
                         .cmp(&fill_b.0)
                         .then(fill_a.1.total_cmp(&fill_b.1))
-                        .then_with(|| self.tie(group, *a).cmp(&self.tie(group, *b)))
+                        .then_with(|| self.tie_breaker(group, *a).cmp(&self.tie_breaker(group, *b)))
                 });
                 // `per_zone_max` leaves room for all replicas, so there is always a disk.
                 let Some(disk) = best else { break };
@@ -98,7 +99,7 @@ impl<'a> Layout<'a> {
     pub fn cheapest(&self, from: usize, to: usize) -> Option<usize> {
         self.freely_movable(from, to).or_else(|| {
             let movable = self.held[from].iter().copied().filter(|group| self.may_move(*group, from, to));
-            movable.min_by_key(|group| self.tie(*group, to))
+            movable.min_by_key(|group| self.tie_breaker(*group, to))
         })
     }
 
@@ -108,7 +109,7 @@ impl<'a> Layout<'a> {
         let was = |group: usize, disk: usize| self.groups[group].before.contains(&disk);
         let is_free = |group: &usize| (!was(*group, from) || was(*group, to)) && self.may_move(*group, from, to);
         let movable = self.loose[from].iter().copied().filter(is_free);
-        movable.min_by_key(|group| (was(*group, from), !was(*group, to), self.tie(*group, to)))
+        movable.min_by_key(|group| (was(*group, from), !was(*group, to), self.tie_breaker(*group, to)))
     }
 
     /// Also lets replicas that stay change places with those that their group lost. This permits more free moves, but
@@ -145,7 +146,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns moves that would each save a copy: from a new place of a group back to a previous one.
-    pub fn homeward(&self) -> Vec<(usize, usize, usize)> {
+    pub fn moves_back(&self) -> Vec<(usize, usize, usize)> {
         let mut moves = Vec::new();
         for (group, placed) in self.groups.iter().enumerate() {
             for home in placed.before.iter().filter(|home| !placed.holders.contains(home)) {
@@ -160,8 +161,8 @@ impl<'a> Layout<'a> {
         let (leaves, enters) = (self.topology.get(from), self.topology.get(to));
         self.holds(group, from)
             && !self.holds(group, to)
-            && (leaves.host == enters.host || self.on_host_of(group, to) == 0)
-            && (leaves.zone == enters.zone || self.in_zone_of(group, to) < self.per_zone_max)
+            && (leaves.host == enters.host || self.replicas_on_same_host(group, to) == 0)
+            && (leaves.zone == enters.zone || self.replicas_in_same_zone(group, to) < self.per_zone_max)
     }
 
     pub fn move_group(&mut self, group: usize, from: usize, to: usize) {
@@ -182,7 +183,8 @@ impl<'a> Layout<'a> {
     fn drop_surplus(&mut self, group: usize) {
         loop {
             let too_many = self.groups[group].holders.len() > self.size;
-            let crowded = |disk: &usize| (self.on_host_of(group, *disk), self.in_zone_of(group, *disk));
+            let crowded =
+                |disk: &usize| (self.replicas_on_same_host(group, *disk), self.replicas_in_same_zone(group, *disk));
             let surplus = |disk: &usize| {
                 let (on_host, in_zone) = crowded(disk);
                 too_many || on_host > 1 || in_zone > self.per_zone_max
@@ -232,18 +234,18 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the number of replicas that the group has on the host of this disk.
-    fn on_host_of(&self, group: usize, disk: usize) -> usize {
+    fn replicas_on_same_host(&self, group: usize, disk: usize) -> usize {
         let host = self.topology.get(disk).host;
         self.groups[group].holders.iter().filter(|holder| self.topology.get(**holder).host == host).count()
     }
 
     /// Returns the number of replicas that the group has in the zone of this disk.
-    fn in_zone_of(&self, group: usize, disk: usize) -> usize {
+    fn replicas_in_same_zone(&self, group: usize, disk: usize) -> usize {
         let zone = self.topology.get(disk).zone;
         self.groups[group].holders.iter().filter(|holder| self.topology.get(**holder).zone == zone).count()
     }
 
-    fn tie(&self, group: usize, disk: usize) -> u64 {
-        tie(self.groups[group].group, self.topology.get(disk).node)
+    fn tie_breaker(&self, group: usize, disk: usize) -> u64 {
+        tie_breaker(self.groups[group].group, self.topology.get(disk).node)
     }
 }

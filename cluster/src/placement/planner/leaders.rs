@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::GroupView;
-use super::topology::{Topology, tie};
+use super::topology::{Topology, tie_breaker};
 use crate::id::{GroupId, NodeId};
 use crate::placement::planner::topology::Share;
 
-struct Election<'a> {
+struct LeaderAssignment<'a> {
     /// The nodes that may lead each group.
     candidates: Vec<(GroupId, Vec<usize>)>,
     leader: Vec<usize>,
@@ -39,13 +39,13 @@ pub fn choose(
             leaders.insert(*group, *leader);
         }
     }
-    let mut election = Election::begin(candidates, &current, topology);
+    let mut election = LeaderAssignment::begin(candidates, &current, topology);
     election.level();
     leaders.extend(election.leaders());
     leaders
 }
 
-impl<'a> Election<'a> {
+impl<'a> LeaderAssignment<'a> {
     fn begin(
         candidates: Vec<(GroupId, Vec<usize>)>,
         current: &BTreeMap<GroupId, NodeId>,
@@ -57,7 +57,7 @@ impl<'a> Election<'a> {
         for (_, able) in &candidates {
             able.iter().for_each(|disk| ideal[*disk] += 1.0 / able.len() as f64);
         }
-        let shares: Vec<Share> = ideal.into_iter().map(Share::of).collect();
+        let shares: Vec<Share> = ideal.into_iter().map(Share::new).collect();
         let mut led = vec![BTreeSet::new(); topology.len()];
         let mut leader = Vec::with_capacity(candidates.len());
         let staying = |group: &GroupId, able: &[usize]| {
@@ -72,9 +72,9 @@ impl<'a> Election<'a> {
         for (number, (group, able)) in candidates.iter().enumerate() {
             let room = |disk: usize| led[disk].len() as f64 / shares[disk].ideal;
             let emptiest = able.iter().copied().min_by(|a, b| {
-                room(*a)
-                    .total_cmp(&room(*b))
-                    .then_with(|| tie(*group, topology.get(*a).node).cmp(&tie(*group, topology.get(*b).node)))
+                room(*a).total_cmp(&room(*b)).then_with(|| {
+                    tie_breaker(*group, topology.get(*a).node).cmp(&tie_breaker(*group, topology.get(*b).node))
+                })
             });
             let disk = stays[number].or(emptiest).unwrap_or(able[0]);
             led[disk].insert(number);
@@ -86,14 +86,15 @@ impl<'a> Election<'a> {
     fn level(&mut self) {
         for disk in 0..self.topology.len() {
             while self.led[disk].len() > self.shares[disk].ceil
-                && (self.hand_on(vec![disk], |it, to| it.led[to].len() < it.shares[to].floor)
-                    || self.hand_on(vec![disk], |it, to| it.led[to].len() < it.shares[to].ceil))
-            {}
+                && (self.transfer_along_chain(vec![disk], |it, to| it.led[to].len() < it.shares[to].floor)
+                    || self.transfer_along_chain(vec![disk], |it, to| it.led[to].len() < it.shares[to].ceil))
+            {
+            }
         }
         for disk in 0..self.topology.len() {
             while self.led[disk].len() < self.shares[disk].floor {
                 let giving = (0..self.topology.len()).filter(|from| self.led[*from].len() > self.shares[*from].floor);
-                if !self.hand_on(giving.collect(), |_, to| to == disk) {
+                if !self.transfer_along_chain(giving.collect(), |_, to| to == disk) {
                     break;
                 }
             }
@@ -102,7 +103,7 @@ impl<'a> Election<'a> {
 
     /// Makes the shortest chain of leadership transfers from one of `sources` to a disk for which `ends` is true
     /// (breadth-first search). Returns whether there was one.
-    fn hand_on(&mut self, sources: Vec<usize>, ends: impl Fn(&Self, usize) -> bool) -> bool {
+    fn transfer_along_chain(&mut self, sources: Vec<usize>, ends: impl Fn(&Self, usize) -> bool) -> bool {
         let mut by: Vec<Option<(usize, usize)>> = vec![None; self.topology.len()];
         let mut seen: BTreeSet<usize> = sources.iter().copied().collect();
         let mut queue = std::collections::VecDeque::from(sources);

@@ -52,7 +52,7 @@ fn held_by(plan: &Plan, node: NodeId) -> usize {
 
 /// Checks every rule that applies if at least three hosts are active and up.
 fn assert_rules(nodes: &[NodeView], groups: &[GroupView], plan: &Plan) {
-    let topology = Topology::of(nodes);
+    let topology = Topology::new(nodes);
     let disk = |node: &NodeId| topology.get(topology.index_of(*node).expect("may hold replicas"));
     assert_eq!(plan.targets.len(), groups.len());
     for (group, target) in &plan.targets {

@@ -37,7 +37,7 @@ pub struct Topology {
 impl Topology {
     /// Builds the topology from the nodes that take replicas. A host belongs to one zone as a whole, which is that of
     /// its first node.
-    pub fn of(nodes: &[NodeView]) -> Self {
+    pub fn new(nodes: &[NodeView]) -> Self {
         let mut taking: Vec<&NodeView> = nodes.iter().filter(|view| view.takes_replicas()).collect();
         taking.sort_unstable_by_key(|view| view.node);
         let mut zone_numbers: BTreeMap<&str, usize> = BTreeMap::new();
@@ -116,7 +116,7 @@ impl Topology {
 /// Breaks ties between equally good places, differently for each group. So the replicas of one node's groups are spread
 /// over all other nodes, and all of them help to replace it. The result for a pair is always the same (SplitMix64's
 /// finalizer).
-pub fn tie(group: GroupId, node: NodeId) -> u64 {
+pub fn tie_breaker(group: GroupId, node: NodeId) -> u64 {
     let mut mixed = (u64::from(group.0) << 40) ^ node.0.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     for _ in 0..2 {
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -140,7 +140,7 @@ pub struct Share {
 }
 
 impl Share {
-    pub fn of(ideal: f64) -> Self {
+    pub fn new(ideal: f64) -> Self {
         let near = ideal.round();
         if (ideal - near).abs() < ROUNDING {
             return Self { ideal: near, floor: near as usize, ceil: near as usize };
@@ -161,7 +161,7 @@ pub fn shares(topology: &Topology, groups: usize, replicas: usize) -> Vec<Share>
         let host = &topology.hosts()[disk.host];
         if disk.tier == host.tier { of_hosts[disk.host] * (disk.weight / host.weight) } else { 0.0 }
     };
-    (0..topology.len()).map(|disk| Share::of(part(topology.get(disk)))).collect()
+    (0..topology.len()).map(|disk| Share::new(part(topology.get(disk)))).collect()
 }
 
 fn host_shares(hosts: &[Host], per_zone_max: usize, groups: usize, replicas: usize) -> Vec<f64> {
@@ -227,7 +227,7 @@ mod tests {
             up: true,
             role: Default::default(),
         };
-        Topology::of(&zones.iter().enumerate().map(view).collect::<Vec<_>>())
+        Topology::new(&zones.iter().enumerate().map(view).collect::<Vec<_>>())
     }
 
     #[test]
@@ -251,7 +251,7 @@ mod tests {
             role: Default::default(),
         };
         let nodes = [view(1, 1, "a"), view(2, 1, "a"), view(3, 1, "other"), view(4, 4, "b"), view(5, 5, "b")];
-        let topology = Topology::of(&nodes);
+        let topology = Topology::new(&nodes);
         assert_eq!((topology.len(), topology.hosts().len(), topology.zone_count()), (5, 3, 2), "a host is in one zone");
         assert_eq!(topology.per_zone_max(3), 2);
         assert_eq!(topology.on_host(0).nodes().collect::<Vec<_>>(), [1, 2, 3].map(NodeId));
@@ -268,7 +268,7 @@ mod tests {
             role: Default::default(),
         };
         let nodes: Vec<NodeView> = nodes.iter().enumerate().map(view).collect();
-        shares(&Topology::of(&nodes), groups, 3).into_iter().map(|share| share.ideal).collect()
+        shares(&Topology::new(&nodes), groups, 3).into_iter().map(|share| share.ideal).collect()
     }
 
     #[test]

@@ -13,7 +13,7 @@ const OPTIONS: SafetyOptions =
 /// Returns four disks. The first two are on one host, and the others on hosts of their own.
 fn placement(volumes: &[&[u64]], voters: &[u64]) -> Placement {
     let nodes = |numbers: &[u64]| numbers.iter().copied().map(NodeId).collect::<Vec<_>>();
-    let mut placement = Placement::alone(PartitionMap::even(1), NodeId(1));
+    let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
     placement.groups = [(GroupId(1), GroupRecord::settled(GroupId(1), nodes(voters)))].into();
     for (number, holders) in (1..).zip(volumes) {
         let (volume, holders) = (VolumeId(number), nodes(holders));
@@ -42,7 +42,7 @@ fn complete_if(is_up: bool) -> Option<Condition> {
 }
 
 fn safety(volumes: &[&[u64]], voters: &[u64], down: &[u64]) -> Safety {
-    Safety::of(
+    Safety::compute(
         &placement(volumes, voters),
         OPTIONS,
         |node| complete_if(!down.contains(&node.0)),
@@ -56,7 +56,7 @@ fn a_majority_of_the_voters_needs_fast_disks_on_as_many_hosts() {
         let mut placement = placement(&[], &[1, 3, 4]);
         let role = DiskRole { tier: Tier::Fast, is_metadata_only: false };
         placement.roles = fast.iter().map(|node| (NodeId(*node), role)).collect();
-        Safety::of(&placement, OPTIONS, |_| complete_if(true), |_| None).fast_disks_missing
+        Safety::compute(&placement, OPTIONS, |_| complete_if(true), |_| None).fast_disks_missing
     };
     assert_eq!([missing(&[]), missing(&[1]), missing(&[1, 2]), missing(&[1, 3])], [0, 1, 1, 0]);
 }
@@ -78,7 +78,7 @@ fn a_disk_with_two_shards_counts_for_both() {
     let may_fail = |holders: &[u64], needed| {
         let holders: Vec<NodeId> = holders.iter().map(node).collect();
         let host_of = |node: &NodeId| node.0 / 10;
-        (spare(&holders, needed, |node| *node), spare(&holders, needed, host_of))
+        (tolerated_failures(&holders, needed, |node| *node), tolerated_failures(&holders, needed, host_of))
     };
     assert_eq!(may_fail(&[10, 20, 30, 40, 50, 60, 70], 5), (2, 2));
     assert_eq!(may_fail(&[10, 10, 20, 20, 30, 30, 40], 5), (1, 1));
@@ -100,7 +100,7 @@ fn capacity_is_counted_in_the_code_of_large_bodies() {
     placement.volumes.get_mut(&VolumeId(3)).unwrap().data_shards = 2;
     let of = |code, down: &[u64]| {
         let is_up = |node: NodeId| complete_if(!down.contains(&node.0));
-        let safety = Safety::of(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| space(90, 0, (0, 0)));
+        let safety = Safety::compute(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| space(90, 0, (0, 0)));
         (safety.layout.data, safety.layout.width, safety.room_bytes)
     };
     assert_eq!(of(Code::Auto, &[]), (2, 4, 180));
@@ -120,7 +120,7 @@ fn a_detected_ssd_without_volumes_counts_as_capacity_and_one_with_volumes_costs_
         let mut placement = placement(volumes, &[1, 3, 4]);
         placement.roles = [(NodeId(2), DiskRole { tier: Tier::Fast, is_metadata_only })].into();
         let free = |node: NodeId| space(if node.0 == 3 { 100 } else { 10 }, 0, (0, 0));
-        (Safety::of(&placement, OPTIONS, |_| complete_if(true), free).room_bytes, placement.metadata_disks())
+        (Safety::compute(&placement, OPTIONS, |_| complete_if(true), free).room_bytes, placement.metadata_disks())
     };
     assert_eq!([with(false, &[&[1, 3]]), with(true, &[&[1, 3]])], [(20, vec![NodeId(2)]), (10, vec![NodeId(2)])]);
     assert_eq!(with(false, &[&[1, 3], &[2, 3]]), (20, vec![]));
@@ -135,7 +135,7 @@ fn a_rebuild_takes_as_long_as_its_busiest_disk() {
     }
     let left = |counted: [(u64, u64); 3]| {
         let space = |node: NodeId| counted.get(node.0 as usize - 1).and_then(|counted| space(0, 100, *counted));
-        let safety = Safety::of(&placement, OPTIONS, |node| complete_if(node.0 < 4), space);
+        let safety = Safety::compute(&placement, OPTIONS, |node| complete_if(node.0 < 4), space);
         (safety.bytes_moving, safety.seconds_left)
     };
     assert_eq!(left([(0, 0); 3]), (300, 20), "nothing is counted yet");
@@ -144,7 +144,7 @@ fn a_rebuild_takes_as_long_as_its_busiest_disk() {
 }
 
 /// Returns six disks of one host with groups of five voters, three copies, and 3 + 2 shards. `change` gets each disk.
-fn of_six(change: impl Fn(u64, &mut Condition)) -> Safety {
+fn safety_of_six_disks(change: impl Fn(u64, &mut Condition)) -> Safety {
     let mut placement = placement(&[&[1, 2, 3], &[2, 3, 4, 5, 6]], &[1, 2, 3, 4, 5]);
     placement.volumes.get_mut(&VolumeId(2)).unwrap().data_shards = 3;
     let record = |node| (NodeId(node), NodeRecord { host: HostId(1), ..crate::testing::node_record(NodeId(node)) });
@@ -154,26 +154,36 @@ fn of_six(change: impl Fn(u64, &mut Condition)) -> Safety {
         change(node.0, &mut condition);
         Some(condition)
     };
-    Safety::of(&placement, OPTIONS, condition, |_| space(600, 0, (0, 0)))
+    Safety::compute(&placement, OPTIONS, condition, |_| space(600, 0, (0, 0)))
 }
 
 #[test]
 fn only_replicas_that_work_are_counted() {
-    assert_eq!(of_six(|_, _| ()).disks_may_fail, 2);
-    assert_eq!(of_six(|node, disk| disk.has_failed = node == 6).disks_may_fail, 1);
-    assert_eq!(of_six(|node, disk| disk.is_complete = node != 6).disks_may_fail, 1);
-    assert_eq!(of_six(|_, disk| disk.is_complete = false).disks_may_fail, 1, "no reply leaves out more than one");
+    assert_eq!(safety_of_six_disks(|_, _| ()).disks_may_fail, 2);
+    assert_eq!(safety_of_six_disks(|node, disk| disk.has_failed = node == 6).disks_may_fail, 1);
+    assert_eq!(safety_of_six_disks(|node, disk| disk.is_complete = node != 6).disks_may_fail, 1);
+    assert_eq!(
+        safety_of_six_disks(|_, disk| disk.is_complete = false).disks_may_fail,
+        1,
+        "no reply leaves out more than one"
+    );
     let damaged = |volume, from| {
         move |node, disk: &mut Condition| disk.damaged_volumes.extend((node >= from).then_some(VolumeId(volume)))
     };
-    assert_eq!([damaged(2, 6), damaged(2, 5), damaged(1, 4)].map(|change| of_six(change).disks_may_fail), [1, 0, 2]);
-    assert_eq!(of_six(|node, disk| disk.failed_groups.extend((node == 1).then_some(GroupId(1)))).disks_may_fail, 1);
+    assert_eq!(
+        [damaged(2, 6), damaged(2, 5), damaged(1, 4)].map(|change| safety_of_six_disks(change).disks_may_fail),
+        [1, 0, 2]
+    );
+    assert_eq!(
+        safety_of_six_disks(|node, disk| disk.failed_groups.extend((node == 1).then_some(GroupId(1)))).disks_may_fail,
+        1
+    );
 }
 
 #[test]
 fn directories_on_one_device_fail_together_and_share_their_space() {
     let on = |device: fn(u64) -> (u64, u64)| {
-        let safety = of_six(|node, condition| {
+        let safety = safety_of_six_disks(|node, condition| {
             let (disk, file_system) = device(node);
             condition.device = Some(Device { disk, file_system });
         });

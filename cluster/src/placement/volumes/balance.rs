@@ -12,14 +12,14 @@ use crate::metadata::volume::VolumeRecord;
 
 /// A disk gives volumes to disks that are emptier by more than 1/N of its own fill. New data goes to the emptier ones
 /// anyway.
-const GAP_PART: u64 = 10;
+const GAP_DIVISOR: u64 = 10;
 
 /// 1/N of each disk stays free for new data. Where several disks share one file system, the bytes of a volume that
 /// moves are on it twice until the old ones are freed.
-const KEPT_PART: u64 = 10;
+const RESERVED_SPACE_DIVISOR: u64 = 10;
 
 /// A volume with less than 1/N of what its disk stores is not worth a move.
-const WORTH_PART: u64 = 1000;
+const MIN_MOVE_DIVISOR: u64 = 1000;
 
 /// Small volumes move together up to this size, because each round of moves takes some seconds whatever it copies.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
@@ -34,7 +34,7 @@ const TRIVIAL_UNITS: i128 = UNITS / 100;
 
 /// A gap of more than 1/N of the fuller disk's fill is never trivial. A few writes give an added disk as many volumes
 /// with data as any other.
-const WIDE_GAP_PART: i128 = 3;
+const WIDE_GAP_DIVISOR: i128 = 3;
 
 /// A hard disk takes volumes from SSDs until it is half full, and gives them some once it is three quarters full
 /// (`fast_disks`).
@@ -57,19 +57,22 @@ struct Fill {
 impl Fill {
     fn new(node: NodeId, stored_bytes: u64, volumes: u64, space: DiskSpace) -> Self {
         let usable_bytes = space.free_bytes + space.used_bytes.max(stored_bytes);
-        let spare_bytes =
-            if space.takes_objects { space.free_bytes.saturating_sub(space.total_bytes / KEPT_PART) } else { 0 };
+        let spare_bytes = if space.takes_objects {
+            space.free_bytes.saturating_sub(space.total_bytes / RESERVED_SPACE_DIVISOR)
+        } else {
+            0
+        };
         Self { node, stored_bytes, volumes, usable_bytes: usable_bytes.max(1), spare_bytes }
     }
 
     /// Returns the fraction of the capacity that the volumes would take, in `UNITS`, after `added_bytes` were added or
     /// removed.
-    fn part_with(&self, added_bytes: i128) -> i128 {
+    fn fraction_with(&self, added_bytes: i128) -> i128 {
         (i128::from(self.stored_bytes) + added_bytes) * UNITS / i128::from(self.usable_bytes)
     }
 
-    fn part(&self) -> i128 {
-        self.part_with(0)
+    fn fraction(&self) -> i128 {
+        self.fraction_with(0)
     }
 
     /// Returns both disks after a move to `other`.
@@ -86,19 +89,19 @@ impl Fill {
     }
 
     fn is_emptier_than(&self, other: &Self) -> bool {
-        let is_less = |less: i128, more: i128| less + more / i128::from(GAP_PART) < more;
+        let is_less = |less: i128, more: i128| less + more / i128::from(GAP_DIVISOR) < more;
         let scaled = |volumes: u64, usable_bytes: u64| i128::from(volumes) * i128::from(usable_bytes);
         let has_fewer_volumes =
             is_less(scaled(self.volumes, other.usable_bytes), scaled(other.volumes, self.usable_bytes));
-        let is_far_behind = other.part() - self.part() > TRIVIAL_UNITS.min(other.part() / WIDE_GAP_PART);
-        is_less(self.part(), other.part()) && (has_fewer_volumes || is_far_behind)
+        let is_far_behind = other.fraction() - self.fraction() > TRIVIAL_UNITS.min(other.fraction() / WIDE_GAP_DIVISOR);
+        is_less(self.fraction(), other.fraction()) && (has_fewer_volumes || is_far_behind)
     }
 
     /// Returns whether moving `bytes` to `other` is worthwhile, and leaves this disk at least as full as `other`.
-    fn gives(&self, other: &Self, bytes: u64) -> bool {
-        bytes > self.stored_bytes / WORTH_PART
+    fn should_give(&self, other: &Self, bytes: u64) -> bool {
+        bytes > self.stored_bytes / MIN_MOVE_DIVISOR
             && bytes <= other.spare_bytes
-            && self.part_with(-i128::from(bytes)) >= other.part_with(i128::from(bytes))
+            && self.fraction_with(-i128::from(bytes)) >= other.fraction_with(i128::from(bytes))
     }
 }
 
@@ -114,8 +117,8 @@ pub fn balance(
     let mut busy: BTreeSet<NodeId> =
         volumes.iter().filter(|volume| !volume.is_settled()).flat_map(VolumeRecord::nodes).collect();
     let mut fills = present.fills(volumes, sizes);
-    fills.sort_by_key(|fill| (fill.part(), fill.node));
-    let off_ssds = present.off_ssds(volumes, sizes, &fills, &busy);
+    fills.sort_by_key(|fill| (fill.fraction(), fill.node));
+    let off_ssds = present.moves_off_ssds(volumes, sizes, &fills, &busy);
     if !off_ssds.is_empty() {
         return off_ssds;
     }
@@ -128,8 +131,8 @@ pub fn balance(
         let held: Vec<(u64, &VolumeRecord)> =
             held.filter_map(|volume| Some((*sizes.get(&volume.volume)?, volume))).collect();
         let emptier = fills.iter().filter(|other| other.is_emptier_than(&fullest));
-        let may_give_to_ssd = present.is_spared(fullest.node) || fullest.part() > GIVES_TO_SSD_UNITS;
-        let emptier = emptier.filter(|other| may_give_to_ssd || !present.is_spared(other.node));
+        let may_give_to_ssd = present.is_reserved_ssd(fullest.node) || fullest.fraction() > GIVES_TO_SSD_UNITS;
+        let emptier = emptier.filter(|other| may_give_to_ssd || !present.is_reserved_ssd(other.node));
         let emptier = emptier.filter(|other| !busy.contains(&other.node));
         let batch =
             emptier.map(|other| present.batch(held.clone(), fullest, *other, mean)).find(|batch| !batch.is_empty());
@@ -143,26 +146,26 @@ pub fn balance(
 
 impl Disks<'_> {
     /// Returns one batch of moves from SSDs to hard disks.
-    fn off_ssds(
+    fn moves_off_ssds(
         &self,
         volumes: &[VolumeRecord],
         sizes: &BTreeMap<VolumeId, u64>,
         fills: &[Fill],
         busy: &BTreeSet<NodeId>,
     ) -> Vec<VolumeStep> {
-        let takes = |fill: &Fill| !self.is_spared(fill.node) && !busy.contains(&fill.node);
+        let takes = |fill: &Fill| !self.is_reserved_ssd(fill.node) && !busy.contains(&fill.node);
         let mut hard: Vec<Fill> = fills.iter().copied().filter(takes).collect();
         let (mut steps, mut batch_bytes, mut counts) = (Vec::new(), 0, self.volume_counts.clone());
         for volume in volumes.iter().filter(|volume| volume.holders.iter().all(|holder| !busy.contains(holder))) {
-            let Some(place) = volume.holders.iter().position(|holder| self.is_spared(*holder)) else { continue };
+            let Some(place) = volume.holders.iter().position(|holder| self.is_reserved_ssd(*holder)) else { continue };
             let bytes = sizes.get(&volume.volume).copied().unwrap_or(0);
             let fits = |to: &&mut Fill| {
                 bytes < to.spare_bytes
-                    && to.part_with(i128::from(bytes)) <= TAKES_FROM_SSD_UNITS
+                    && to.fraction_with(i128::from(bytes)) <= TAKES_FROM_SSD_UNITS
                     && !volume.holders.contains(&to.node)
                     && self.may_replace(&volume.holders, volume.holders[place], to.node)
             };
-            let to = hard.iter_mut().filter(fits).min_by_key(|to| (to.part(), counts.get(&to.node).copied()));
+            let to = hard.iter_mut().filter(fits).min_by_key(|to| (to.fraction(), counts.get(&to.node).copied()));
             let Some(to) = to else { continue };
             batch_bytes += bytes;
             if !steps.is_empty() && batch_bytes > BATCH_BYTES_MAX {
@@ -211,7 +214,7 @@ impl Disks<'_> {
         {
             batch_bytes += bytes;
             (from, to) = from.after_giving(to, bytes);
-            if !moves.is_empty() && (batch_bytes > BATCH_BYTES_MAX || from.part() < mean || to.part() > mean) {
+            if !moves.is_empty() && (batch_bytes > BATCH_BYTES_MAX || from.fraction() < mean || to.fraction() > mean) {
                 break;
             }
             held.retain(|(_, other)| other.volume != volume.volume);
@@ -229,7 +232,7 @@ impl Disks<'_> {
         to: &Fill,
     ) -> Option<(u64, &'a VolumeRecord, Vec<NodeId>)> {
         let may_move = |(bytes, volume): &&(u64, &VolumeRecord)| {
-            from.gives(to, *bytes) && self.may_replace(&volume.holders, from.node, to.node)
+            from.should_give(to, *bytes) && self.may_replace(&volume.holders, from.node, to.node)
         };
         let (bytes, best) = held.iter().filter(may_move).max_by_key(|(bytes, volume)| (*bytes, volume.volume))?;
         let mut target = best.holders.clone();
@@ -250,7 +253,7 @@ impl Disks<'_> {
         let zone = |node: &NodeId| self.known.get(node).map(|disk| disk.node.zone.as_str());
         let beside = |node: NodeId| others.iter().filter(|other| zone(other) == zone(&node)).count();
         holders.iter().all(is_present)
-            && self.crowd(&others, to) <= self.crowd(&others, from)
+            && self.overlap(&others, to) <= self.overlap(&others, from)
             && beside(to) <= beside(from)
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Aim, DiskView, Disks, Shards, count_by_node};
+use super::{DiskView, Disks, Shards, VolumeGoal, count_by_node};
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::VolumeRecord;
@@ -16,7 +16,7 @@ use crate::metadata::volume::recoding::NextCode;
 /// for all of them.
 const RECODINGS_PER_DISK_MAX: usize = 16;
 /// 1/N of each disk stays free for new data.
-const KEPT_PART: u64 = 10;
+const RESERVED_SPACE_DIVISOR: u64 = 10;
 /// A new code is worthwhile if it takes at most this percentage of the current space.
 const WORTH_PERCENT: usize = 90;
 
@@ -28,7 +28,7 @@ pub struct Sizes<'a> {
 
 /// Returns the changes for recodings that are in progress: switches to the new code, and new targets that replace nodes
 /// which cannot finish.
-pub fn tend_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) -> Vec<SystemChange> {
+pub fn advance_recodings(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<SystemChange> {
     let mut all = Disks::new(disks, aim.home, volumes, |_| true);
     let tend = |record: &VolumeRecord| {
         let next = record.next_code().filter(|next| !next.target.is_empty())?;
@@ -44,7 +44,12 @@ pub fn tend_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord]) ->
 }
 
 /// Returns the changes that begin recodings, or resume waiting ones. Volumes that tolerate too few failures come first.
-pub fn begin_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord], sizes: &Sizes<'_>) -> Vec<SystemChange> {
+pub fn begin_recodings(
+    disks: &[DiskView],
+    aim: VolumeGoal,
+    volumes: &[VolumeRecord],
+    sizes: &Sizes<'_>,
+) -> Vec<SystemChange> {
     let mut present = Disks::new(disks, aim.home, volumes, |disk| !disk.is_away);
     let is_whole =
         |volume: &&VolumeRecord| volume.is_settled() && volume.holders.iter().all(|node| present.is_present(*node));
@@ -107,18 +112,18 @@ impl Incoming {
     /// be space for twice as much.
     fn has_space(&self, disk: &DiskView, bytes: u64) -> bool {
         let (count, sum) = self.0.get(&disk.node.node).copied().unwrap_or_default();
-        let spare = disk.space.map(|space| space.free_bytes.saturating_sub(space.total_bytes / KEPT_PART));
+        let spare = disk.space.map(|space| space.free_bytes.saturating_sub(space.total_bytes / RESERVED_SPACE_DIVISOR));
         count < RECODINGS_PER_DISK_MAX && spare.is_some_and(|spare| bytes == 0 || 2 * (sum + bytes) <= spare)
     }
 }
 
 impl Disks<'_> {
     /// Returns whether no placement of the volume's shards on the failure domains survives the failures to tolerate.
-    fn is_too_weak(&self, volume: &VolumeRecord, aim: Aim) -> bool {
+    fn is_too_weak(&self, volume: &VolumeRecord, aim: VolumeGoal) -> bool {
         volume.data_shards > 0 && volume.parity_shards() / aim.failures * self.domains < volume.holders.len()
     }
 
-    fn better_code(&self, volume: &VolumeRecord, aim: Aim, sizes: &Sizes<'_>) -> Option<Shards> {
+    fn better_code(&self, volume: &VolumeRecord, aim: VolumeGoal, sizes: &Sizes<'_>) -> Option<Shards> {
         let of_new_bodies = self.shards(aim);
         // While a disk is lost, the code of new bodies may be about to change.
         let is_calm = self.usable_domains == self.domains;
@@ -154,8 +159,8 @@ impl Disks<'_> {
             let disk = self.usable.iter().find(|disk| disk.node.node == node);
             let can_finish =
                 |disk: &&DiskView| next.finished.contains(&node) || disk.space.is_none_or(|space| space.takes_objects);
-            let stays = disk.is_some_and(can_finish) && self.crowd(&target, node) == (0, 0);
-            let other = if stays { Some(node) } else { self.next(volume, &target, super::Purpose::Needed) };
+            let stays = disk.is_some_and(can_finish) && self.overlap(&target, node) == (0, 0);
+            let other = if stays { Some(node) } else { self.best_node(volume, &target, super::Purpose::Needed) };
             let Some(other) = other else { return Vec::new() };
             *self.volume_counts.entry(other).or_default() += usize::from(!stays);
             target.insert(place, other);

@@ -6,7 +6,7 @@ mod balancing;
 mod kinds;
 mod recoding;
 
-use super::{Aim, DiskView, VolumeStep, balance, home, steps, takes_new_blobs};
+use super::{DiskView, VolumeGoal, VolumeStep, balance, home_host, steps, takes_new_blobs};
 use crate::client::placement::Placement;
 use crate::data::{Code, DiskSpace};
 use crate::id::{HostId, NodeId, VolumeId};
@@ -65,10 +65,10 @@ impl Machines {
         given
     }
 
-    fn aim(&self) -> Aim {
+    fn aim(&self) -> VolumeGoal {
         let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
         let held = self.volumes.iter().map(|volume| volume.target.as_slice());
-        Aim { home: home(&nodes, held).unwrap_or(HostId(1)), code: self.code, failures: self.failures }
+        VolumeGoal { home: home_host(&nodes, held).unwrap_or(HostId(1)), code: self.code, failures: self.failures }
     }
 
     fn carry_out(&mut self) -> usize {
@@ -233,7 +233,7 @@ fn a_single_parity_shard_never_shares_a_disk_and_is_not_enough_for_hosts() {
     (0..3).for_each(|_| machines.add_host(1));
     machines.settle();
     assert!(machines.crowds().iter().all(|crowd| crowd == &[1, 1, 1]), "{:?}", machines.crowds());
-    assert_eq!(of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0], "four hosts get three copies");
+    assert_eq!(codes_of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0], "four hosts get three copies");
 }
 
 #[test]
@@ -293,21 +293,21 @@ fn shards_on_the_disks_of_one_host_spread_over_further_hosts() {
 fn volumes_with_two_shards_on_a_host_take_no_new_blobs() {
     let mut machines = Machines::new(&[1; 8]);
     machines.settle();
-    assert_eq!(of_new_blobs(&machines), [(0, 86), (5, 37)].into());
+    assert_eq!(codes_of_new_blobs(&machines), [(0, 86), (5, 37)].into());
     for node in [7, 8] {
         machines.disk(node).node.state = NodeState::Removed;
     }
     machines.settle();
-    assert_eq!(of_new_blobs(&machines), [(0, 86), (3, 39)].into(), "there are as many with fewer shards");
+    assert_eq!(codes_of_new_blobs(&machines), [(0, 86), (3, 39)].into(), "there are as many with fewer shards");
     machines.add_host(1);
     machines.add_host(1);
     machines.settle();
-    assert_eq!(of_new_blobs(&machines), [(0, 86), (3, 39), (5, 37)].into());
+    assert_eq!(codes_of_new_blobs(&machines), [(0, 86), (3, 39), (5, 37)].into());
 }
 
 /// Returns how many volumes take new blobs, by their number of data shards.
-fn of_new_blobs(machines: &Machines) -> BTreeMap<u16, usize> {
-    let mut placement = Placement::alone(PartitionMap::even(1), NodeId(1));
+fn codes_of_new_blobs(machines: &Machines) -> BTreeMap<u16, usize> {
+    let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
     placement.nodes = machines.disks.iter().map(|disk| (disk.node.node, record_of(&disk.node))).collect();
     placement.failures_to_tolerate = machines.failures;
     let takes = takes_new_blobs(&placement);
@@ -527,6 +527,6 @@ fn everything_moves_to_the_other_host_if_the_groups_do() {
     let groups: [&[NodeId]; 3] = [&[NodeId(1)], &[NodeId(3)], &[NodeId(3)]];
     let machines = Machines::new(&[2, 2]);
     let nodes: Vec<NodeView> = machines.disks.iter().map(|disk| disk.node.clone()).collect();
-    assert_eq!(home(&nodes, groups.into_iter()), Some(HostId(3)));
-    assert_eq!(home(&nodes, std::iter::empty()), None);
+    assert_eq!(home_host(&nodes, groups.into_iter()), Some(HostId(3)));
+    assert_eq!(home_host(&nodes, std::iter::empty()), None);
 }

@@ -53,7 +53,7 @@ fn check(reports: &[&str], lost: &[u64], expected: Expect) {
 #[test]
 fn a_replica_is_outdated_if_a_longer_log_has_taken_its_vote() {
     let reports = ["1: 0=1,2@2.9 1=1,2@2.5 2=2@3.1", "2: 0=2@3.4 1=1,2@3.8 2=2@3.7"].map(report);
-    assert_eq!(outdated(&reports), [(1, [(0, 4)].into())].into());
+    assert_eq!(outdated_voters(&reports), [(1, [(0, 4)].into())].into());
 }
 
 #[test]

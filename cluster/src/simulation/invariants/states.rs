@@ -23,7 +23,7 @@ fn states(world: &World) -> BTreeMap<GroupId, Vec<(u64, Vec<u8>, u32)>> {
                 GroupId::SYSTEM => GroupKeys::system(),
                 owners => placement.keys_of(owners),
             };
-            let ranges = keys.of_state(&snapshot).expect("reads").records;
+            let ranges = keys.state_keys(&snapshot).expect("reads").records;
             let view = StoreView::new(snapshot);
             let applied = view.get(&keys.applied()).expect("reads");
             let Some(applied) = applied else { continue };

@@ -9,7 +9,7 @@ use onggi_web::auth::AuthError;
 use onggi_web::html::{Page, escaped};
 
 use super::{STYLE, alert, body};
-use crate::authorize::Ask;
+use crate::authorize::AuthorizeRequest;
 
 const SCRIPT: &str = r"
 const button = document.getElementById('use-passkey')
@@ -35,7 +35,7 @@ button?.addEventListener('click', async () => {
 
 /// Renders the page that asks for the second factor. `error` is the response to a correct password, and says which
 /// factors the user has.
-pub fn ask_for_factor(ask: &Ask, user: &str, sealed_password: &str, error: &AuthError) -> Response {
+pub fn ask_for_factor(ask: &AuthorizeRequest, user: &str, sealed_password: &str, error: &AuthError) -> Response {
     let language = ask.language;
     let say = |english, korean| language.say(english, korean);
     let offer = error.0.offer();
@@ -46,7 +46,7 @@ pub fn ask_for_factor(ask: &Ask, user: &str, sealed_password: &str, error: &Auth
         say(" asks for access to your files.", "에서 내 파일에 대한 접근을 요청합니다."),
     );
     if matches!(error.0, AccountError::WrongFactor(_)) {
-        main.push_str(&alert(language, error.answer().1, &error.message()));
+        main.push_str(&alert(language, error.status_and_code().1, &error.message()));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
     for (name, value) in ask.parameters().chain([("username", user), ("sealed_password", sealed_password)]) {
@@ -74,7 +74,7 @@ pub fn ask_for_factor(ask: &Ask, user: &str, sealed_password: &str, error: &Auth
          <button>{}</button></form>",
         say("Sign in and allow", "로그인하고 허용"),
     );
-    if let Some(cancel) = ask.cancel() {
+    if let Some(cancel) = ask.cancel_url() {
         let _ = write!(main, "<p><a href=\"{}\">{}</a></p>", escaped(&cancel), say("Cancel", "취소"));
     }
     let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();

@@ -19,7 +19,7 @@ const BUFFERS_WAIT_MAX: Duration = Duration::from_secs(50);
 /// requests to be ended.
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a request waits before memory is reclaimed from stalled requests. Buffers often come free by themselves.
-const TAKE_BACK_AFTER: Duration = Duration::from_secs(1);
+const RECLAIM_AFTER: Duration = Duration::from_secs(1);
 /// How often background work asks again for buffers.
 const BACKGROUND_RETRY: Duration = Duration::from_millis(250);
 
@@ -44,19 +44,19 @@ impl Ticket {
                 return charge.ok_or_else(|| shares.refuse(Overload::Memory));
             }
             let waited = began.elapsed();
-            if waited >= self.patience(party, bytes) {
+            if waited >= self.buffer_wait_limit(party, bytes) {
                 drop(taking);
                 shares.buffers.serve();
                 return Err(shares.refuse(Overload::Memory));
             }
-            let has_freed = waited >= TAKE_BACK_AFTER && shares.stalls.take_back(&shares.buffers, party, bytes);
+            let has_freed = waited >= RECLAIM_AFTER && shares.stalls.reclaim(&shares.buffers, party, bytes);
             pause = if has_freed { Duration::ZERO } else { SEARCH_INTERVAL };
         }
     }
 
     /// Returns how long the request may wait for buffers. An unread body that fills the window of its connection would
     /// stop the uploads that it waits for, if these are its party's own. So only a light party waits with such a body.
-    fn patience(&self, party: Party, bytes: u64) -> Duration {
+    fn buffer_wait_limit(&self, party: Party, bytes: u64) -> Duration {
         let buffers = &self.admission.shares.buffers;
         if self.arrival.may_wait || self.is_body_read.load(Ordering::Relaxed) || buffers.held_by(party) == 0 {
             BUFFERS_WAIT_MAX
@@ -123,7 +123,7 @@ impl Ticket {
 impl RequestSlot {
     /// Notes that the reader of the body waits for the client, or with `None` that it has got a piece. Returns `false` if
     /// the request was ended, and the read must fail.
-    pub fn reads_on(&self, waiting: Option<&Waker>) -> bool {
+    pub fn note_body_read_poll(&self, waiting: Option<&Waker>) -> bool {
         let mut state = self.0.state.lock();
         let reader = match (&state.reader, waiting) {
             (Reader::Ended | Reader::Failed, _) => Reader::Failed,
@@ -135,7 +135,7 @@ impl RequestSlot {
         !matches!(state.reader, Reader::Failed)
     }
 
-    /// Returns whether `reads_on` has made a read fail.
+    /// Returns whether `note_body_read_poll` has made a read fail.
     pub fn was_ended(&self) -> bool {
         matches!(self.0.state.lock().reader, Reader::Failed)
     }
@@ -177,7 +177,7 @@ mod tests {
     async fn background_work_takes_buffers_and_waits_for_them_behind_requests() {
         let mut config = Config::default();
         config.node.memory_bytes = Some(ByteSize::mib(512));
-        let shares = Shares::new(&MemoryPlan::of_process(&config));
+        let shares = Shares::new(&MemoryPlan::from_config(&config));
         let upload = async |user, mib: u64| {
             shares.buffers.take(Party::User(UserId(user)), mib << 20, Duration::ZERO).await.unwrap()
         };

@@ -2,7 +2,7 @@
 
 use std::io::{Seek, Write};
 
-use super::{Chunks, cut, runs};
+use super::{Chunks, runs, split_into_chunks};
 
 /// The same on every machine and in every release: chunks are compared with those of years ago.
 fn contents(bytes: usize) -> Vec<u8> {
@@ -20,7 +20,7 @@ fn chunks(contents: &[u8]) -> Chunks {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(contents).unwrap();
     file.rewind().unwrap();
-    cut(&mut file, "").unwrap()
+    split_into_chunks(&mut file, "").unwrap()
 }
 
 #[test]

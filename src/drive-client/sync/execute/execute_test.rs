@@ -1,6 +1,6 @@
 //! Steps in their order, and what counts as seen.
 
-use super::{is_as_seen, new_revision, set_aside};
+use super::{is_unchanged, new_revision, set_aside};
 use crate::sync::disk::Disk;
 use crate::sync::state::{Change, Pair, State};
 use crate::sync::tree::{LocalFile, Remote, RemoteFile, RemoteItem, Stamp, Synced, SyncedItem, Tree};
@@ -21,12 +21,12 @@ fn tree(rows: &[(&str, Remote)]) -> Tree<Remote> {
 #[test]
 fn a_folder_goes_only_with_what_was_seen_in_it() {
     let seen = tree(&[("a/b", folder("1")), ("a/c", file("2", "7"))]);
-    assert!(is_as_seen(&seen, &seen));
-    assert!(is_as_seen(&tree(&[("a/b", folder("1"))]), &seen), "what is gone meanwhile does not matter");
-    assert!(!is_as_seen(&tree(&[("a/b", folder("1")), ("a/c", file("2", "8"))]), &seen));
-    assert!(!is_as_seen(&tree(&[("a/b", folder("1")), ("a/d", file("3", "8"))]), &seen));
-    assert!(!is_as_seen(&tree(&[("a/b", folder("4"))]), &seen));
-    assert!(!is_as_seen(&tree(&[("a/b", file("1", "7"))]), &seen));
+    assert!(is_unchanged(&seen, &seen));
+    assert!(is_unchanged(&tree(&[("a/b", folder("1"))]), &seen), "what is gone meanwhile does not matter");
+    assert!(!is_unchanged(&tree(&[("a/b", folder("1")), ("a/c", file("2", "8"))]), &seen));
+    assert!(!is_unchanged(&tree(&[("a/b", folder("1")), ("a/d", file("3", "8"))]), &seen));
+    assert!(!is_unchanged(&tree(&[("a/b", folder("4"))]), &seen));
+    assert!(!is_unchanged(&tree(&[("a/b", file("1", "7"))]), &seen));
 }
 
 #[test]

@@ -9,13 +9,13 @@ use crate::sync::tree::{Identity, Local, Remote, Trees, ancestors, is_below, key
 /// Plans the moves that were made in the drive. Local moves are planned only if there are no such moves and the folder
 /// is writable.
 pub(super) fn plan(trees: &Trees) -> Vec<Operation> {
-    let here = TargetSide { folder: local_folder, is_taken: is_taken_here, make: Action::MakeLocal };
-    let operations = here.repeat_moves(trees, moved_there(trees), |to| Action::MoveLocal { to });
+    let here = TargetSide { folder: local_folder, is_taken: is_taken_locally, make: Action::MakeLocal };
+    let operations = here.repeat_moves(trees, remote_moves(trees), |to| Action::MoveLocal { to });
     if !operations.is_empty() || trees.is_read_only {
         return operations;
     }
-    let there = TargetSide { folder: remote_folder, is_taken: is_taken_there, make: Action::MakeRemote };
-    there.repeat_moves(trees, moved_here(trees), |to| Action::MoveRemote { to })
+    let there = TargetSide { folder: remote_folder, is_taken: is_taken_remotely, make: Action::MakeRemote };
+    there.repeat_moves(trees, local_moves(trees), |to| Action::MoveRemote { to })
 }
 
 struct Moved {
@@ -69,15 +69,15 @@ fn remote_folder(trees: &Trees, key: &str) -> Option<String> {
     trees.remote.get(key).filter(|remote| remote.is_folder()).map(|remote| remote.path.clone())
 }
 
-fn is_taken_here(trees: &Trees, key: &str) -> bool {
+fn is_taken_locally(trees: &Trees, key: &str) -> bool {
     trees.local.contains_key(key) || trees.unsyncable.contains_key(key)
 }
 
-fn is_taken_there(trees: &Trees, key: &str) -> bool {
+fn is_taken_remotely(trees: &Trees, key: &str) -> bool {
     trees.remote.contains_key(key)
 }
 
-fn moved_there(trees: &Trees) -> Vec<Moved> {
+fn remote_moves(trees: &Trees) -> Vec<Moved> {
     let by_id: HashMap<&str, (&String, &Remote)> =
         trees.remote.iter().map(|(key, remote)| (remote.id.as_str(), (key, remote))).collect();
     let mut moved = Vec::new();
@@ -90,7 +90,7 @@ fn moved_there(trees: &Trees) -> Vec<Moved> {
         let is_renamed = name_of(&remote.path) != name_of(&synced.remote_path);
         let is_respelled =
             to == from && is_renamed && name_of(&local.path) != name_of(&remote.path) && !trees.twins.contains(from);
-        let is_elsewhere = to != from && !is_taken_here(trees, to) && !is_below(to, from);
+        let is_elsewhere = to != from && !is_taken_locally(trees, to) && !is_below(to, from);
         if is_respelled || is_elsewhere {
             moved.push(Moved { from: from.clone(), to: remote.path.clone() });
         }
@@ -98,7 +98,7 @@ fn moved_there(trees: &Trees) -> Vec<Moved> {
     moved
 }
 
-fn moved_here(trees: &Trees) -> Vec<Moved> {
+fn local_moves(trees: &Trees) -> Vec<Moved> {
     let by_identity: HashMap<Identity, (&String, &Local)> =
         trees.local.iter().filter_map(|(key, local)| Some((local.identity?, (key, local)))).collect();
     let mut moved = Vec::new();
@@ -112,8 +112,8 @@ fn moved_here(trees: &Trees) -> Vec<Moved> {
         let is_renamed = name_of(&local.path) != name_of(&synced.local_path);
         let is_respelled = to == from && is_renamed && name_of(&remote.path) != name_of(&local.path);
         // A file that was moved over another one is treated as new contents of that one.
-        let is_new_place = !trees.synced.contains_key(to) && !is_taken_there(trees, to) && !is_below(to, from);
-        if is_respelled || (to != from && is_new_place && !is_taken_here(trees, from)) {
+        let is_new_place = !trees.synced.contains_key(to) && !is_taken_remotely(trees, to) && !is_below(to, from);
+        if is_respelled || (to != from && is_new_place && !is_taken_locally(trees, from)) {
             moved.push(Moved { from: from.clone(), to: local.path.clone() });
         }
     }

@@ -260,8 +260,11 @@ impl Machine {
                 let then: Vec<_> =
                     self.trees.remote.iter().filter(|(key, _)| *key == place || is_below(key, place)).collect();
                 if now == then && !there.id.is_empty() {
-                    let leaving: Vec<_> =
-                        self.trees.with_below(place).map(|(key, synced)| (key.clone(), synced.leaving())).collect();
+                    let leaving: Vec<_> = self
+                        .trees
+                        .synced_subtree(place)
+                        .map(|(key, synced)| (key.clone(), synced.pending_removal()))
+                        .collect();
                     self.trees.synced.extend(leaving);
                     drive.remove(place);
                     forget = true;
@@ -272,7 +275,7 @@ impl Machine {
         if !remembers {
             return;
         }
-        if let Some(synced) = remember.and_then(|(here, there)| Synced::of(&here, &there)) {
+        if let Some(synced) = remember.and_then(|(here, there)| Synced::new(&here, &there)) {
             self.trees.synced.insert(place.clone(), synced);
         }
         if forget {

@@ -53,7 +53,7 @@ fn a_stamp_that_is_too_young_proves_nothing() {
     assert_eq!(coarse(7_100_000_000).proof(), Proof::ButForMaps);
     assert_eq!(coarse(46_000_000_000).proof(), Proof::All);
     // It is read once more when that can prove something.
-    let known = |hashed_ns: i64, now_ns: i64| coarse(hashed_ns).is_known(&whole_seconds, now_ns);
+    let known = |hashed_ns: i64, now_ns: i64| coarse(hashed_ns).is_hash_valid(&whole_seconds, now_ns);
     assert!(known(8_000_000_000, 44_000_000_000) && !known(8_000_000_000, 46_000_000_000));
     assert!(known(46_000_000_000, 99_000_000_000));
 }

@@ -36,7 +36,7 @@ impl FromRequestParts<DriveApi> for OwnDrive {
     async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> Result<Self, RouteError> {
         match request::OwnDrive::from_request_parts(parts, api).await {
             Ok(request::OwnDrive(actor)) => {
-                check_place(&parts.headers, &actor)?;
+                check_namespace(&parts.headers, &actor)?;
                 Ok(Self(actor))
             }
             Err(refused) => Err(DriveError::from(refused).into()),
@@ -45,7 +45,7 @@ impl FromRequestParts<DriveApi> for OwnDrive {
 }
 
 /// Refuses requests that name a tree other than the caller's, so that they do not change the caller's tree by mistake.
-fn check_place(headers: &HeaderMap, actor: &Actor) -> Result<(), RouteError> {
+fn check_namespace(headers: &HeaderMap, actor: &Actor) -> Result<(), RouteError> {
     if SELECT.iter().any(|select| headers.contains_key(*select)) {
         return Err(DriveError::invalid("teams are not supported: use the token of the user").into());
     }
@@ -99,15 +99,15 @@ fn parse<T: DeserializeOwned>(route: &Extensions, bytes: &[u8]) -> Result<T, Rou
         Value::Null => json!({}),
         given => given,
     };
-    Ok(ARGUMENTS.of_route(route, given)?)
+    Ok(ARGUMENTS.parse_for_route(route, given)?)
 }
 
 /// Parses the target of a read: an entry by path or ID, or the revision that `rev:…` names.
-pub fn sought(path: &str) -> Result<(At, Option<u64>), DriveError> {
+pub fn parse_read_target(path: &str) -> Result<(At, Option<u64>), DriveError> {
     match path.strip_prefix("rev:") {
         Some(text) => {
             let no_such = || DriveError::not_found("there is no such revision");
-            let (entry, rev) = entries::parse(text).ok_or_else(no_such)?;
+            let (entry, rev) = entries::parse_rev(text).ok_or_else(no_such)?;
             Ok((At::Entry(entry), Some(rev)))
         }
         None => Ok((at(path)?, None)),

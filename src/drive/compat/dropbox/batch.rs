@@ -35,12 +35,12 @@ pub async fn delete(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<Batch<Delete>>,
 ) -> Result<Json<Value>> {
-    check(asked.entries.len())?;
+    check_batch_size(asked.entries.len())?;
     let mut done = Vec::new();
     for entry in &asked.entries {
         done.push(match entries::trash(&api, &actor, entry).await {
-            Ok((_, entry)) => json!({ ".tag": "success", "metadata": route_error::of_entry(&entry) }),
-            Err(error) => failed(error, |error| error)?,
+            Ok((_, entry)) => json!({ ".tag": "success", "metadata": route_error::entry_metadata(&entry) }),
+            Err(error) => failure_entry(error, |error| error)?,
         });
     }
     Ok(complete(done))
@@ -51,12 +51,12 @@ pub async fn create_folders(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<FolderBatch>,
 ) -> Result<Json<Value>> {
-    check(asked.paths.len())?;
+    check_batch_size(asked.paths.len())?;
     let mut done = Vec::new();
     for path in &asked.paths {
         done.push(match entries::make_folder(&api, &actor, path, asked.autorename).await {
-            Ok(entry) => json!({ ".tag": "success", "metadata": without_tag(route_error::of_entry(&entry)) }),
-            Err(error) => failed(error, |error| error)?,
+            Ok(entry) => json!({ ".tag": "success", "metadata": without_tag(route_error::entry_metadata(&entry)) }),
+            Err(error) => failure_entry(error, |error| error)?,
         });
     }
     Ok(complete(done))
@@ -79,12 +79,12 @@ pub async fn copy_entries(
 }
 
 async fn relocate(api: &DriveApi, actor: &Actor, asked: &Batch<RelocationPath>, moves: bool) -> Result<Json<Value>> {
-    check(asked.entries.len())?;
+    check_batch_size(asked.entries.len())?;
     let mut done = Vec::new();
     for relocation in &asked.entries {
         done.push(match entries::relocate(api, actor, relocation, asked.autorename, moves).await {
-            Ok(entry) => json!({ ".tag": "success", "success": route_error::of_entry(&entry) }),
-            Err(error) => failed(error, |error| tagged("relocation_error", error))?,
+            Ok(entry) => json!({ ".tag": "success", "success": route_error::entry_metadata(&entry) }),
+            Err(error) => failure_entry(error, |error| tagged("relocation_error", error))?,
         });
     }
     Ok(complete(done))
@@ -92,7 +92,7 @@ async fn relocate(api: &DriveApi, actor: &Actor, asked: &Batch<RelocationPath>, 
 
 /// Returns the result for an entry that was refused. A server fault fails the whole batch instead, and the client
 /// repeats the rest.
-fn failed(error: RouteError, within: impl Fn(Value) -> Value) -> Result<Value> {
+fn failure_entry(error: RouteError, within: impl Fn(Value) -> Value) -> Result<Value> {
     match error {
         RouteError::Tagged(error) => Ok(json!({ ".tag": "failure", "failure": within(error) })),
         RouteError::Other(error) if error.status.is_client_error() => {
@@ -113,7 +113,7 @@ fn without_tag(mut metadata: Value) -> Value {
     metadata
 }
 
-fn check(entries: usize) -> Result<()> {
+fn check_batch_size(entries: usize) -> Result<()> {
     if entries > ENTRIES_MAX {
         return Err(DriveError::invalid(format!("a batch has at most {ENTRIES_MAX} entries")).into());
     }

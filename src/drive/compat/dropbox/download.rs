@@ -15,7 +15,7 @@ use onggi_web::html;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{Argument, HeaderArgument, OwnDrive, at, sought};
+use crate::compat::dropbox::argument::{Argument, HeaderArgument, OwnDrive, at, parse_read_target};
 use crate::compat::dropbox::entries;
 use crate::compat::dropbox::route_error::{self, Result, RouteError, lookup, tag};
 use crate::error::{self, DriveError};
@@ -36,13 +36,13 @@ pub async fn download(
     HeaderArgument(asked): HeaderArgument<Download>,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let (at, of_path) = sought(&asked.path).map_err(lookup("path"))?;
-    let rev = asked.rev.as_deref().map(entries::number).transpose()?.or(of_path);
+    let (at, of_path) = parse_read_target(&asked.path).map_err(lookup("path"))?;
+    let rev = asked.rev.as_deref().map(entries::rev_number).transpose()?.or(of_path);
     let mut file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
     // Programs compare the hash with that of the bytes that they received.
     api.drive().fill_content_hash(&actor, &file.entry, &mut file.revision).await?;
-    let mut response = crate::operations::download::answer(api.drive(), &file, &headers).await?;
-    if let Some(result) = html::header_value(&route_error::of_revision(&file.entry, &file.revision)) {
+    let mut response = crate::operations::download::file_response(api.drive(), &file, &headers).await?;
+    if let Some(result) = html::header_value(&route_error::revision_metadata(&file.entry, &file.revision)) {
         response.headers_mut().insert(RESULT, result);
     }
     Ok(response)
@@ -61,8 +61,8 @@ pub async fn download_zip(
     HeaderArgument(asked): HeaderArgument<DownloadZip>,
 ) -> Result<Response> {
     let at = at(&asked.path).map_err(lookup("path"))?;
-    let folder = api.drive().whole_folder(&actor, at, Vec::new()).await.map_err(|error| refused(error.into()))?;
-    let result = html::header_value(&json!({ "metadata": route_error::of_entry(&folder.entry) }));
+    let folder = api.drive().whole_folder(&actor, at, Vec::new()).await.map_err(|error| zip_error(error.into()))?;
+    let result = html::header_value(&json!({ "metadata": route_error::entry_metadata(&folder.entry) }));
     let mut response = crate::operations::download::zip_response(&api, &actor, folder).await?;
     if let Some(result) = result {
         response.headers_mut().insert(RESULT, result);
@@ -70,7 +70,7 @@ pub async fn download_zip(
     Ok(response)
 }
 
-fn refused(error: DriveError) -> RouteError {
+fn zip_error(error: DriveError) -> RouteError {
     match error.code {
         "too_many_entries" => RouteError::Tagged(tag("too_many_files")),
         _ => lookup("path")(error),
@@ -103,13 +103,13 @@ pub async fn get_temporary_link(
     Origin(origin): Origin,
     Argument(asked): Argument<Asked>,
 ) -> Result<Json<Value>> {
-    let (at, rev) = sought(&asked.path).map_err(lookup("path"))?;
+    let (at, rev) = parse_read_target(&asked.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
     let (user, entry) = (actor.principal.user.0, file.entry.record.id.0);
     let expires = api.accounts().latest_time().after(LIFE) / 1000;
     let link = Link { user, entry, rev: file.revision.rev, expires };
     let sealed = api.temporary_links().seal(&serde_json::to_vec(&link).unwrap_or_default());
-    let mut shown = route_error::of_revision(&file.entry, &file.revision);
+    let mut shown = route_error::revision_metadata(&file.entry, &file.revision);
     if let Some(fields) = shown.as_object_mut() {
         fields.remove(".tag");
     }
@@ -130,5 +130,5 @@ pub async fn send(
     ticket::admit(Sender::VisitorOf(principal.user)).await?;
     let actor = Actor::new(principal, String::new());
     let file = api.drive().file(&actor, At::Entry(EntryId(link.entry)), Some(link.rev)).await?;
-    Ok(crate::operations::download::answer(api.drive(), &file, &headers).await?)
+    Ok(crate::operations::download::file_response(api.drive(), &file, &headers).await?)
 }

@@ -8,7 +8,7 @@ use onggi_cluster::metadata::tree::command::At;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compat::dropbox::argument::{Argument, OwnDrive, at, sought};
+use crate::compat::dropbox::argument::{Argument, OwnDrive, at, parse_read_target};
 use crate::compat::dropbox::route_error::{
     self, Result, RouteError, lookup, lookup_error, tag, tagged, write, write_error,
 };
@@ -46,24 +46,24 @@ pub async fn get_metadata(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<GetMetadata>,
 ) -> Result<Json<Value>> {
-    match sought(&asked.path).map_err(lookup("path"))? {
+    match parse_read_target(&asked.path).map_err(lookup("path"))? {
         (at, None) => {
             let found = api.drive().entry(&actor, at.clone()).await;
             if let (true, Err(Error::Refused(Refusal::NoSuchEntry)), At::Path(path)) =
                 (asked.include_deleted, &found, at)
-                && let Some(was) = api.drive().thrown_away_from(&actor, path).await?
+                && let Some(was) = api.drive().find_trashed_path(&actor, path).await?
             {
-                return Ok(Json(route_error::of_removed(&was)));
+                return Ok(Json(route_error::deleted_metadata(&was)));
             }
             let mut entry = found.map_err(DriveError::from).map_err(lookup("path"))?;
             api.drive().fill_content_hashes(&actor, [&mut entry]).await?;
-            Ok(Json(route_error::of_entry(&entry)))
+            Ok(Json(route_error::entry_metadata(&entry)))
         }
         (at, rev) => {
             let found = api.drive().file(&actor, at, rev).await;
             let mut file = found.map_err(DriveError::from).map_err(lookup("path"))?;
             api.drive().fill_content_hash(&actor, &file.entry, &mut file.revision).await?;
-            Ok(Json(route_error::of_revision(&file.entry, &file.revision)))
+            Ok(Json(route_error::revision_metadata(&file.entry, &file.revision)))
         }
     }
 }
@@ -73,7 +73,7 @@ pub async fn create_folder(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<CreateFolder>,
 ) -> Result<Json<Value>> {
-    Ok(wrapped(&make_folder(&api, &actor, &asked.path, asked.autorename).await?))
+    Ok(metadata_response(&make_folder(&api, &actor, &asked.path, asked.autorename).await?))
 }
 
 pub async fn make_folder(api: &DriveApi, actor: &Actor, path: &str, autorename: bool) -> Result<Entry> {
@@ -87,7 +87,7 @@ pub async fn delete(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<Delete>,
 ) -> Result<Json<Value>> {
-    trash(&api, &actor, &asked).await.map(|(_, entry)| wrapped(&entry))
+    trash(&api, &actor, &asked).await.map(|(_, entry)| metadata_response(&entry))
 }
 
 pub async fn permanently_delete(
@@ -104,7 +104,7 @@ pub async fn permanently_delete(
 /// Moves an entry to the trash. Returns its number in the trash, and the entry as it was.
 pub async fn trash(api: &DriveApi, actor: &Actor, asked: &Delete) -> Result<(Option<u64>, Entry)> {
     let at = at(&asked.path).map_err(lookup("path_lookup"))?;
-    let rev = asked.parent_rev.as_deref().map(number).transpose()?;
+    let rev = asked.parent_rev.as_deref().map(rev_number).transpose()?;
     let changed = api.drive().trash_entry(actor, at, rev).await.map_err(|error| {
         let error = DriveError::from(error);
         match (error.code, lookup_error(&error)) {
@@ -143,7 +143,7 @@ pub async fn move_entry(
     Argument(asked): Argument<Relocation>,
 ) -> Result<Json<Value>> {
     let (asked, autorename) = asked.split();
-    Ok(wrapped(&relocate(&api, &actor, &asked, autorename, true).await?))
+    Ok(metadata_response(&relocate(&api, &actor, &asked, autorename, true).await?))
 }
 
 pub async fn copy_entry(
@@ -152,7 +152,7 @@ pub async fn copy_entry(
     Argument(asked): Argument<Relocation>,
 ) -> Result<Json<Value>> {
     let (asked, autorename) = asked.split();
-    Ok(wrapped(&relocate(&api, &actor, &asked, autorename, false).await?))
+    Ok(metadata_response(&relocate(&api, &actor, &asked, autorename, false).await?))
 }
 
 /// Moves an entry, or copies it if `moves` is false.
@@ -186,8 +186,8 @@ fn relocation_failed(error: DriveError) -> RouteError {
     }
 }
 
-fn wrapped(entry: &Entry) -> Json<Value> {
-    Json(json!({ "metadata": route_error::of_entry(entry) }))
+fn metadata_response(entry: &Entry) -> Json<Value> {
+    Json(json!({ "metadata": route_error::entry_metadata(entry) }))
 }
 
 const REVISIONS: usize = 10;
@@ -207,7 +207,7 @@ pub async fn list_revisions(
     Argument(asked): Argument<ListRevisions>,
 ) -> Result<Json<Value>> {
     let at = at(&asked.path).map_err(lookup("path"))?;
-    let before_rev = asked.before_rev.as_deref().map(number).transpose()?;
+    let before_rev = asked.before_rev.as_deref().map(rev_number).transpose()?;
     let limit = asked.limit.unwrap_or(REVISIONS).clamp(1, REVISIONS_MAX);
     let found = api.drive().revisions(&actor, at, before_rev, limit).await;
     let found = found.map_err(DriveError::from).map_err(lookup("path"))?;
@@ -215,7 +215,7 @@ pub async fn list_revisions(
         .revisions
         .iter()
         .map(|revision| {
-            let mut file = route_error::of_revision(&found.of.entry, revision);
+            let mut file = route_error::revision_metadata(&found.of.entry, revision);
             // This is a `FileMetadata`, not a member of a union.
             if let Some(file) = file.as_object_mut() {
                 file.remove(".tag");
@@ -239,11 +239,11 @@ pub async fn restore(
 ) -> Result<Json<Value>> {
     let at = at(&asked.path).map_err(lookup("path_lookup"))?;
     let invalid = || RouteError::Tagged(tag("invalid_revision"));
-    let rev = number(&asked.rev).map_err(|_| invalid())?;
+    let rev = rev_number(&asked.rev).map_err(|_| invalid())?;
     match api.drive().restore(&actor, at, rev).await {
         Ok(mut entry) => {
             api.drive().fill_content_hashes(&actor, [&mut entry]).await?;
-            Ok(Json(route_error::of_entry(&entry)))
+            Ok(Json(route_error::entry_metadata(&entry)))
         }
         Err(Error::Refused(Refusal::NoSuchRevision)) => Err(invalid()),
         Err(error) => Err(lookup("path_lookup")(error.into())),
@@ -254,19 +254,19 @@ pub async fn restore(
 // change and share its number. The text is the revision's version ID in S3. Conditions ("if this is still the head")
 // compare only the number, because they name the entry separately.
 
-pub fn text(entry: EntryId, rev: u64) -> String {
-    VersionId::of_revision(rev, entry).to_string()
+pub fn format_rev(entry: EntryId, rev: u64) -> String {
+    VersionId::from_revision(rev, entry).to_string()
 }
 
 /// Parses a rev into its entry and revision number, so that a revision can be found by its rev alone.
-pub fn parse(text: &str) -> Option<(EntryId, u64)> {
+pub fn parse_rev(text: &str) -> Option<(EntryId, u64)> {
     let (rev, entry) = VersionId::parse(text)?.revision();
     Some((entry, rev))
 }
 
 /// Returns the revision number of a rev. A `rev` from the drive's own API is accepted too.
-pub fn number(text: &str) -> error::Result<u64> {
-    match parse(text) {
+pub fn rev_number(text: &str) -> error::Result<u64> {
+    match parse_rev(text) {
         Some((_, rev)) => Ok(rev),
         None => request::revision(text),
     }
@@ -276,17 +276,17 @@ pub fn number(text: &str) -> error::Result<u64> {
 mod tests {
     use onggi_cluster::id::EntryId;
 
-    use crate::compat::dropbox::entries::{number, parse, text};
+    use crate::compat::dropbox::entries::{format_rev, parse_rev, rev_number};
 
     #[test]
     fn a_rev_names_its_entry() {
-        assert_eq!(text(EntryId(255), 31), "000000000000001f00000000000000ff");
-        assert_eq!(parse("000000000000001f00000000000000ff"), Some((EntryId(255), 31)));
-        assert_eq!(parse("00000000000001f"), None);
-        assert_eq!(number("000000000000001f00000000000000ff").unwrap(), 31);
-        assert_eq!(number("00000000000001f").unwrap(), 31);
+        assert_eq!(format_rev(EntryId(255), 31), "000000000000001f00000000000000ff");
+        assert_eq!(parse_rev("000000000000001f00000000000000ff"), Some((EntryId(255), 31)));
+        assert_eq!(parse_rev("00000000000001f"), None);
+        assert_eq!(rev_number("000000000000001f00000000000000ff").unwrap(), 31);
+        assert_eq!(rev_number("00000000000001f").unwrap(), 31);
         for bad in ["", "head", "000000000000001f00000000000000f", "000000000000001F00000000000000FF"] {
-            assert!(number(bad).is_err(), "{bad}");
+            assert!(rev_number(bad).is_err(), "{bad}");
         }
     }
 }

@@ -60,7 +60,7 @@ pub async fn list_folder_continue(
 ) -> Result<Json<Value>> {
     let reset = || RouteError::Tagged(tag("reset"));
     let position = api.cursors().open_for(actor.principal.user, &asked.cursor).ok_or_else(reset)?;
-    match api.drive().go_on(&actor, position, PAGE_ENTRIES).await {
+    match api.drive().next_page(&actor, position, PAGE_ENTRIES).await {
         Ok(page) => page_json(&api, &actor, page).await,
         Err(Error::CursorReset) => Err(reset()),
         Err(error) => Err(lookup("path")(error.into())),
@@ -73,7 +73,7 @@ pub async fn get_latest_cursor(
     Argument(asked): Argument<ListFolder>,
 ) -> Result<Json<Value>> {
     let at = at(&asked.path).map_err(lookup("path"))?;
-    let latest = api.drive().latest(&actor, at, asked.recursive).await;
+    let latest = api.drive().latest_position(&actor, at, asked.recursive).await;
     let position = latest.map_err(DriveError::from).map_err(lookup("path"))?;
     Ok(Json(json!({ "cursor": api.cursors().seal(actor.principal.user, &position) })))
 }
@@ -98,7 +98,7 @@ pub async fn longpoll(
         let _slot = slot;
         drive.wait(user, &position, Duration::from_secs(seconds)).await
     };
-    Ok(long_poll::answer(waiting).await?)
+    Ok(long_poll::respond(waiting).await?)
 }
 
 /// Returns a page as JSON. Every file needs its content hash, because Maestral mistakes a file without one for a
@@ -110,7 +110,7 @@ async fn page_json(api: &DriveApi, actor: &Actor, mut page: Page) -> Result<Json
     });
     api.drive().fill_content_hashes(actor, entries).await?;
     Ok(Json(json!({
-        "entries": page.items.iter().map(route_error::of_item).collect::<Vec<_>>(),
+        "entries": page.items.iter().map(route_error::item_metadata).collect::<Vec<_>>(),
         "cursor": api.cursors().seal(actor.principal.user, &page.next),
         "has_more": page.has_more,
     })))
@@ -190,7 +190,7 @@ async fn page(api: &DriveApi, actor: &Actor, cursor: Cursor) -> Result<Json<Valu
     api.drive().fill_content_hashes(actor, &mut entries).await?;
     let matches: Vec<Value> = entries
         .iter()
-        .map(|entry| json!({ "metadata": { ".tag": "metadata", "metadata": route_error::of_entry(entry) } }))
+        .map(|entry| json!({ "metadata": { ".tag": "metadata", "metadata": route_error::entry_metadata(entry) } }))
         .collect();
     let mut page = json!({ "matches": matches, "has_more": next.is_some() });
     if next.is_some() {

@@ -106,7 +106,7 @@ impl IntoResponse for RouteError {
     fn into_response(self) -> Response {
         match self {
             Self::Tagged(error) => {
-                access::fails_with(summary(&error));
+                access::note_error_code(summary(&error));
                 (StatusCode::CONFLICT, Json(json!({ "error_summary": summary(&error), "error": error })))
                     .into_response()
             }
@@ -115,7 +115,7 @@ impl IntoResponse for RouteError {
                 (StatusCode::UNPROCESSABLE_ENTITY, body).into_response()
             }
             Self::Other(error) if error.status == StatusCode::UNAUTHORIZED => {
-                access::fails_with(error.code);
+                access::note_error_code(error.code);
                 // Both make an SDK use its refresh token, if it has one.
                 let tag = tag(if error.is_expired_token { "expired_access_token" } else { "invalid_access_token" });
                 let body = Json(json!({ "error_summary": summary(&tag), "error": tag }));
@@ -124,7 +124,7 @@ impl IntoResponse for RouteError {
             Self::Other(error) if error.status == StatusCode::TOO_MANY_REQUESTS => {
                 // `RateLimitError`: the SDKs wait for this time and retry.
                 let tag = tag("too_many_requests");
-                access::fails_with(error.code);
+                access::note_error_code(error.code);
                 let seconds = error.retry_after.map_or(1, |wait| wait.as_millis().div_ceil(1000) as u64);
                 let body = json!({
                     "error_summary": summary(&tag),
@@ -133,7 +133,7 @@ impl IntoResponse for RouteError {
                 (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, seconds.to_string())], Json(body)).into_response()
             }
             Self::Other(error) if error.status.is_client_error() || error.status == StatusCode::NOT_IMPLEMENTED => {
-                access::fails_with(error.code);
+                access::note_error_code(error.code);
                 // The SDKs show the text as it is, and do not retry.
                 (StatusCode::BAD_REQUEST, error.message).into_response()
             }
@@ -145,11 +145,11 @@ impl IntoResponse for RouteError {
 // Metadata as Dropbox's SDKs require it: times without fractions, revisions of at least nine digits.
 
 /// Returns an entry's metadata with a `.tag`, as a member of the union `Metadata`.
-pub fn of_entry(entry: &Entry) -> Value {
+pub fn entry_metadata(entry: &Entry) -> Value {
     match entry.record.file() {
-        Some(file) => of_revision(entry, &file.head),
+        Some(file) => revision_metadata(entry, &file.head),
         None => {
-            let mut folder = named(&entry.path);
+            let mut folder = name_fields(&entry.path);
             folder[".tag"] = json!("folder");
             folder["id"] = json!(text_form::entry_id(entry.record.id));
             folder
@@ -157,11 +157,11 @@ pub fn of_entry(entry: &Entry) -> Value {
     }
 }
 
-pub fn of_revision(entry: &Entry, revision: &RevisionRecord) -> Value {
-    let mut file = named(&entry.path);
+pub fn revision_metadata(entry: &Entry, revision: &RevisionRecord) -> Value {
+    let mut file = name_fields(&entry.path);
     file[".tag"] = json!("file");
     file["id"] = json!(text_form::entry_id(entry.record.id));
-    file["rev"] = json!(entries::text(entry.record.id, revision.rev));
+    file["rev"] = json!(entries::format_rev(entry.record.id, revision.rev));
     file["size"] = json!(revision.bytes);
     file["is_downloadable"] = json!(true);
     file["server_modified"] = json!(text_form::time_in_seconds(revision.modified_ms));
@@ -173,20 +173,20 @@ pub fn of_revision(entry: &Entry, revision: &RevisionRecord) -> Value {
     file
 }
 
-pub fn of_item(item: &Item) -> Value {
+pub fn item_metadata(item: &Item) -> Value {
     match item {
-        Item::Entry(entry) => of_entry(entry),
-        Item::Removed { path, .. } => of_removed(path),
+        Item::Entry(entry) => entry_metadata(entry),
+        Item::Removed { path, .. } => deleted_metadata(path),
     }
 }
 
-pub fn of_removed(path: &str) -> Value {
-    let mut removed = named(path);
+pub fn deleted_metadata(path: &str) -> Value {
+    let mut removed = name_fields(path);
     removed[".tag"] = json!("deleted");
     removed
 }
 
-fn named(path: &str) -> Value {
+fn name_fields(path: &str) -> Value {
     let last = path.rsplit('/').next().unwrap_or_default();
     json!({ "name": last, "path_lower": name::folded(path), "path_display": path })
 }

@@ -15,7 +15,7 @@ use crate::operations::links;
 use crate::request::Origin;
 use crate::router::DriveApi;
 use crate::text_form;
-use onggi_services::drive::shares::{LinkTerms, ShareError, Shared};
+use onggi_services::drive::shares::{LinkTerms, OwnedLink, ShareError};
 use onggi_services::{Error, Secret};
 
 const PAGE_LINKS: usize = 200;
@@ -130,7 +130,7 @@ pub async fn modify(
     if asked.settings.access.is_some() {
         return Err(refused_settings());
     }
-    let link = named(&api, &asked.url)?;
+    let link = link_id_from_url(&api, &asked.url)?;
     let changed = api.shares().update(&actor, link, asked.settings.terms(asked.remove_expiration)?).await;
     let shared = changed.map_err(not_found)?;
     Ok(Json(link_metadata(&shared, &origin)))
@@ -141,7 +141,7 @@ pub async fn revoke(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<Url>,
 ) -> Result<Json<Value>> {
-    let link = named(&api, &asked.url)?;
+    let link = link_id_from_url(&api, &asked.url)?;
     api.shares().revoke(&actor, link).await.map_err(not_found)?;
     Ok(Json(Value::Null))
 }
@@ -186,7 +186,7 @@ fn refused_settings() -> RouteError {
 }
 
 /// Returns the ID of the link with this URL. Callers look it up among the user's own links.
-fn named(api: &DriveApi, url: &str) -> Result<LinkId> {
+fn link_id_from_url(api: &DriveApi, url: &str) -> Result<LinkId> {
     let token = url.split(['?', '#']).next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
     api.shares().link_of(token).ok_or_else(|| RouteError::Tagged(tag("shared_link_not_found")))
 }
@@ -198,8 +198,9 @@ fn not_found(error: ShareError) -> RouteError {
     }
 }
 
-fn link_metadata(shared: &Shared, origin: &str) -> Value {
-    let mut shown = shared.entry.as_ref().map_or_else(|| json!({ ".tag": "file", "name": "" }), route_error::of_entry);
+fn link_metadata(shared: &OwnedLink, origin: &str) -> Value {
+    let mut shown =
+        shared.entry.as_ref().map_or_else(|| json!({ ".tag": "file", "name": "" }), route_error::entry_metadata);
     let link = &shared.link;
     if let Some(fields) = shown.as_object_mut() {
         fields.remove("path_display");

@@ -62,7 +62,7 @@ impl Commit {
             Some(Mode::Bare(tag) | Mode::Tagged { tag, update: None }) if tag == "add" => WriteMode::Add,
             Some(Mode::Bare(tag) | Mode::Tagged { tag, update: None }) if tag == "overwrite" => WriteMode::Overwrite,
             Some(Mode::Tagged { tag, update: Some(rev) }) if tag == "update" => {
-                WriteMode::Update { rev: entries::number(rev)? }
+                WriteMode::Update { rev: entries::rev_number(rev)? }
             }
             Some(_) => return Err(DriveError::invalid("`mode` must be add, overwrite, or update with a rev")),
         };
@@ -88,7 +88,11 @@ impl Commit {
 
     /// Fails if the file already had these contents and the client has set `strict_conflict`. `target` is the target as
     /// requested.
-    pub fn check_strictly(&self, target: &FileTarget, changed: &EntryChanged) -> std::result::Result<(), DriveError> {
+    pub fn check_strict_conflict(
+        &self,
+        target: &FileTarget,
+        changed: &EntryChanged,
+    ) -> std::result::Result<(), DriveError> {
         let head = changed.entry.file().map(|file| file.head.rev);
         let was_asked_for = match target.mode {
             WriteMode::Add => false,
@@ -113,8 +117,8 @@ pub async fn upload(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     };
     let stored = api.drive().put_file(&actor, target.clone(), claims, request::pieces(body)).await;
     let changed = stored.map_err(|error| upload_failed(error, ""))?;
-    asked.check_strictly(&target, &changed).map_err(|error| path_failed(error, ""))?;
-    Ok(Json(route_error::of_entry(&Entry::from(changed))))
+    asked.check_strict_conflict(&target, &changed).map_err(|error| path_failed(error, ""))?;
+    Ok(Json(route_error::entry_metadata(&Entry::from(changed))))
 }
 
 pub fn upload_failed(error: Error, session: &str) -> RouteError {
@@ -173,13 +177,13 @@ pub async fn finish_batch(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<FinishBatch>,
 ) -> Result<Json<Value>> {
-    let finish = |finish| one_of_batch(&api, &actor, finish);
+    let finish = |finish| finish_batch_entry(&api, &actor, finish);
     let entries = futures::stream::iter(asked.entries).map(finish).buffered(AT_ONCE_MAX);
     let entries: Vec<Value> = entries.try_collect().await?;
     Ok(Json(json!({ "entries": entries })))
 }
 
-async fn one_of_batch(api: &DriveApi, actor: &Actor, finish: Finish) -> Result<Value> {
+async fn finish_batch_entry(api: &DriveApi, actor: &Actor, finish: Finish) -> Result<Value> {
     let nothing = HeaderMap::from_iter([(CONTENT_LENGTH, HeaderValue::from_static("0"))]);
     match finish_one(api, actor, &finish, &nothing, Body::empty()).await {
         Ok(mut metadata) => {

@@ -18,7 +18,7 @@ use crate::request;
 use crate::router::DriveApi;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
-use onggi_services::drive::concatenation::{Claim, PieceMismatch};
+use onggi_services::drive::concatenation::{PieceChecksum, PieceMismatch};
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::new_file::FileClaims;
 use onggi_services::drive::session::{self, NewSession, Session};
@@ -74,7 +74,7 @@ pub async fn start(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, reque
     if kind == SessionKind::Sequential {
         let session = api.drive().session(&actor, session).await?;
         let piece = Piece { offset: 0, close: asked.close, content_hash: asked.content_hash.as_deref() };
-        add(&api, &actor, &session, piece, &head.headers, body).await.map_err(SessionFailure::into_error)?;
+        append_piece(&api, &actor, &session, piece, &head.headers, body).await.map_err(SessionFailure::into_error)?;
     }
     Ok(Json(json!({ "session_id": session.to_string() })))
 }
@@ -95,7 +95,7 @@ pub async fn append(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     let session = open(&api, &actor, &asked.cursor).await.map_err(SessionFailure::into_error)?;
     let content_hash = asked.content_hash.as_deref();
     let piece = Piece { offset: asked.cursor.offset, close: asked.close, content_hash };
-    add(&api, &actor, &session, piece, &head.headers, body).await.map_err(SessionFailure::into_error)?;
+    append_piece(&api, &actor, &session, piece, &head.headers, body).await.map_err(SessionFailure::into_error)?;
     Ok(Json(Value::Null))
 }
 
@@ -116,19 +116,19 @@ pub async fn finish_one(
     let mut session = open(api, actor, &asked.cursor).await?;
     if let Some(finished) = session.finished() {
         request::discard(body).await;
-        return Ok(route_error::of_entry(&Entry::from(finished)));
+        return Ok(route_error::entry_metadata(&Entry::from(finished)));
     }
     if session.record.kind == SessionKind::Sequential {
         let content_hash = asked.content_hash.as_deref();
         let piece = Piece { offset: asked.cursor.offset, close: false, content_hash };
-        add(api, actor, &session, piece, headers, body).await?;
+        append_piece(api, actor, &session, piece, headers, body).await?;
         session = api.drive().session(actor, session.record.session).await?;
     }
-    let target = asked.commit.target().map_err(|error| SessionFailure::of_write(RouteError::Other(error)))?;
+    let target = asked.commit.target().map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
     let finished = api.drive().finish_session(actor, &session, &target, &FileClaims::default()).await?;
-    let strictly = asked.commit.check_strictly(&target, &finished);
-    strictly.map_err(|error| SessionFailure::of_write(RouteError::Other(error)))?;
-    Ok(route_error::of_entry(&Entry::from(finished)))
+    let strictly = asked.commit.check_strict_conflict(&target, &finished);
+    strictly.map_err(|error| SessionFailure::from_write_error(RouteError::Other(error)))?;
+    Ok(route_error::entry_metadata(&Entry::from(finished)))
 }
 
 async fn open(api: &DriveApi, actor: &Actor, cursor: &Cursor) -> std::result::Result<Session, SessionFailure> {
@@ -143,7 +143,7 @@ struct Piece<'a> {
 }
 
 /// Stores a piece. If the client sends its hash, it is stored completely or not at all.
-async fn add(
+async fn append_piece(
     api: &DriveApi,
     actor: &Actor,
     session: &Session,
@@ -164,7 +164,7 @@ async fn add(
         _ if is_empty => None,
         None => Some(drive.append(actor, session, session::Piece::new(piece.offset, None, pieces)).await?),
         Some(claimed) => {
-            let claimed = Claim::content_hash(content_hash(claimed).map_err(RouteError::Other)?);
+            let claimed = PieceChecksum::content_hash(content_hash(claimed).map_err(RouteError::Other)?);
             let checked = session::Piece::new(piece.offset, None, claimed.check(pieces));
             Some(drive.append(actor, session, session::Piece { whole: true, ..checked }).await?)
         }
@@ -187,7 +187,7 @@ pub enum SessionFailure {
 }
 
 impl SessionFailure {
-    fn of_write(error: RouteError) -> Self {
+    fn from_write_error(error: RouteError) -> Self {
         Self::Other(match error {
             RouteError::Other(error) => match write_error(&error) {
                 Some(inner) => RouteError::Tagged(tagged("path", inner)),
@@ -237,7 +237,7 @@ impl From<Error> for SessionFailure {
             Refusal::SessionIncomplete { .. } => {
                 Self::Other(RouteError::Tagged(tag("concurrent_session_missing_data")))
             }
-            _ => Self::of_write(error.into()),
+            _ => Self::from_write_error(error.into()),
         }
     }
 }

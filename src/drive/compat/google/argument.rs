@@ -46,7 +46,7 @@ pub fn asks_for_bytes(method: &str, uri: &Uri) -> Result<bool> {
 }
 
 pub fn file(document: &[u8]) -> Result<GoogleMetadata> {
-    let file: GoogleMetadata = ARGUMENTS.of_types(&["File", "File of ours"], request::parse(document)?)?;
+    let file: GoogleMetadata = ARGUMENTS.parse_for_types(&["File", "File of ours"], request::parse(document)?)?;
     file.check()?;
     Ok(file)
 }
@@ -59,7 +59,7 @@ impl<T: DeserializeOwned> FromRequest<DriveApi> for Revision<T> {
 
     async fn from_request(request: Request, _: &DriveApi) -> Result<Self> {
         let document = request::document(request.into_body()).await?;
-        Ok(Self(ARGUMENTS.of_types(&["Revision"], request::parse(&document)?)?))
+        Ok(Self(ARGUMENTS.parse_for_types(&["Revision"], request::parse(&document)?)?))
     }
 }
 

@@ -33,7 +33,7 @@ pub async fn start_page_token(
     uri: Uri,
 ) -> Result<Json<StartPageToken>> {
     argument::check_query("changes.getStartPageToken", &uri)?;
-    let now = api.drive().latest(&actor, At::Entry(EntryId::ROOT), true).await?;
+    let now = api.drive().latest_position(&actor, At::Entry(EntryId::ROOT), true).await?;
     let start_page_token = api.cursors().seal(actor.principal.user, &now);
     Ok(Json(StartPageToken { kind: "drive#startPageToken", start_page_token }))
 }
@@ -85,8 +85,8 @@ impl Change {
 pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: Uri) -> Result<Json<ChangeList>> {
     let asked: ListQuery = argument::query("changes.list", &uri)?;
     let limit = asked.page_size.unwrap_or(PAGE_CHANGES).clamp(1, PAGE_CHANGES_MAX);
-    let position = listing::open(&api, &actor, &asked.page_token)?;
-    let page = api.drive().follow(&actor, position, limit).await?;
+    let position = listing::open_cursor(&api, &actor, &asked.page_token)?;
+    let page = api.drive().next_entry_changes(&actor, position, limit).await?;
     let next = api.cursors().seal(actor.principal.user, &page.next);
     let (next_page_token, new_start_page_token) = if page.has_more { (Some(next), None) } else { (None, Some(next)) };
     let with_removed = asked.include_removed.unwrap_or(true);

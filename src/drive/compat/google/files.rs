@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::compat::google::argument;
 use crate::compat::google::google_error::Result;
 use crate::compat::google::google_metadata::{FOLDER_TYPE, GoogleFile, GoogleMetadata, entry_at, entry_id};
-use crate::compat::google::query::{FileQuery, Order, Place};
+use crate::compat::google::query::{FileQuery, FileSortKey, Order};
 use crate::error::DriveError;
 use crate::operations::download;
 use crate::request::{self, OwnDrive};
@@ -40,7 +40,7 @@ pub async fn get(
     let id = entry_id(&id)?;
     if argument::asks_for_bytes("files.get", &uri)? {
         let file = api.drive().file(&actor, At::Entry(id), None).await?;
-        return Ok(download::answer(api.drive(), &file, &headers).await?);
+        return Ok(download::file_response(api.drive(), &file, &headers).await?);
     }
     let (entry, parent) = live_entry(&api, &actor, id).await?;
     Ok(Json(GoogleFile::new(&entry, Some(parent))).into_response())
@@ -74,7 +74,7 @@ async fn create(
         }
         api.drive().create_folder(&actor, name::tree_path(&path).map_err(DriveError::from)?, true).await?
     } else {
-        let target = metadata.of_new_file(path).target(None)?;
+        let target = metadata.for_new_file(path).target(None)?;
         let nothing = Box::pin(futures::stream::empty());
         api.drive().put_file(&actor, target, FileClaims::default(), nothing).await?.into()
     };
@@ -106,12 +106,12 @@ pub async fn update(
     }
     let (entry, parent) = live_entry(&api, &actor, id).await?;
     metadata.relocate(&asked, parent)?;
-    metadata.check_contents_stay(&entry)?;
+    metadata.check_content_fields_unchanged(&entry)?;
     let path = metadata.path(&api, &actor, Some(&entry)).await?;
-    let entry = put_in_place(&api, &actor, entry, &path).await?;
+    let entry = move_to_path(&api, &actor, entry, &path).await?;
     if metadata.trashed == Some(true) {
         let changed = api.drive().trash_entry(&actor, At::Entry(id), None).await?;
-        return Ok(Json(GoogleFile::new(&Entry::from(changed), None).thrown_away()));
+        return Ok(Json(GoogleFile::new(&Entry::from(changed), None).into_trashed()));
     }
     Ok(Json(GoogleFile::new(&entry, None)))
 }
@@ -125,7 +125,7 @@ pub async fn live_entry(api: &DriveApi, actor: &Actor, id: EntryId) -> Result<(E
 }
 
 /// Moves an entry to `path`, or to a similar name if that is taken.
-pub async fn put_in_place(api: &DriveApi, actor: &Actor, entry: Entry, path: &str) -> Result<Entry> {
+pub async fn move_to_path(api: &DriveApi, actor: &Actor, entry: Entry, path: &str) -> Result<Entry> {
     if path == entry.path {
         return Ok(entry);
     }
@@ -183,17 +183,17 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: U
     let order = Order::parse(order).map_err(not_understood)?;
     let not_ours = || DriveError::invalid("the page token is not valid");
     let after = token.map(|token| {
-        let place = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<Place>(&bytes).ok());
+        let place = api.searches().open(token).and_then(|bytes| serde_json::from_slice::<FileSortKey>(&bytes).ok());
         place.ok_or_else(not_ours)
     });
-    let files = all(&api, &actor, &query).await?;
+    let files = all_matching(&api, &actor, &query).await?;
     let (files, end) = order.page(files, after.transpose()?.as_ref(), limit);
     let next = end.map(|end| api.searches().seal(&serde_json::to_vec(&end).unwrap_or_default()));
     Ok(Json(FileList::new(files, next)))
 }
 
 /// Returns all files that match, so that they can be sorted.
-async fn all(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<GoogleFile>> {
+async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<GoogleFile>> {
     let (mut files, mut next) = (Vec::new(), None);
     for _ in 0..PAGES_IN_ORDER_MAX {
         let page = page(api, actor, query, next.as_deref(), PAGE_FILES_MAX).await?;
@@ -218,7 +218,7 @@ async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&s
         Some(token) => {
             let position = api.cursors().open_for(actor.principal.user, token);
             let position = position.ok_or_else(|| DriveError::invalid("the page token is not valid"))?;
-            api.drive().go_on(actor, position, limit).await?
+            api.drive().next_page(actor, position, limit).await?
         }
         None => {
             let (folder, recursive) = (parent.clone().unwrap_or(At::Entry(EntryId::ROOT)), parent.is_none());

@@ -65,7 +65,7 @@ impl GoogleMetadata {
 
     /// Refuses a change of the type or the modification time, which can only be changed together with the contents.
     /// Unchanged values are accepted.
-    pub fn check_contents_stay(&self, existing: &Entry) -> Result<()> {
+    pub fn check_content_fields_unchanged(&self, existing: &Entry) -> Result<()> {
         let shown = GoogleFile::new(existing, None);
         let not_alone = |what: &str| {
             let message = format!("`{what}` can only be changed together with the contents: see docs/files/clients.md");
@@ -107,16 +107,16 @@ impl GoogleMetadata {
 
     /// Returns the metadata for a new file. If its name is taken, it gets another name, because in Google Drive two
     /// files may have the same name.
-    pub fn of_new_file(&self, path: String) -> FileMetadata {
-        FileMetadata { path: Some(path), mode: Some("add".to_owned()), autorename: true, ..self.of_contents() }
+    pub fn for_new_file(&self, path: String) -> FileMetadata {
+        FileMetadata { path: Some(path), mode: Some("add".to_owned()), autorename: true, ..self.content_metadata() }
     }
 
     /// Returns the metadata for new contents of the file at `path`.
-    pub fn of_revision(&self, path: Option<String>) -> FileMetadata {
-        FileMetadata { path, mode: Some("overwrite".to_owned()), ..self.of_contents() }
+    pub fn for_revision(&self, path: Option<String>) -> FileMetadata {
+        FileMetadata { path, mode: Some("overwrite".to_owned()), ..self.content_metadata() }
     }
 
-    fn of_contents(&self) -> FileMetadata {
+    fn content_metadata(&self) -> FileMetadata {
         FileMetadata {
             client_modified: self.modified_time.clone(),
             mime_type: self.mime_type.clone(),
@@ -167,10 +167,10 @@ pub struct GoogleFile {
 impl GoogleFile {
     pub fn in_trash(item: &TrashRecord) -> Self {
         let entry = Entry { path: item.path.clone(), record: item.entry.clone() };
-        Self::new(&entry, Some(item.parent)).thrown_away()
+        Self::new(&entry, Some(item.parent)).into_trashed()
     }
 
-    pub fn thrown_away(self) -> Self {
+    pub fn into_trashed(self) -> Self {
         Self { trashed: true, ..self }
     }
 

@@ -66,13 +66,13 @@ impl FileQuery {
     /// Parses a query. The error is the part of the text that is not supported.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut parser = Parser { rest: text.trim(), depth: 0, terms: 0 };
-        let whole = if parser.rest.is_empty() { Condition::All(Vec::new()) } else { parser.any()? };
+        let whole = if parser.rest.is_empty() { Condition::All(Vec::new()) } else { parser.parse_or()? };
         if !parser.rest.trim_start().is_empty() {
             return Err(parser.rest.to_owned());
         }
         let mut query = Self { parent: None, trashed: None, rest: Condition::All(Vec::new()) };
         let mut rest = Vec::new();
-        query.take(whole, &mut rest)?;
+        query.add_condition(whole, &mut rest)?;
         query.rest = Condition::All(rest);
         Ok(query)
     }
@@ -83,12 +83,12 @@ impl FileQuery {
 
     /// Moves `parents` and `trashed` into their own fields, and the other conditions into `rest`. These two decide what
     /// is listed, so they must apply to all files and cannot be alternatives.
-    fn take(&mut self, condition: Condition, rest: &mut Vec<Condition>) -> Result<(), String> {
+    fn add_condition(&mut self, condition: Condition, rest: &mut Vec<Condition>) -> Result<(), String> {
         match condition {
-            Condition::All(all) => all.into_iter().try_for_each(|one| self.take(one, rest)),
+            Condition::All(all) => all.into_iter().try_for_each(|one| self.add_condition(one, rest)),
             Condition::Parent(parent) => set(&mut self.parent, parent, "two different parents"),
             Condition::Trashed(trashed) => set(&mut self.trashed, trashed, "`trashed` both true and false"),
-            other if other.says_where() => Err("`parents` or `trashed` within `or` or `not`".to_owned()),
+            other if other.selects_location() => Err("`parents` or `trashed` within `or` or `not`".to_owned()),
             other => {
                 rest.push(other);
                 Ok(())
@@ -104,12 +104,12 @@ fn set<T: PartialEq>(field: &mut Option<T>, value: T, contradiction: &str) -> Re
 }
 
 impl Condition {
-    fn says_where(&self) -> bool {
+    fn selects_location(&self) -> bool {
         match self {
             Self::Parent(_) | Self::Trashed(_) => true,
             Self::Text(..) | Self::Time(..) => false,
-            Self::Not(one) => one.says_where(),
-            Self::Any(some) | Self::All(some) => some.iter().any(Self::says_where),
+            Self::Not(one) => one.selects_location(),
+            Self::Any(some) | Self::All(some) => some.iter().any(Self::selects_location),
         }
     }
 
@@ -150,34 +150,34 @@ struct Parser<'t> {
 }
 
 impl<'t> Parser<'t> {
-    fn any(&mut self) -> Result<Condition, String> {
-        let mut some = vec![self.all()?];
-        while self.takes_word("or") {
-            some.push(self.all()?);
+    fn parse_or(&mut self) -> Result<Condition, String> {
+        let mut some = vec![self.parse_and()?];
+        while self.eat_word("or") {
+            some.push(self.parse_and()?);
         }
         Ok(if some.len() == 1 { some.remove(0) } else { Condition::Any(some) })
     }
 
-    fn all(&mut self) -> Result<Condition, String> {
-        let mut all = vec![self.one()?];
-        while self.takes_word("and") {
-            all.push(self.one()?);
+    fn parse_and(&mut self) -> Result<Condition, String> {
+        let mut all = vec![self.parse_unary()?];
+        while self.eat_word("and") {
+            all.push(self.parse_unary()?);
         }
         Ok(if all.len() == 1 { all.remove(0) } else { Condition::All(all) })
     }
 
-    fn one(&mut self) -> Result<Condition, String> {
+    fn parse_unary(&mut self) -> Result<Condition, String> {
         self.rest = self.rest.trim_start();
         let not_understood = self.rest;
         if self.depth == DEPTH_MAX {
             return Err(not_understood.to_owned());
         }
         self.depth += 1;
-        let one = if self.takes_word("not") {
-            Condition::Not(Box::new(self.one()?))
+        let one = if self.eat_word("not") {
+            Condition::Not(Box::new(self.parse_unary()?))
         } else if let Some(inside) = self.rest.strip_prefix('(') {
             self.rest = inside;
-            let inside = self.any()?;
+            let inside = self.parse_or()?;
             self.rest = self.rest.trim_start().strip_prefix(')').ok_or_else(|| not_understood.to_owned())?;
             inside
         } else {
@@ -194,7 +194,7 @@ impl<'t> Parser<'t> {
         }
         if self.rest.starts_with('\'') {
             let parent = self.quoted()?;
-            return (self.takes_word("in") && self.takes_word("parents")).then_some(Condition::Parent(parent));
+            return (self.eat_word("in") && self.eat_word("parents")).then_some(Condition::Parent(parent));
         }
         let name = self.word();
         let operator = self.operator()?;
@@ -224,7 +224,7 @@ impl<'t> Parser<'t> {
         Some(Condition::Text(field, is, value).negated_if(is_negated))
     }
 
-    fn takes_word(&mut self, word: &str) -> bool {
+    fn eat_word(&mut self, word: &str) -> bool {
         let rest = self.rest.trim_start().strip_prefix(word);
         let rest = rest.filter(|rest| !rest.starts_with(|c: char| c.is_ascii_alphanumeric()));
         self.rest = rest.unwrap_or(self.rest);
@@ -299,7 +299,7 @@ pub struct Order(Vec<(Field, bool)>);
 
 /// The sort key of a file. It also marks the end of a page.
 #[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
-pub struct Place {
+pub struct FileSortKey {
     keys: Vec<String>,
     id: String,
 }
@@ -331,20 +331,21 @@ impl Order {
     pub fn page(
         &self,
         files: Vec<GoogleFile>,
-        after: Option<&Place>,
+        after: Option<&FileSortKey>,
         limit: usize,
-    ) -> (Vec<GoogleFile>, Option<Place>) {
-        let mut placed: Vec<(Place, GoogleFile)> = files.into_iter().map(|file| (self.place(&file), file)).collect();
+    ) -> (Vec<GoogleFile>, Option<FileSortKey>) {
+        let mut placed: Vec<(FileSortKey, GoogleFile)> =
+            files.into_iter().map(|file| (self.sort_key(&file), file)).collect();
         placed.retain(|(place, _)| after.is_none_or(|after| self.compare(place, after).is_gt()));
         placed.sort_by(|(one, _), (other, _)| self.compare(one, other));
         let has_more = placed.len() > limit;
         placed.truncate(limit);
-        let (places, files): (Vec<Place>, Vec<GoogleFile>) = placed.into_iter().unzip();
+        let (places, files): (Vec<FileSortKey>, Vec<GoogleFile>) = placed.into_iter().unzip();
         (files, places.into_iter().last().filter(|_| has_more))
     }
 
     /// Returns a file's sort key. Its parts are formatted so that they can be compared as text.
-    fn place(&self, file: &GoogleFile) -> Place {
+    fn sort_key(&self, file: &GoogleFile) -> FileSortKey {
         let key = |(field, _): &(Field, bool)| match field {
             Field::Folder => u8::from(file.mime_type != FOLDER_TYPE).to_string(),
             Field::Name => name::folded(&file.name),
@@ -352,10 +353,10 @@ impl Order {
             Field::Modified => file.modified_time.as_ref().unwrap_or(&file.created_time).clone(),
             Field::Size => format!("{:0>20}", file.size.as_deref().unwrap_or("")),
         };
-        Place { keys: self.0.iter().map(key).collect(), id: file.id.clone() }
+        FileSortKey { keys: self.0.iter().map(key).collect(), id: file.id.clone() }
     }
 
-    fn compare(&self, one: &Place, other: &Place) -> Ordering {
+    fn compare(&self, one: &FileSortKey, other: &FileSortKey) -> Ordering {
         let keys = self.0.iter().zip(one.keys.iter().zip(&other.keys));
         let by_keys = keys.map(|((_, is_descending), (one, other))| match is_descending {
             true => other.cmp(one),

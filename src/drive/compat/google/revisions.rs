@@ -88,7 +88,7 @@ pub async fn get(
     let for_bytes = argument::asks_for_bytes("revisions.get", &uri)?;
     let file = api.drive().file(&actor, entry_at(&id)?, Some(request::revision(&rev)?)).await?;
     if for_bytes {
-        return Ok(download::answer(api.drive(), &file, &headers).await?);
+        return Ok(download::file_response(api.drive(), &file, &headers).await?);
     }
     Ok(Json(GoogleRevision::new(&file.revision)).into_response())
 }

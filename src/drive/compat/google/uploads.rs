@@ -10,11 +10,11 @@ use onggi_cluster::metadata::tree::command::At;
 use serde::Deserialize;
 
 use crate::compat::google::argument;
-use crate::compat::google::files::{UpdateQuery, live_entry, put_in_place};
+use crate::compat::google::files::{UpdateQuery, live_entry, move_to_path};
 use crate::compat::google::google_error::Result;
 use crate::compat::google::google_metadata::{GoogleFile, GoogleMetadata, entry_id};
 use crate::operations::resume_upload::{self, Progress};
-use crate::operations::upload::{self, Sent, Sessions};
+use crate::operations::upload::{self, Sessions, UploadedFile};
 use crate::request::{self, OwnDrive};
 use crate::router::DriveApi;
 use onggi_services::drive::actor::Actor;
@@ -37,10 +37,10 @@ pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     let (head, body) = request.into_parts();
     argument::check_query("files.create", &head.uri)?;
     let (metadata, sent) = receive(&head, body).await?;
-    let file = metadata.of_new_file(metadata.path(&api, &actor, None).await?);
+    let file = metadata.for_new_file(metadata.path(&api, &actor, None).await?);
     match sent {
         None => Ok(upload::begin(&api, &actor, &head, &file, BEGUN).await?),
-        Some(sent) => Ok(shown(&upload::store(&api, &actor, &file, None, sent).await?)),
+        Some(sent) => Ok(file_response(&upload::store(&api, &actor, &file, None, sent).await?)),
     }
 }
 
@@ -63,14 +63,14 @@ pub async fn update(
             let moves_to = Some(path).filter(|path| *path != existing.path);
             let revises = Some(Revised { entry: existing.record.id, path: existing.path });
             let sessions = Sessions { revises, ..BEGUN };
-            Ok(upload::begin(&api, &actor, &head, &metadata.of_revision(moves_to), sessions).await?)
+            Ok(upload::begin(&api, &actor, &head, &metadata.for_revision(moves_to), sessions).await?)
         }
         Some(sent) => {
-            let file = metadata.of_revision(Some(existing.path));
+            let file = metadata.for_revision(Some(existing.path));
             let stored = upload::store(&api, &actor, &file, Some(existing.record.id), sent).await?;
             // The file may have been moved meanwhile. It stays in that folder unless the request names one.
             let path = metadata.path(&api, &actor, Some(&stored)).await?;
-            Ok(shown(&put_in_place(&api, &actor, stored, &path).await?))
+            Ok(file_response(&move_to_path(&api, &actor, stored, &path).await?))
         }
     }
 }
@@ -86,8 +86,8 @@ pub async fn resume(
     let moves_to = session.details.revises.as_ref().and(session.details.path.clone());
     Ok(match resume_upload::resume(&api, &actor, session, request).await? {
         Progress::Finished(entry) => match moves_to {
-            Some(path) => shown(&put_once(&api, &actor, *entry, &path).await?),
-            None => shown(&entry),
+            Some(path) => file_response(&move_once(&api, &actor, *entry, &path).await?),
+            None => file_response(&entry),
         },
         Progress::Incomplete { received } => resume_upload::incomplete(received),
     })
@@ -95,16 +95,16 @@ pub async fn resume(
 
 /// Moves the finished file to `path`, unless it has been moved since. A client that repeats its request, because the
 /// response was lost, must not undo a later move.
-async fn put_once(api: &DriveApi, actor: &Actor, finished: Entry, path: &str) -> Result<Entry> {
+async fn move_once(api: &DriveApi, actor: &Actor, finished: Entry, path: &str) -> Result<Entry> {
     let existing = api.drive().entry(actor, At::Entry(finished.record.id)).await?;
     match existing.path == finished.path {
-        true => put_in_place(api, actor, existing, path).await,
+        true => move_to_path(api, actor, existing, path).await,
         false => Ok(existing),
     }
 }
 
 /// The metadata of a file, and the file itself if it is in the same request.
-async fn receive(head: &Parts, body: Body) -> Result<(GoogleMetadata, Option<Sent>)> {
+async fn receive(head: &Parts, body: Body) -> Result<(GoogleMetadata, Option<UploadedFile>)> {
     let UploadQuery { upload_type } = request::query(&head.uri)?;
     let (metadata, sent) = match upload_type.as_deref() {
         None | Some("media") => (GoogleMetadata::default(), Some(upload::media(head, body))),
@@ -119,6 +119,6 @@ async fn receive(head: &Parts, body: Body) -> Result<(GoogleMetadata, Option<Sen
     Ok((metadata, sent))
 }
 
-fn shown(entry: &Entry) -> Response {
+fn file_response(entry: &Entry) -> Response {
     Json(GoogleFile::new(entry, None)).into_response()
 }

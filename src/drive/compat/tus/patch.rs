@@ -44,7 +44,7 @@ pub async fn patch(
         return Err(Error::Refused(Refusal::IncorrectOffset { expected: session.record.received }).into());
     }
     let session = receive(&api, &actor, session, offset, &head.headers, request::pieces(body)).await?;
-    Ok(reply::of_session(StatusCode::NO_CONTENT, &session))
+    Ok(reply::session_response(StatusCode::NO_CONTENT, &session))
 }
 
 /// `POST` with X-HTTP-Method-Override, for proxies that block other methods.
@@ -80,13 +80,13 @@ pub async fn receive(
     let piece = match request::text(headers, "upload-checksum") {
         None => Piece::new(offset, bytes, pieces),
         Some(checksum) => {
-            let claim = reply::parse(checksum);
+            let claim = reply::parse_checksum(checksum);
             let claim = claim.ok_or_else(|| DriveError::invalid("Upload-Checksum is not valid or not supported"))?;
             Piece { whole: true, ..Piece::new(offset, bytes, claim.check(pieces)) }
         }
     };
     if let Some(error) = drive.append(actor, &session, piece).await?.broke_off {
-        return Err(of_broken_body(error));
+        return Err(broken_body_error(error));
     }
     finish_if_whole(api, actor, drive.session(actor, session.record.session).await?).await
 }
@@ -102,7 +102,7 @@ pub async fn finish_if_whole(api: &DriveApi, actor: &Actor, session: Session) ->
     Ok(api.drive().session(actor, session.record.session).await?)
 }
 
-fn of_broken_body(error: Error) -> TusError {
+fn broken_body_error(error: Error) -> TusError {
     if let Error::Body(source) = &error
         && source.is::<PieceMismatch>()
     {

@@ -14,7 +14,7 @@ use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::object::ChecksumAlgorithm;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_services::Error;
-use onggi_services::drive::concatenation::Claim;
+use onggi_services::drive::concatenation::PieceChecksum;
 use onggi_services::drive::name::{self, UPLOAD_METADATA};
 use onggi_services::drive::session::Session;
 use onggi_services::drive::session_details::{Concatenation, SessionDetails};
@@ -69,7 +69,7 @@ impl IntoResponse for TusError {
                 _ => StatusCode::UNPROCESSABLE_ENTITY,
             };
         }
-        stamped(self.0.into_response())
+        with_tus_headers(self.0.into_response())
     }
 }
 
@@ -84,14 +84,14 @@ pub fn check_headers(method: &Method, headers: &HeaderMap) -> Result<()> {
     Ok(ARGUMENTS.check_headers(method.as_str(), &["tus-", "upload-"], headers)?)
 }
 
-pub fn stamped(mut response: Response) -> Response {
+pub fn with_tus_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(RESUMABLE, HeaderValue::from_static(VERSION));
     headers.insert("tus-version", HeaderValue::from_static(VERSION));
     response
 }
 
-pub fn of_session(status: StatusCode, session: &Session) -> Response {
+pub fn session_response(status: StatusCode, session: &Session) -> Response {
     let mut response = status.into_response();
     let headers = response.headers_mut();
     insert(headers, OFFSET, session.record.received.to_string());
@@ -108,7 +108,7 @@ pub fn of_session(status: StatusCode, session: &Session) -> Response {
         }
     }
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    stamped(response)
+    with_tus_headers(response)
 }
 
 /// Adds the length and the metadata that the client sent at the beginning.
@@ -154,7 +154,7 @@ pub fn too_large() -> TusError {
 pub const ALGORITHMS: &str = "sha1,sha256,crc32";
 
 /// Parses `sha1 <base64>`; `None` if it is not valid or not supported.
-pub fn parse(header: &str) -> Option<Claim> {
+pub fn parse_checksum(header: &str) -> Option<PieceChecksum> {
     let (name, value) = header.split_once(' ')?;
     let algorithm = match name {
         "sha1" => ChecksumAlgorithm::Sha1,
@@ -163,7 +163,7 @@ pub fn parse(header: &str) -> Option<Claim> {
         _ => return None,
     };
     let hasher = Box::new(ChecksumHasher::new(algorithm));
-    Some(Claim::Checksum { hasher, value: STANDARD.decode(value.trim()).ok()? })
+    Some(PieceChecksum::Checksum { hasher, value: STANDARD.decode(value.trim()).ok()? })
 }
 
 // Upload-Metadata: keys and values in base64, separated by commas (tus 1.0, "Creation").
@@ -215,13 +215,13 @@ fn parse_metadata(header: &str) -> error::Result<BTreeMap<String, String>> {
 
 #[cfg(test)]
 mod tests {
-    use crate::compat::tus::reply::{file_metadata, parse};
+    use crate::compat::tus::reply::{file_metadata, parse_checksum};
 
     #[test]
     fn what_is_understood() {
-        assert!(parse("sha1 98O8HYCOBHMq32eZZczDTKeuNEE=").is_some());
+        assert!(parse_checksum("sha1 98O8HYCOBHMq32eZZczDTKeuNEE=").is_some());
         for bad in ["md4 AAAA", "sha1 !", "sha1", ""] {
-            assert!(parse(bad).is_none(), "{bad}");
+            assert!(parse_checksum(bad).is_none(), "{bad}");
         }
     }
 

@@ -26,7 +26,7 @@ const EXTENSIONS: &str =
 
 /// `OPTIONS`: what the server supports. Needs no authentication.
 pub async fn capabilities() -> Response {
-    let mut response = reply::stamped(StatusCode::NO_CONTENT.into_response());
+    let mut response = reply::with_tus_headers(StatusCode::NO_CONTENT.into_response());
     let headers = response.headers_mut();
     headers.insert("tus-extension", HeaderValue::from_static(EXTENSIONS));
     headers.insert("tus-checksum-algorithm", HeaderValue::from_static(ALGORITHMS));
@@ -38,7 +38,7 @@ pub async fn capabilities() -> Response {
 pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     reply::check_headers(&Method::POST, &head.headers)?;
-    let concatenation = match asked(&head.headers)? {
+    let concatenation = match parse_concat_header(&head.headers)? {
         Some(Concatenation::Final { text }) => return concatenate(&api, &actor, &head, text).await,
         concatenation => concatenation,
     };
@@ -65,7 +65,7 @@ pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
         true => receive(&api, &actor, session, 0, &head.headers, request::pieces(body)).await?,
         false => session,
     };
-    Ok(reply::with_location(reply::of_session(StatusCode::CREATED, &session), location))
+    Ok(reply::with_location(reply::session_response(StatusCode::CREATED, &session), location))
 }
 
 /// `HEAD`: returns the progress of an upload. Clients assume that an upload with all its bytes is a stored file. So if
@@ -78,7 +78,7 @@ pub async fn progress(
 ) -> Result<Response> {
     reply::check_headers(&Method::HEAD, &headers)?;
     let session = patch::finish_if_whole(&api, &actor, open(&api, &actor, &session).await?).await?;
-    Ok(reply::with_length(reply::of_session(StatusCode::OK, &session), &session))
+    Ok(reply::with_length(reply::session_response(StatusCode::OK, &session), &session))
 }
 
 /// `DELETE`: cancels an upload.
@@ -91,7 +91,7 @@ pub async fn terminate(
     reply::check_headers(&Method::DELETE, &headers)?;
     let session = open(&api, &actor, &session).await?;
     api.drive().abort_session(&actor, session.record.session).await?;
-    Ok(reply::stamped(StatusCode::NO_CONTENT.into_response()))
+    Ok(reply::with_tus_headers(StatusCode::NO_CONTENT.into_response()))
 }
 
 // Upload-Concat: uploads that arrived in parallel become one file (tus 1.0, "Concatenation"). The code below decides
@@ -102,7 +102,7 @@ pub const CONCAT: HeaderName = HeaderName::from_static("upload-concat");
 const COLLECTION: &str = "/files/tus/";
 
 /// Parses the `Upload-Concat` header of a request.
-pub fn asked(headers: &HeaderMap) -> Result<Option<Concatenation>> {
+pub fn parse_concat_header(headers: &HeaderMap) -> Result<Option<Concatenation>> {
     let Some(text) = request::text(headers, CONCAT.as_str()) else { return Ok(None) };
     match text.trim() {
         "partial" => Ok(Some(Concatenation::Partial)),
@@ -132,7 +132,7 @@ pub async fn concatenate(api: &DriveApi, actor: &Actor, head: &Parts, text: Stri
     let target = file_metadata::target(&details)?;
     let whole = api.drive().concatenate(actor, partials, details, target).await?;
     let location = reply::location(head, whole.record.session);
-    Ok(reply::with_location(reply::of_session(StatusCode::CREATED, &whole), location))
+    Ok(reply::with_location(reply::session_response(StatusCode::CREATED, &whole), location))
 }
 
 /// Returns the partial uploads in their order. An upload may occur several times.
@@ -166,25 +166,25 @@ fn session_of(address: &str) -> Result<&str> {
 mod tests {
     use http::HeaderMap;
 
-    use crate::compat::tus::uploads::{CONCAT, asked, session_of};
+    use crate::compat::tus::uploads::{CONCAT, parse_concat_header, session_of};
 
     use onggi_services::drive::name::PARTIAL_UPLOADS;
     use onggi_services::drive::session_details::Concatenation;
 
     fn said(text: &'static str) -> Option<Concatenation> {
-        asked(&HeaderMap::from_iter([(CONCAT, http::HeaderValue::from_static(text))])).unwrap()
+        parse_concat_header(&HeaderMap::from_iter([(CONCAT, http::HeaderValue::from_static(text))])).unwrap()
     }
 
     #[test]
     fn what_is_understood() {
-        assert_eq!(asked(&HeaderMap::new()).unwrap(), None);
+        assert_eq!(parse_concat_header(&HeaderMap::new()).unwrap(), None);
         assert_eq!(said("partial"), Some(Concatenation::Partial));
         let text = "final;/files/tus/a https://host/files/tus/b";
         assert_eq!(said(text), Some(Concatenation::Final { text: text.to_owned() }));
         let long = format!("final;{}", "/files/tus/a ".repeat(PARTIAL_UPLOADS.max / 10));
         for bad in ["", "whole", "final", &long] {
             let header = HeaderMap::from_iter([(CONCAT, http::HeaderValue::from_str(bad).unwrap())]);
-            assert!(asked(&header).is_err(), "{bad}");
+            assert!(parse_concat_header(&header).is_err(), "{bad}");
         }
         assert_eq!(session_of("https://host:1/files/tus/0a").unwrap(), "0a");
         assert_eq!(session_of("/files/tus/0a").unwrap(), "0a");

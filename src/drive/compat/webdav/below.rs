@@ -10,7 +10,7 @@ use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::ChildrenPages;
 
-use crate::compat::webdav::mounts::{Home, Mounts};
+use crate::compat::webdav::mounts::{EntryHome, Mounts};
 use crate::error::Result;
 
 /// The most entries of a PROPFIND with `Depth: infinity`, whose response has a few hundred bytes for each.
@@ -18,20 +18,20 @@ pub const LISTED_MAX: u64 = 100_000;
 pub const SEARCHED_MAX: u64 = 1_000_000;
 
 /// Where a walk begins.
-pub struct Top {
+pub struct WalkRoot {
     pub actor: Actor,
-    pub home: Home,
+    pub home: EntryHome,
     pub entry: Entry,
 }
 
-impl Top {
+impl WalkRoot {
     /// Returns the shares below a path of WebDAV.
     pub async fn shares(mounts: Mounts<'_>, path: &str) -> Result<Vec<Self>> {
         let (folder, mut tops) = (format!("{}/", path.trim_end_matches('/')), Vec::new());
         for mount in mounts.all().await? {
             if mount.path.starts_with(&folder) {
                 let (actor, entry) = (mount.shared.actor.clone(), mount.shared.top.clone());
-                tops.push(Self { actor, home: Home::Shared(mount), entry });
+                tops.push(Self { actor, home: EntryHome::Shared(mount), entry });
             }
         }
         Ok(tops)

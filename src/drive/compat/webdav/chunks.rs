@@ -26,12 +26,12 @@ use onggi_storage_engine::env::spawn;
 use sha2::{Digest, Sha256};
 
 use crate::compat::webdav::listing::{self, Row};
-use crate::compat::webdav::{Asked, not_allowed, precondition_failed, upload};
+use crate::compat::webdav::{DavRequest, not_allowed, precondition_failed, upload};
 use crate::error::{DriveError, Result};
 use crate::{request, text_form};
 
 /// The session that holds the chunks, and the actor in whose drive or share it is.
-type Open = (Actor, Session);
+type OpenTransfer = (Actor, Session);
 
 /// The name of a transfer, stored as the id of an empty session in the user's own drive. That session's `path` holds
 /// the id of the session with the chunks and, after a space, the root of the share that it is in.
@@ -47,9 +47,9 @@ impl Transfer {
 
     /// Finds the session with the chunks. A transfer that was begun in a share is not found once the user may no longer
     /// write there.
-    async fn find(self, asked: &Asked<'_>) -> Result<Option<Open>> {
+    async fn find(self, asked: &DavRequest<'_>) -> Result<Option<OpenTransfer>> {
         let user = asked.mounts.user;
-        let name = present(asked.drive.session(user, self.0).await)?;
+        let name = ignore_missing(asked.drive.session(user, self.0).await)?;
         let Some(text) = name.and_then(|name| name.details.path) else { return Ok(None) };
         let (id, root) = text.split_once(' ').unwrap_or((&text, ""));
         let Some(id) = UploadId::parse(id) else { return Ok(None) };
@@ -60,28 +60,34 @@ impl Transfer {
                 entered => entered?,
             },
         };
-        Ok(present(asked.drive.session(&actor, id).await)?.map(|session| (actor, session)))
+        Ok(ignore_missing(asked.drive.session(&actor, id).await)?.map(|session| (actor, session)))
     }
 
-    async fn open(self, asked: &Asked<'_>) -> Result<Open> {
+    async fn open(self, asked: &DavRequest<'_>) -> Result<OpenTransfer> {
         Ok(self.find(asked).await?.ok_or(Error::Refused(Refusal::NoSuchSession))?)
     }
 
-    async fn end(self, asked: &Asked<'_>, open: Option<&Open>) -> Result<()> {
+    async fn end(self, asked: &DavRequest<'_>, open: Option<&OpenTransfer>) -> Result<()> {
         let chunks = open.map(|(actor, session)| (actor, session.record.session));
         for (actor, id) in chunks.into_iter().chain([(asked.mounts.user, self.0)]) {
-            present(asked.drive.abort_session(actor, id).await)?;
+            ignore_missing(asked.drive.abort_session(actor, id).await)?;
         }
         Ok(())
     }
 
-    async fn begin(self, asked: &Asked<'_>, actor: &Actor, details: SessionDetails, bytes: Option<u64>) -> Result<()> {
+    async fn begin(
+        self,
+        asked: &DavRequest<'_>,
+        actor: &Actor,
+        details: SessionDetails,
+        bytes: Option<u64>,
+    ) -> Result<()> {
         let id =
             asked.drive.create_session(actor, NewSession { details, kind: SessionKind::Sequential, bytes }).await?;
-        Ok(self.lead_to(asked.drive, asked.mounts.user, actor, id).await?)
+        Ok(self.point_to(asked.drive, asked.mounts.user, actor, id).await?)
     }
 
-    async fn lead_to(
+    async fn point_to(
         self,
         drive: &DriveService,
         user: &Actor,
@@ -91,24 +97,24 @@ impl Transfer {
         let path = request::root_of(actor).map_or_else(|| id.to_string(), |root| format!("{id} {root}"));
         let details = SessionDetails { path: Some(path), ..SessionDetails::default() };
         let name = NewSession { details, kind: SessionKind::Sequential, bytes: Some(0) };
-        drive.create_session_as(user, self.0, name).await.map(drop)
+        drive.create_session_with_id(user, self.0, name).await.map(drop)
     }
 }
 
-fn present<T>(outcome: onggi_services::Result<T>) -> Result<Option<T>> {
+fn ignore_missing<T>(outcome: onggi_services::Result<T>) -> Result<Option<T>> {
     match outcome {
         Err(Error::Refused(Refusal::NoSuchSession | Refusal::RoleForbids)) => Ok(None),
         outcome => Ok(Some(outcome?)),
     }
 }
 
-pub async fn answer(asked: &Asked<'_>, transfer: &str, file: Option<&str>, body: Body) -> Result<Response> {
+pub async fn handle(asked: &DavRequest<'_>, transfer: &str, file: Option<&str>, body: Body) -> Result<Response> {
     let transfer = Transfer::named(transfer);
     match (asked.head.method.as_str(), file) {
-        ("MKCOL", None) => make(asked, transfer).await,
+        ("MKCOL", None) => create_transfer(asked, transfer).await,
         ("PROPFIND", None) => {
             let chunks = chunks(asked, &transfer.open(asked).await?).await?;
-            listing::answer(asked, body, Row::folder(String::new()), listing::all(chunks)).await
+            listing::propfind_response(asked, body, Row::folder(String::new()), listing::row_stream(chunks)).await
         }
         ("DELETE", None) => {
             transfer.end(asked, Some(&transfer.open(asked).await?)).await?;
@@ -121,13 +127,13 @@ pub async fn answer(asked: &Asked<'_>, transfer: &str, file: Option<&str>, body:
     }
 }
 
-fn total_bytes(asked: &Asked<'_>) -> Result<Option<u64>> {
+fn total_bytes(asked: &DavRequest<'_>) -> Result<Option<u64>> {
     let total = asked.header("oc-total-length").map(str::parse).transpose();
     total.map_err(|_| DriveError::invalid("OC-Total-Length must be a number"))
 }
 
 /// Creates a transfer. Phone apps send MKCOL again before they continue a transfer, so one that has chunks is kept.
-async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
+async fn create_transfer(asked: &DavRequest<'_>, transfer: Transfer) -> Result<Response> {
     let earlier = transfer.find(asked).await?;
     if earlier.as_ref().is_some_and(|(_, session)| session.record.parts > 0 && session.finished().is_none()) {
         return Err(not_allowed("this transfer exists: continue it, or delete it first"));
@@ -142,7 +148,7 @@ async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
 }
 
 /// Lists the chunks of a transfer. A finished transfer has all its bytes as one chunk.
-async fn chunks(asked: &Asked<'_>, (actor, session): &Open) -> Result<Vec<Row>> {
+async fn chunks(asked: &DavRequest<'_>, (actor, session): &OpenTransfer) -> Result<Vec<Row>> {
     if session.finished().is_some() {
         let name = if session.details.path.is_none() { UNNAMED } else { "00001" };
         return Ok(vec![Row::file(name.to_owned(), session.record.received)]);
@@ -151,7 +157,7 @@ async fn chunks(asked: &Asked<'_>, (actor, session): &Open) -> Result<Vec<Row>> 
     Ok(chunks.into_iter().map(|chunk| Row::file(chunk.name.text(), chunk.range.end - chunk.range.start)).collect())
 }
 
-async fn put(asked: &Asked<'_>, transfer: Transfer, name: &str, body: Body) -> Result<Response> {
+async fn put(asked: &DavRequest<'_>, transfer: Transfer, name: &str, body: Body) -> Result<Response> {
     let no_name = || DriveError::invalid("a chunk is named by a number, by FIRST-LAST, or by up to 15 bytes of text");
     let name = ChunkName::parse(name).ok_or_else(no_name)?;
     let bytes = request::content_length(&asked.head.headers);
@@ -181,7 +187,7 @@ async fn put(asked: &Asked<'_>, transfer: Transfer, name: &str, body: Body) -> R
 
 /// Deletes a chunk. Desktop clients delete the chunks after a gap before they resume, and send those bytes again in
 /// chunks of other sizes.
-async fn delete(asked: &Asked<'_>, transfer: Transfer, name: &str) -> Result<Response> {
+async fn delete(asked: &DavRequest<'_>, transfer: Transfer, name: &str) -> Result<Response> {
     let missing = || DriveError::not_found("there is no such chunk");
     let (actor, session) = transfer.open(asked).await?;
     let name = ChunkName::parse(name).ok_or_else(missing)?;
@@ -191,23 +197,23 @@ async fn delete(asked: &Asked<'_>, transfer: Transfer, name: &str) -> Result<Res
     }
 }
 
-async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
+async fn finish(asked: &DavRequest<'_>, transfer: Transfer) -> Result<Response> {
     let ((there, path), (actor, session)) = (asked.destination().await?, transfer.open(asked).await?);
-    let (asked, is_across) = (&there, !there.is_with(&actor));
+    let (asked, is_across) = (&there, !there.is_same_scope(&actor));
     match session.finished() {
         Some(_) if is_across => return Err(Error::Refused(Refusal::SessionClosed).into()),
-        Some(finished) => return upload::stored(asked, Ok(finished), true),
+        Some(finished) => return upload::upload_response(asked, Ok(finished), true),
         None => {}
     }
     let replaced = asked.entry(&path).await?;
     // The conditions are about the destination.
-    asked.check_tags(replaced.as_ref())?;
-    asked.check_locks(&path, &[(&path, upload::touch(replaced.as_ref()))]).await?;
+    asked.check_preconditions(replaced.as_ref())?;
+    asked.check_locks(&path, &[(&path, upload::change_kind(replaced.as_ref()))]).await?;
     let must_be_new = asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F"));
     if must_be_new && replaced.is_some() {
         return Err(precondition_failed("the destination exists"));
     }
-    let target = upload::target(asked, path, replaced.as_ref(), (asked.names_a_state(), must_be_new)).await?;
+    let target = upload::target(asked, path, replaced.as_ref(), (asked.is_conditional(), must_be_new)).await?;
     let bytes = total_bytes(asked)?.or(session.record.bytes);
     let claims = FileClaims { bytes, md5: upload::checksum(asked, "MD5")?, content_hash: None };
     let (drive, user, to) = (asked.drive.clone(), asked.mounts.user.clone(), asked.actor.clone());
@@ -219,10 +225,10 @@ async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
             // The file is stored. A session that cannot be deleted now is deleted when it expires.
             let _ = drive.abort_session(&actor, session.record.session).await;
             let _ = drive.abort_session(&user, transfer.0).await;
-            let _ = transfer.lead_to(&drive, &user, &to, finished).await;
+            let _ = transfer.point_to(&drive, &user, &to, finished).await;
         }
         Ok::<_, Error>(stored)
     };
-    let stored = spawn(standing::carried(storing)).await.unwrap_or(Err(Error::Hashing));
-    upload::stored(asked, stored, replaced.is_none())
+    let stored = spawn(standing::in_request_scope(storing)).await.unwrap_or(Err(Error::Hashing));
+    upload::upload_response(asked, stored, replaced.is_none())
 }

@@ -7,15 +7,15 @@ use http::uri::Authority;
 use http::{HeaderMap, Uri};
 use onggi_web::headers::text;
 
-const OF_PROXIES: [&str; 6] =
+const PROXY_HEADERS: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// Returns whether `destination` is on this server. `host` is the request's host. The headers of proxies need not be
 /// trusted, because a client that forges them only fools itself. `assumes_proxy` is for a request that may have passed
 /// a proxy which adds no header.
-pub fn is_here(destination: &Uri, host: &str, headers: &HeaderMap, assumes_proxy: bool) -> bool {
+pub fn is_this_server(destination: &Uri, host: &str, headers: &HeaderMap, assumes_proxy: bool) -> bool {
     let Some(there) = destination.authority() else { return true };
-    let is_proxied = assumes_proxy || OF_PROXIES.iter().any(|name| headers.contains_key(*name));
+    let is_proxied = assumes_proxy || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
     let port = there.port_u16().unwrap_or(if destination.scheme_str() == Some("http") { 80 } else { 443 });
     // Proxies drop or change the port.
     let is_it = |here: &Authority| {
@@ -64,11 +64,14 @@ mod tests {
         ] {
             let header = header.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
             let headers: HeaderMap = header.into_iter().collect();
-            let is_accepted = is_here(&Uri::from_static(destination), host, &headers, false);
+            let is_accepted = is_this_server(&Uri::from_static(destination), host, &headers, false);
             assert_eq!(is_accepted, expected, "{destination} at {host}");
         }
         for (host, expected) in [("127.0.0.1:9001", true), ("upstream", true), ("b.example", false)] {
-            assert_eq!(is_here(&Uri::from_static("https://a.example/a"), host, &HeaderMap::new(), true), expected);
+            assert_eq!(
+                is_this_server(&Uri::from_static("https://a.example/a"), host, &HeaderMap::new(), true),
+                expected
+            );
         }
     }
 }

@@ -90,8 +90,10 @@ fn read(text: &str) -> Option<Node> {
         match reader.read_resolved_event().ok()? {
             (ResolveResult::Unknown(_), _) | (_, Event::DocType(_)) => return None,
             (_, Event::Start(_)) if open.len() > DEPTH_MAX => return None,
-            (ResolveResult::Bound(namespace), Event::Start(start)) => open.push(begin(namespace.as_ref(), &start)?),
-            (ResolveResult::Unbound, Event::Start(start)) => open.push(begin("", &start)?),
+            (ResolveResult::Bound(namespace), Event::Start(start)) => {
+                open.push(node_from_start_tag(namespace.as_ref(), &start)?)
+            }
+            (ResolveResult::Unbound, Event::Start(start)) => open.push(node_from_start_tag("", &start)?),
             (_, Event::End(_)) => {
                 let (node, parent) = (open.pop()?, open.last_mut()?);
                 parent.children.push(node);
@@ -110,7 +112,7 @@ fn read(text: &str) -> Option<Node> {
 
 /// Creates the node for a start tag. Attributes in a namespace other than XML's own are refused, because their prefixes
 /// would be lost.
-fn begin(namespace: &str, start: &BytesStart<'_>) -> Option<Node> {
+fn node_from_start_tag(namespace: &str, start: &BytesStart<'_>) -> Option<Node> {
     let namespace = quick_xml::escape::unescape(namespace).ok()?.into_owned();
     let (name, mut attributes) = (start.local_name().as_ref().to_owned(), String::new());
     for attribute in start.attributes() {

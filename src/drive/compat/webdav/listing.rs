@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use onggi_base::percent::segment;
 use onggi_web::html::escaped;
 
-use crate::compat::webdav::Asked;
+use crate::compat::webdav::DavRequest;
 use crate::compat::webdav::document::DAV;
 use crate::compat::webdav::properties::{self, BEGIN, END, Name, element, multistatus, propstats, response};
 use crate::error::Result;
@@ -38,20 +38,20 @@ impl Row {
     }
 }
 
-pub fn all(members: Vec<Row>) -> BoxStream<'static, onggi_services::Result<Row>> {
+pub fn row_stream(members: Vec<Row>) -> BoxStream<'static, onggi_services::Result<Row>> {
     stream::iter(members).map(Ok).boxed()
 }
 
 /// Responds to a PROPFIND. `own` is the resource that the request names. Its `members` are not read if the depth is 0.
-pub async fn answer(
-    asked: &Asked<'_>,
+pub async fn propfind_response(
+    asked: &DavRequest<'_>,
     body: Body,
     own: Row,
     members: BoxStream<'static, onggi_services::Result<Row>>,
 ) -> Result<Response> {
-    let (names, has_values) = properties::wanted(body).await?;
+    let (names, has_values) = properties::requested_properties(body).await?;
     let base = escaped(asked.head.uri.path().trim_end_matches('/'));
-    let members = if asked.header("depth") == Some("0") { all(Vec::new()) } else { members };
+    let members = if asked.header("depth") == Some("0") { row_stream(Vec::new()) } else { members };
     let rows = stream::iter([Ok(own)]).chain(members).map_ok(move |row| {
         let (mut found, mut missing) = (String::new(), String::new());
         for (name, value) in

@@ -21,8 +21,10 @@ use onggi_services::drive::name;
 use onggi_services::drive::new_file::FileClaims;
 
 use crate::compat::webdav::document::Node;
-use crate::compat::webdav::mounts::Home;
-use crate::compat::webdav::{ATTEMPTS_MAX, Asked, Place, XML, overloaded, precondition_failed, properties, upload};
+use crate::compat::webdav::mounts::EntryHome;
+use crate::compat::webdav::{
+    ATTEMPTS_MAX, DavRequest, DavResource, XML, overloaded, precondition_failed, properties, upload,
+};
 use crate::error::{DriveError, Result};
 use crate::operations::download::insert;
 use crate::request;
@@ -36,7 +38,7 @@ pub const SUPPORTED: &str = "<d:lockentry><d:lockscope><d:exclusive/></d:locksco
 
 /// What a request does at a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Touch {
+pub enum ChangeKind {
     /// The request changes the contents or properties of the entry.
     Change,
     /// The request adds, removes or replaces the entry, with everything below it. That changes its folder too.
@@ -45,7 +47,7 @@ pub enum Touch {
 
 /// One parenthesized list in the `If` header, all of whose conditions must hold.
 #[derive(Debug, PartialEq)]
-struct List<'a> {
+struct IfList<'a> {
     /// The address that the list is about. `None` means the request's own address.
     address: Option<&'a str>,
     /// Each condition as a flag, which is false after `Not`, and its text: `<token` or `[etag`.
@@ -72,17 +74,17 @@ fn new_token(user: UserId) -> [u8; 16] {
 
 /// Returns whether the lock belongs to the user. Everybody who sees a file can read the tokens of its locks, so the
 /// token alone proves nothing (RFC 4918 §6.4).
-fn is_of(lock: &DavLock, user: UserId) -> bool {
+fn is_held_by(lock: &DavLock, user: UserId) -> bool {
     !lock.token.starts_with(&TOKEN_MARK) || lock.token[HOLDER] == user.0.to_be_bytes()[HOLDER]
 }
 
 /// Returns how many levels `inner` is below `outer`, or `None` if it is not at or below `outer`.
-fn below(outer: &str, inner: &str) -> Option<usize> {
+fn depth_below(outer: &str, inner: &str) -> Option<usize> {
     Some(lock_path_below(outer, inner)?.bytes().filter(|byte| *byte == b'/').count())
 }
 
 fn covers(lock: &DavLock, path: &str) -> bool {
-    below(&lock.path, path).is_some_and(|names| names == 0 || lock.is_deep)
+    depth_below(&lock.path, path).is_some_and(|names| names == 0 || lock.is_deep)
 }
 
 fn locked() -> DriveError {
@@ -90,7 +92,7 @@ fn locked() -> DriveError {
 }
 
 /// Returns the locks that cover a path, as the XML of `lockdiscovery`. `path` is not case-folded.
-pub fn discovery(locks: &[DavLock], base: &str, home: &Home, path: &str) -> String {
+pub fn discovery(locks: &[DavLock], base: &str, home: &EntryHome, path: &str) -> String {
     if locks.is_empty() {
         return String::new();
     }
@@ -107,13 +109,13 @@ pub fn discovery(locks: &[DavLock], base: &str, home: &Home, path: &str) -> Stri
             lock.owner,
             lock.expires_ms.saturating_sub(now_ms).div_ceil(1000),
             token_text(lock),
-            properties::encoded(&home.shown(&names[..lock.path.split('/').count()].join("/"))),
+            properties::encoded(&home.dav_path(&names[..lock.path.split('/').count()].join("/"))),
         )
     };
     locks.iter().filter(|lock| covers(lock, &key)).map(described).collect()
 }
 
-fn parse(header: &str) -> Option<Vec<List<'_>>> {
+fn parse_if_header(header: &str) -> Option<Vec<IfList<'_>>> {
     let (mut lists, mut address, mut rest, mut count) = (Vec::new(), None, header.trim(), 0);
     let mut open: Option<(Vec<(bool, &str)>, bool)> = None;
     while !rest.is_empty() && count < CONDITIONS_MAX {
@@ -137,7 +139,7 @@ fn parse(header: &str) -> Option<Vec<List<'_>>> {
                 end
             }
             (b')', Some(_)) => {
-                lists.push(List { address, conditions: open.take().filter(|(all, _)| !all.is_empty())?.0 });
+                lists.push(IfList { address, conditions: open.take().filter(|(all, _)| !all.is_empty())?.0 });
                 0
             }
             _ => return None,
@@ -147,10 +149,10 @@ fn parse(header: &str) -> Option<Vec<List<'_>>> {
     (rest.is_empty() && open.is_none() && !lists.is_empty()).then_some(lists)
 }
 
-impl Asked<'_> {
-    fn lists(&self) -> Result<Vec<List<'_>>> {
+impl DavRequest<'_> {
+    fn if_lists(&self) -> Result<Vec<IfList<'_>>> {
         let Some(header) = self.head.headers.get("if") else { return Ok(Vec::new()) };
-        let lists = std::str::from_utf8(header.as_bytes()).ok().and_then(parse);
+        let lists = std::str::from_utf8(header.as_bytes()).ok().and_then(parse_if_header);
         lists.ok_or_else(|| DriveError::invalid("the header If is not well-formed, or too long"))
     }
 
@@ -159,19 +161,19 @@ impl Asked<'_> {
     }
 
     /// Returns the user's locks whose tokens the request has.
-    fn own(&self, locks: &[DavLock]) -> Vec<DavLock> {
-        let conditions = self.lists().into_iter().flatten().flat_map(|list| list.conditions);
+    fn submitted_locks(&self, locks: &[DavLock]) -> Vec<DavLock> {
+        let conditions = self.if_lists().into_iter().flatten().flat_map(|list| list.conditions);
         let tokens: Vec<&str> = conditions.filter_map(|(_, condition)| condition.strip_prefix('<')).collect();
         locks
             .iter()
-            .filter(|lock| is_of(lock, self.user()) && tokens.contains(&token_text(lock).as_str()))
+            .filter(|lock| is_held_by(lock, self.user()) && tokens.contains(&token_text(lock).as_str()))
             .cloned()
             .collect()
     }
 
     /// Returns whether the request is conditional on a certain state of a file.
-    pub(super) fn names_a_state(&self) -> bool {
-        let mut conditions = self.lists().into_iter().flatten().flat_map(|list| list.conditions);
+    pub(super) fn is_conditional(&self) -> bool {
+        let mut conditions = self.if_lists().into_iter().flatten().flat_map(|list| list.conditions);
         self.header("if-match").is_some()
             || self.unmodified_since().is_some()
             || conditions.any(|(must_hold, condition)| must_hold && condition.starts_with('['))
@@ -183,28 +185,29 @@ impl Asked<'_> {
 
     /// Checks the `If` header, which is about `subject` unless it names another address, and that the request holds the
     /// locks that it needs.
-    pub(super) async fn check_locks(&self, subject: &TreePath, touched: &[(&TreePath, Touch)]) -> Result<()> {
+    pub(super) async fn check_locks(&self, subject: &TreePath, touched: &[(&TreePath, ChangeKind)]) -> Result<()> {
         self.check_if(subject).await?;
         self.check_held(touched).await
     }
 
     pub(super) async fn check_if(&self, subject: &TreePath) -> Result<()> {
-        let lists = self.lists()?;
+        let lists = self.if_lists()?;
         let mut holds = lists.is_empty();
         for list in &lists {
-            holds = holds || self.holds(list, subject).await?;
+            holds = holds || self.is_list_met(list, subject).await?;
         }
         if holds { Ok(()) } else { Err(precondition_failed("the conditions of the header If do not hold")) }
     }
 
-    pub(super) async fn check_held(&self, touched: &[(&TreePath, Touch)]) -> Result<()> {
+    pub(super) async fn check_held(&self, touched: &[(&TreePath, ChangeKind)]) -> Result<()> {
         let locks = self.locks().await?;
-        let own = self.own(&locks);
+        let own = self.submitted_locks(&locks);
         for (path, touch) in touched {
             let path = lock_path(path);
-            let is_near = |lock: &DavLock| below(&path, &lock.path).is_some() || below(&lock.path, &path) == Some(1);
+            let is_near =
+                |lock: &DavLock| depth_below(&path, &lock.path).is_some() || depth_below(&lock.path, &path) == Some(1);
             let in_the_way =
-                locks.iter().filter(|lock| covers(lock, &path) || *touch == Touch::Replace && is_near(lock));
+                locks.iter().filter(|lock| covers(lock, &path) || *touch == ChangeKind::Replace && is_near(lock));
             let is_held = |lock: &DavLock| match lock.is_shared {
                 true => own.iter().any(|own| covers(own, &lock.path)),
                 false => own.iter().any(|own| own.token == lock.token),
@@ -216,20 +219,20 @@ impl Asked<'_> {
         Ok(())
     }
 
-    async fn holds(&self, list: &List<'_>, subject: &TreePath) -> Result<bool> {
-        let parse = |uri: Uri| Place::parse(uri.path(), &self.mounts.user.principal.name);
+    async fn is_list_met(&self, list: &IfList<'_>, subject: &TreePath) -> Result<bool> {
+        let parse = |uri: Uri| DavResource::parse(uri.path(), &self.mounts.user.principal.name);
         let place = match list.address.map(|address| address.parse().map(parse)) {
             None => Some((self.clone(), subject.clone())),
-            Some(Ok(Ok(Place::Entry { path, .. }))) => self.at(path).await?,
+            Some(Ok(Ok(DavResource::Entry { path, .. }))) => self.resolve(path).await?,
             Some(_) => None,
         };
         let Some((there, path)) = place else { return Ok(false) };
         let (entry, locks, text) = (there.entry(&path).await?, there.locks().await?, lock_path(&path));
         // A new entry changes its folder, so the folder's lock counts for it.
-        let is_here = |lock: &DavLock| covers(lock, &text) || below(&lock.path, &text) == Some(1);
+        let is_here = |lock: &DavLock| covers(lock, &text) || depth_below(&lock.path, &text) == Some(1);
         let is_true = |condition: &str| match condition.split_at(1) {
             ("<", token) => locks.iter().any(|lock| is_here(lock) && token_text(lock) == token),
-            (_, tag) => entry.as_ref().is_some_and(|entry| properties::is_among(entry, tag)),
+            (_, tag) => entry.as_ref().is_some_and(|entry| properties::matches_etag(entry, tag)),
         };
         Ok(list.conditions.iter().all(|(must_hold, condition)| is_true(condition) == *must_hold))
     }
@@ -255,7 +258,7 @@ impl Asked<'_> {
         if self.head.headers.contains_key("if") {
             let path = lock_path(path);
             let end = |locks: &mut Locks| {
-                locks.seen.retain(|lock| below(&path, &lock.path).is_none());
+                locks.seen.retain(|lock| depth_below(&path, &lock.path).is_none());
                 Ok(())
             };
             self.change_locks(end).await?;
@@ -264,21 +267,21 @@ impl Asked<'_> {
     }
 }
 
-pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+pub async fn lock(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
     let (document, text, key) = (request::document(body).await?, name::path_text(&path), lock_path(&path));
     let wanted = asked.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
     let expires_ms = unix_ms(SystemTime::now()) + wanted.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
     let standing = asked.entry(&path).await?;
-    asked.check_tags(standing.as_ref())?;
+    asked.check_preconditions(standing.as_ref())?;
     if document.trim_ascii().is_empty() {
         let renew = |locks: &mut Locks| {
-            let own = asked.own(&locks.seen);
+            let own = asked.submitted_locks(&locks.seen);
             let own = locks.seen.iter_mut().find(|lock| covers(lock, &key) && own.contains(lock));
             own.ok_or_else(|| precondition_failed("there is no such lock here"))?.expires_ms = expires_ms;
             Ok(())
         };
-        let own = asked.own(&asked.change_locks(renew).await?);
-        return Ok(granted(StatusCode::OK, &discovery(&own, base, &asked.home(), &text)));
+        let own = asked.submitted_locks(&asked.change_locks(renew).await?);
+        return Ok(lock_response(StatusCode::OK, &discovery(&own, base, &asked.home(), &text)));
     }
     let info = Node::parse(&document, "lockinfo")?;
     let new = DavLock {
@@ -290,11 +293,11 @@ pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
         expires_ms,
     };
     let is_missing = standing.is_none();
-    asked.check_locks(&path, is_missing.then_some((&path, Touch::Replace)).as_slice()).await?;
+    asked.check_locks(&path, is_missing.then_some((&path, ChangeKind::Replace)).as_slice()).await?;
     if is_missing {
         let target = upload::target(asked, path, None, (false, true)).await?;
         let made = asked.drive.put_file(&asked.actor, target, FileClaims::default(), stream::empty().boxed()).await;
-        upload::stored(asked, made, true)?;
+        upload::upload_response(asked, made, true)?;
     }
     let add = |locks: &mut Locks| {
         let is_in_the_way = |lock: &DavLock| covers(lock, &new.path) || covers(&new, &lock.path);
@@ -314,26 +317,26 @@ pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
     asked.change_locks(add).await?;
     let token = format!("<{}>", token_text(&new));
     let status = if is_missing { StatusCode::CREATED } else { StatusCode::OK };
-    let mut response = granted(status, &discovery(&[new], base, &asked.home(), &text));
+    let mut response = lock_response(status, &discovery(&[new], base, &asked.home(), &text));
     insert(response.headers_mut(), HeaderName::from_static("lock-token"), token);
     Ok(response)
 }
 
-fn granted(status: StatusCode, locks: &str) -> Response {
+fn lock_response(status: StatusCode, locks: &str) -> Response {
     let document = format!(
         r#"<?xml version="1.0" encoding="UTF-8"?><d:prop xmlns:d="DAV:"><d:lockdiscovery>{locks}</d:lockdiscovery></d:prop>"#
     );
     (status, [(CONTENT_TYPE, XML)], document).into_response()
 }
 
-pub async fn unlock(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
+pub async fn unlock(asked: &DavRequest<'_>, path: TreePath) -> Result<Response> {
     let token = asked.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
     let (token, path) = (token.trim_matches(['<', '>']), lock_path(&path));
     let end = |locks: &mut Locks| {
         let at = locks.seen.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
         let lock = locks.seen.remove(at.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);
         // The owner of a drive can end the lock of a member who is away.
-        if !is_of(&lock, asked.user()) && asked.actor.principal.user != asked.user() {
+        if !is_held_by(&lock, asked.user()) && asked.actor.principal.user != asked.user() {
             return Err(DriveError::new(StatusCode::FORBIDDEN, "denied", "the lock belongs to another user"));
         }
         Ok(())
@@ -348,11 +351,11 @@ mod tests {
 
     #[test]
     fn the_header_if() {
-        let list = |address, conditions: &[(bool, &'static str)]| List { address, conditions: conditions.to_vec() };
+        let list = |address, conditions: &[(bool, &'static str)]| IfList { address, conditions: conditions.to_vec() };
         let expected = [list(Some("/ä"), &[(true, "<t"), (false, "[\"e)\"")]), list(Some("/ä"), &[(true, "<u")])];
-        assert_eq!(parse("</ä> (<t> Not [\"e)\"])(<u>)").as_deref(), Some(&expected[..]));
+        assert_eq!(parse_if_header("</ä> (<t> Not [\"e)\"])(<u>)").as_deref(), Some(&expected[..]));
         for bad in ["", "()", "(<t>", "<t>", "(t)", "(nä)", "(<t>) ä", &"(<t>)".repeat(99)] {
-            assert_eq!(parse(bad), None, "{bad}");
+            assert_eq!(parse_if_header(bad), None, "{bad}");
         }
     }
 }

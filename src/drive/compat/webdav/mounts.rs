@@ -34,7 +34,7 @@ const BESIDE_SPACE: &str = "shared";
 /// The bits of a `fileid` that hold the entry's id. The higher bits say where the entry is: 0 in the user's drive, 1 in
 /// a virtual folder, and otherwise in a share.
 const ENTRY_BITS: u32 = 40;
-const MADE_UP: u64 = 1;
+const VIRTUAL_FOLDER: u64 = 1;
 /// The number of values of those higher bits. Clients store a `fileid` as a signed 64-bit number.
 const PLACES: u64 = 1 << (63 - ENTRY_BITS);
 
@@ -61,7 +61,7 @@ pub enum MountKind {
 
 /// Where an entry is, from the user's point of view.
 #[derive(Clone)]
-pub enum Home {
+pub enum EntryHome {
     Own,
     /// A virtual folder that holds shares.
     Index,
@@ -69,9 +69,9 @@ pub enum Home {
 }
 
 /// A virtual folder, which is not stored in any drive.
-pub struct Index {
+pub struct VirtualFolder {
     pub entry: Entry,
-    pub members: Vec<(Entry, Home)>,
+    pub members: Vec<(Entry, EntryHome)>,
 }
 
 /// What one owner shares with the user.
@@ -85,9 +85,9 @@ struct Owner {
 }
 
 /// What a WebDAV path resolves to.
-pub enum Spot {
+pub enum ResolvedPath {
     Own,
-    Index(Box<Index>),
+    Index(Box<VirtualFolder>),
     /// A share, with the path as its members see it.
     Shared(Arc<Mount>, TreePath),
     /// A path below a virtual folder, where nothing exists and nothing can be created.
@@ -131,13 +131,13 @@ impl Mount {
 
     pub fn number(&self) -> u64 {
         let root = self.shared.root;
-        MADE_UP + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (PLACES - MADE_UP - 1)
+        VIRTUAL_FOLDER + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (PLACES - VIRTUAL_FOLDER - 1)
     }
 }
 
-impl Home {
+impl EntryHome {
     /// Converts a path of the drive service to the WebDAV path.
-    pub fn shown(&self, path: &str) -> String {
+    pub fn dav_path(&self, path: &str) -> String {
         match self {
             Self::Own | Self::Index => path.to_owned(),
             Self::Shared(mount) if mount.kind == MountKind::Drafts => {
@@ -154,7 +154,7 @@ impl Home {
     pub fn file_id(&self, entry: &Entry) -> u64 {
         let place = match self {
             Self::Own => 0,
-            Self::Index => MADE_UP,
+            Self::Index => VIRTUAL_FOLDER,
             Self::Shared(mount) => mount.number(),
         };
         place << ENTRY_BITS | entry.record.id.0
@@ -195,16 +195,16 @@ impl Home {
     }
 }
 
-impl Index {
-    fn new(path: String, number: u64, members: Vec<(Entry, Home)>) -> Self {
+impl VirtualFolder {
+    fn new(path: String, number: u64, members: Vec<(Entry, EntryHome)>) -> Self {
         let (mut state, mut totals, mut created_ms) = (String::new(), Totals::default(), u64::MAX);
         for (entry, home) in &members {
-            let (path, id) = (home.shown(&entry.path), home.file_id(entry));
+            let (path, id) = (home.dav_path(&entry.path), home.file_id(entry));
             state += &format!("{path}\n{id} {} {}\n", home.permissions(entry), etag(entry));
             totals.bytes += entry.record.totals().bytes;
             created_ms = created_ms.min(match home {
-                Home::Shared(mount) => mount.shared.member.since_ms,
-                Home::Own | Home::Index => entry.record.created_ms,
+                EntryHome::Shared(mount) => mount.shared.member.since_ms,
+                EntryHome::Own | EntryHome::Index => entry.record.created_ms,
             });
         }
         let kind = EntryKind::Folder(FolderRecord { subtree_seq: hash(&state), arrived_whole: false, totals });
@@ -212,8 +212,8 @@ impl Index {
         Self { entry: Entry { path, record }, members }
     }
 
-    fn of_owner(path: String, owner: UserId, mounts: Vec<Arc<Mount>>) -> Self {
-        let members = mounts.into_iter().map(|mount| (mount.shared.top.clone(), Home::Shared(mount)));
+    fn for_owner(path: String, owner: UserId, mounts: Vec<Arc<Mount>>) -> Self {
+        let members = mounts.into_iter().map(|mount| (mount.shared.top.clone(), EntryHome::Shared(mount)));
         Self::new(path, owner.0, members.collect())
     }
 
@@ -227,7 +227,7 @@ impl Index {
 
 /// Mounts shares in `folder`. If several have the same name, the oldest keeps it, and the others get the id of their
 /// entry appended.
-fn mounted(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<Vec<Arc<Mount>>> {
+fn mount_shares(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<Vec<Arc<Mount>>> {
     shares.sort_by_key(|(shared, _)| (shared.member.since_ms, shared.root.folder));
     let (mut taken, mut mounts) = (HashSet::new(), Vec::new());
     for (shared, kind) in shares {
@@ -251,51 +251,51 @@ fn take_space(top: &EntryName, name: EntryName, shares: &mut Vec<SharedWithMe>) 
 }
 
 impl Mounts<'_> {
-    pub async fn resolve(self, path: &[EntryName]) -> Result<Spot> {
+    pub async fn resolve(self, path: &[EntryName]) -> Result<ResolvedPath> {
         let Some(first) = path.first().filter(|first| first.key.starts_with(&TOP.to_ascii_lowercase())) else {
-            return Ok(Spot::Own);
+            return Ok(ResolvedPath::Own);
         };
-        let Some(top) = self.top_name().await?.filter(|top| top.key == first.key) else { return Ok(Spot::Own) };
+        let Some(top) = self.top_name().await?.filter(|top| top.key == first.key) else { return Ok(ResolvedPath::Own) };
         let Some(second) = path.get(1) else {
-            return Ok(self.index().await?.map_or(Spot::Own, |index| Spot::Index(index.into())));
+            return Ok(self.index().await?.map_or(ResolvedPath::Own, |index| ResolvedPath::Index(index.into())));
         };
         let owners = self.owners().await?;
         let is_named =
             |name: &EntryName| name.key == second.key || name::labelled(name, true, BESIDE_SPACE).key == second.key;
         let Some((owner, name)) = owners.into_iter().find(|(_, name)| is_named(name)) else {
-            return Ok(Spot::Nowhere);
+            return Ok(ResolvedPath::Nowhere);
         };
         let mut shares = self.api.shares().shared_with(self.user, Some(owner)).await?;
         let (space, name) = take_space(&top, name, &mut shares);
         if let Some(space) = space.filter(|space| space.name.key == second.key) {
-            return Ok(Spot::Shared(space, path[2..].to_vec()));
+            return Ok(ResolvedPath::Shared(space, path[2..].to_vec()));
         }
         if name.key != second.key {
-            return Ok(Spot::Nowhere);
+            return Ok(ResolvedPath::Nowhere);
         }
         let folder = name::path_text(&[top, name]);
         let hidden = self.api.drive().hidden_shares(self.user, &shares).await?;
         let kinds = hidden.into_iter().map(|is_hidden| if is_hidden { MountKind::Hidden } else { MountKind::Share });
-        let mounts = mounted(&folder, shares.into_iter().zip(kinds).collect())?;
+        let mounts = mount_shares(&folder, shares.into_iter().zip(kinds).collect())?;
         let Some(share) = path.get(2) else {
             return match mounts.is_empty() {
-                true => Ok(Spot::Nowhere),
-                false => Ok(Spot::Index(self.owner_index(folder, owner, mounts).await?.into())),
+                true => Ok(ResolvedPath::Nowhere),
+                false => Ok(ResolvedPath::Index(self.owner_index(folder, owner, mounts).await?.into())),
             };
         };
         if let Some(mount) = mounts.iter().find(|mount| mount.name.key == share.key) {
             let inside = [name::tree_path(&mount.shared.top.path)?, path[3..].to_vec()].concat();
-            return Ok(Spot::Shared(mount.clone(), inside));
+            return Ok(ResolvedPath::Shared(mount.clone(), inside));
         }
         let is_for = |file: &str| {
             is_draft_of(&share.name, file) || is_backup_of(&share.name, file) || is_random(&share.name, file)
         };
         let Some(file) = mounts.iter().find(|mount| mount.is_editable_file() && is_for(&mount.name.name)) else {
-            return Ok(Spot::Nowhere);
+            return Ok(ResolvedPath::Nowhere);
         };
         let drafts = self.drafts(&folder, &file.shared)?;
         let inside = [drafts.name.clone()].into_iter().chain(path[2..].iter().cloned()).collect();
-        Ok(Spot::Shared(drafts, inside))
+        Ok(ResolvedPath::Shared(drafts, inside))
     }
 
     /// Returns the mount for temporary files in `folder`, which contains the shared file. The folder that stores them
@@ -308,15 +308,16 @@ impl Mounts<'_> {
             owner: self.user.principal.name.clone(),
             member: file.member,
             actor: self.user.clone(),
-            top: Index::new(format!("/{}", name.name), 0, Vec::new()).entry,
+            top: VirtualFolder::new(format!("/{}", name.name), 0, Vec::new()).entry,
         };
         Ok(Arc::new(Mount { shared, path: folder.to_owned(), name, kind: MountKind::Drafts }))
     }
 
     /// Returns an owner's folder as a program sees it in the middle of a save.
-    async fn owner_index(self, folder: String, owner: UserId, mounts: Vec<Arc<Mount>>) -> Result<Index> {
+    async fn owner_index(self, folder: String, owner: UserId, mounts: Vec<Arc<Mount>>) -> Result<VirtualFolder> {
         let shown = mounts.iter().filter(|mount| mount.kind == MountKind::Share);
-        let mut members: Vec<_> = shown.map(|mount| (mount.shared.top.clone(), Home::Shared(mount.clone()))).collect();
+        let mut members: Vec<_> =
+            shown.map(|mount| (mount.shared.top.clone(), EntryHome::Shared(mount.clone()))).collect();
         if let Some(file) = mounts.iter().find(|mount| mount.is_editable_file()) {
             let drafts = self.drafts(&folder, &file.shared)?;
             let at = At::Path(vec![drafts.name.clone()]);
@@ -326,26 +327,26 @@ impl Mounts<'_> {
             };
             for item in items {
                 if let Item::Entry(entry) = item {
-                    members.push((entry, Home::Shared(drafts.clone())));
+                    members.push((entry, EntryHome::Shared(drafts.clone())));
                 }
             }
         }
-        Ok(Index::new(folder, owner.0, members))
+        Ok(VirtualFolder::new(folder, owner.0, members))
     }
 
     /// Returns the folder that holds all shares, unless there are none.
-    pub async fn index(self) -> Result<Option<Index>> {
+    pub async fn index(self) -> Result<Option<VirtualFolder>> {
         let owners = self.by_owner().await?;
         let Some((top, _)) = owners.first().and_then(|owner| owner.folder.rsplit_once('/')) else { return Ok(None) };
         let top = top.to_owned();
-        let mut members: Vec<(Entry, Home)> = Vec::new();
+        let mut members: Vec<(Entry, EntryHome)> = Vec::new();
         for Owner { id, space, folder, mounts } in owners {
-            members.extend(space.map(|space| (space.shared.top.clone(), Home::Shared(space))));
+            members.extend(space.map(|space| (space.shared.top.clone(), EntryHome::Shared(space))));
             if !mounts.is_empty() {
-                members.push((Index::of_owner(folder, id, mounts).entry, Home::Index));
+                members.push((VirtualFolder::for_owner(folder, id, mounts).entry, EntryHome::Index));
             }
         }
-        Ok(Some(Index::new(top, 0, members)))
+        Ok(Some(VirtualFolder::new(top, 0, members)))
     }
 
     pub async fn all(self) -> Result<Vec<Arc<Mount>>> {
@@ -353,7 +354,7 @@ impl Mounts<'_> {
     }
 
     /// Returns the share that has the entry with this `fileid`, if it is in one, and the entry's id there.
-    pub async fn of_file_id(self, id: u64) -> Result<(Option<Arc<Mount>>, EntryId)> {
+    pub async fn resolve_file_id(self, id: u64) -> Result<(Option<Arc<Mount>>, EntryId)> {
         let (place, entry) = (id >> ENTRY_BITS, EntryId(id % (1 << ENTRY_BITS)));
         if place == 0 {
             return Ok((None, entry));
@@ -380,7 +381,7 @@ impl Mounts<'_> {
             let Some(mut shares) = shares.remove(&owner) else { continue };
             let (space, name) = take_space(&top, name, &mut shares);
             let folder = name::path_text(&[top.clone(), name]);
-            let mounts = mounted(&folder, shares.into_iter().map(|shared| (shared, MountKind::Share)).collect())?;
+            let mounts = mount_shares(&folder, shares.into_iter().map(|shared| (shared, MountKind::Share)).collect())?;
             owners.push(Owner { id: owner, space, folder, mounts });
         }
         Ok(owners)

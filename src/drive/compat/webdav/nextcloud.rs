@@ -11,7 +11,7 @@ use onggi_web::routes::{any, get};
 use serde_json::{Value, json};
 
 use crate::compat::webdav::properties::UNLIMITED;
-use crate::compat::webdav::{actor, failure, previews, shares};
+use crate::compat::webdav::{actor, error_response, previews, shares};
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
@@ -24,13 +24,13 @@ pub fn router() -> Router<DriveApi> {
         .route("/ocs/{version}/cloud/{what}", get(ocs))
         // Without this response, phone apps assume that they are behind a captive portal, and upload nothing.
         .route("/index.php/204", get(async || StatusCode::NO_CONTENT))
-        .route("/index.php/core/preview", get(previews::answer))
-        .route("/index.php/core/preview.png", get(previews::answer))
-        .route(&format!("{}{{*rest}}", previews::BY_PATH), get(previews::answer))
-        .route(previews::IN_TRASH, get(previews::answer))
-        .route("/ocs/{version}/apps/files_sharing/api/v1/shares", any(shares::answer))
-        .route("/ocs/{version}/apps/files_sharing/api/v1/shares/{number}", any(shares::answer))
-        .route("/ocs/{version}/apps/files_sharing/api/v1/sharees", get(shares::answer))
+        .route("/index.php/core/preview", get(previews::handle))
+        .route("/index.php/core/preview.png", get(previews::handle))
+        .route(&format!("{}{{*rest}}", previews::BY_PATH), get(previews::handle))
+        .route(previews::IN_TRASH, get(previews::handle))
+        .route("/ocs/{version}/apps/files_sharing/api/v1/shares", any(shares::handle))
+        .route("/ocs/{version}/apps/files_sharing/api/v1/shares/{number}", any(shares::handle))
+        .route("/ocs/{version}/apps/files_sharing/api/v1/sharees", get(shares::handle))
 }
 
 async fn status() -> Json<Value> {
@@ -53,7 +53,7 @@ async fn ocs(State(api): State<DriveApi>, Path((version, what)): Path<(String, S
         _ => Err(DriveError::not_found("there is no such call")),
     };
     let meta = json!({ "status": "ok", "statuscode": if version == "v1.php" { 100 } else { 200 }, "message": "OK" });
-    data.map_or_else(failure, |data| Json(json!({ "ocs": { "meta": meta, "data": data } })).into_response())
+    data.map_or_else(error_response, |data| Json(json!({ "ocs": { "meta": meta, "data": data } })).into_response())
 }
 
 fn capabilities() -> Value {

@@ -9,11 +9,11 @@ use http::StatusCode;
 use http::request::Parts;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::name;
-use onggi_services::drive::thumbnails::Offer;
+use onggi_services::drive::thumbnails::ThumbnailSupport;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
-use crate::compat::webdav::{Asked, actor, failure};
+use crate::compat::webdav::{DavRequest, actor, error_response};
 use crate::error::{DriveError, Result};
 use crate::operations::thumbnail;
 use crate::request;
@@ -36,7 +36,7 @@ struct Preview {
 }
 
 impl Preview {
-    fn of(head: &Parts) -> Result<Self> {
+    fn from_request(head: &Parts) -> Result<Self> {
         let Some(rest) = head.uri.path().strip_prefix(BY_PATH) else { return request::query(&head.uri) };
         let rest =
             percent_decode_str(rest).decode_utf8().map_err(|_| DriveError::invalid("the address is not UTF-8"))?;
@@ -55,42 +55,44 @@ impl Preview {
     }
 }
 
-impl Asked<'_> {
-    pub(super) fn previews(&self) -> Offer {
-        self.mounts.api.thumbnails().map_or_else(Offer::default, |_| Offer::of_this_machine())
+impl DavRequest<'_> {
+    pub(super) fn previews(&self) -> ThumbnailSupport {
+        self.mounts.api.thumbnails().map_or_else(ThumbnailSupport::default, |_| ThumbnailSupport::detect())
     }
 }
 
-pub async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
+pub async fn handle(State(api): State<DriveApi>, request: Request) -> Response {
     let head = request.into_parts().0;
     Box::pin(preview(&api, &head)).await.unwrap_or_else(|error| match error.code {
         // The apps recognize only this status as "there is no preview".
-        "no_thumbnail" => failure(DriveError { status: StatusCode::NOT_FOUND, ..error }),
-        _ => failure(error),
+        "no_thumbnail" => error_response(DriveError { status: StatusCode::NOT_FOUND, ..error }),
+        _ => error_response(error),
     })
 }
 
 async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
     let user = actor(api, head).await?;
-    let (asked, preview) = (Asked::new(api, head, &user), Preview::of(head)?);
+    let (asked, preview) = (DavRequest::new(api, head, &user), Preview::from_request(head)?);
     let missing = || DriveError::not_found("there is no such file");
     let (there, at) = match (&preview.file_id, &preview.file) {
         (Some(id), _) => {
             // The Android app sends `oc:id`, which begins with the `fileid`.
             let number = id.split(|c: char| !c.is_ascii_digit()).next().and_then(|digits| digits.parse::<u64>().ok());
-            let (mount, entry) = asked.mounts.of_file_id(number.ok_or_else(missing)?).await?;
+            let (mount, entry) = asked.mounts.resolve_file_id(number.ok_or_else(missing)?).await?;
             (asked.within(mount), At::Entry(entry))
         }
         (None, Some(path)) => {
             let path = name::tree_path(&format!("/{}", path.trim_start_matches('/')))?;
-            let (there, path) = asked.at(path).await?.ok_or_else(missing)?;
+            let (there, path) = asked.resolve(path).await?.ok_or_else(missing)?;
             (there, At::Path(path))
         }
         (None, None) => return Err(DriveError::invalid("a preview needs `fileId` or `file`")),
     };
     let file = match at {
-        At::Entry(entry) if head.uri.path() == IN_TRASH => api.drive().file_wherever(&there.actor, entry).await?,
+        At::Entry(entry) if head.uri.path() == IN_TRASH => {
+            api.drive().file_including_trash(&there.actor, entry).await?
+        }
         at => api.drive().file(&there.actor, at, None).await?,
     };
-    thumbnail::of_edge(api, &there.actor, &file, preview.edge(), &head.headers).await
+    thumbnail::thumbnail_response(api, &there.actor, &file, preview.edge(), &head.headers).await
 }

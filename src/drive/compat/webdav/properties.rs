@@ -19,15 +19,15 @@ use onggi_services::Error;
 use onggi_services::drive::activity::{STAR, has_star};
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::ChildrenPages;
-use onggi_services::drive::thumbnails::Offer;
+use onggi_services::drive::thumbnails::ThumbnailSupport;
 use onggi_web::html::escaped;
 
-use crate::compat::webdav::below::{self, LISTED_MAX, Top};
+use crate::compat::webdav::below::{self, LISTED_MAX, WalkRoot};
 use crate::compat::webdav::document::{DAV, Node};
-use crate::compat::webdav::locks::{self, Touch};
-use crate::compat::webdav::mounts::{Home, Index};
+use crate::compat::webdav::locks::{self, ChangeKind};
+use crate::compat::webdav::mounts::{EntryHome, VirtualFolder};
 use crate::compat::webdav::shares::{BY_LINK, WITH_TEAM, WITH_USER};
-use crate::compat::webdav::{ATTEMPTS_MAX, Asked, XML, forbidden, overloaded, upload};
+use crate::compat::webdav::{ATTEMPTS_MAX, DavRequest, XML, forbidden, overloaded, upload};
 use crate::error::{DriveError, Result};
 use crate::{file_metadata, request, text_form};
 
@@ -46,7 +46,7 @@ pub const END: &str = "</d:multistatus>";
 const NAMES_BYTES_MAX: usize = 8 << 10;
 const ENTRIES_AT_ONCE: usize = 16;
 /// The properties that are returned if the request names none.
-const USUAL: [&str; 9] = [
+const DEFAULT_PROPERTIES: [&str; 9] = [
     "lockdiscovery",
     "supportedlock",
     "resourcetype",
@@ -67,7 +67,7 @@ pub const UNLIMITED: i64 = -3;
 pub type Name = (String, String);
 
 /// Renders entries with the properties that a request asks for.
-pub struct Answer {
+pub struct PropfindRenderer {
     base: String,
     user: UserId,
     user_name: String,
@@ -84,7 +84,7 @@ pub struct Answer {
     locks: Vec<DavLock>,
     /// Whether `locks` are those of the user's own drive, which do not apply to shares.
     has_own_locks: bool,
-    previews: Offer,
+    previews: ThumbnailSupport,
     with_links: HashSet<EntryId>,
     with_members: HashSet<EntryId>,
     with_teams: HashSet<EntryId>,
@@ -113,7 +113,7 @@ pub fn etag(entry: &Entry) -> String {
 }
 
 /// Returns whether a list of ETags contains the entry's ETag.
-pub fn is_among(entry: &Entry, tags: &str) -> bool {
+pub fn matches_etag(entry: &Entry, tags: &str) -> bool {
     tags.split(',').any(|tag| tag.trim().trim_matches('"') == etag(entry).trim_matches('"'))
 }
 
@@ -130,7 +130,7 @@ pub fn encoded(path: &str) -> String {
 }
 
 /// Reads the body of a PROPFIND. Returns the names that it asks for, if any, and whether it wants their values.
-pub async fn wanted(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
+pub async fn requested_properties(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
     let document = request::document(body).await?;
     let asked_for = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
     let has_values = asked_for.as_ref().is_none_or(|asked_for| asked_for.child("propname").is_none());
@@ -144,7 +144,7 @@ pub fn names_in(parent: &Node) -> Result<Option<Vec<Name>>> {
 
 /// Returns whether the client is from Nextcloud or ownCloud. Only these clients understand `UNLIMITED`; GNOME would
 /// show it as 18 exabytes.
-fn is_of_nextcloud(asked: &Asked<'_>) -> bool {
+fn is_nextcloud_client(asked: &DavRequest<'_>) -> bool {
     let agent = asked.header("user-agent").unwrap_or("").to_ascii_lowercase();
     ["mirall", "nextcloud", "owncloud"].iter().any(|name| agent.contains(name))
 }
@@ -156,7 +156,7 @@ enum Depth {
     Infinity,
 }
 
-fn depth(asked: &Asked<'_>) -> Result<Depth> {
+fn depth(asked: &DavRequest<'_>) -> Result<Depth> {
     match asked.header("depth").map(str::to_ascii_lowercase).as_deref() {
         Some("0") => Ok(Depth::Zero),
         Some("1") => Ok(Depth::One),
@@ -166,7 +166,7 @@ fn depth(asked: &Asked<'_>) -> Result<Depth> {
 }
 
 /// Fails if a request with `Depth: infinity` would list too many entries.
-fn check_count(own: u64, shares: &[Top]) -> Result<()> {
+fn check_count(own: u64, shares: &[WalkRoot]) -> Result<()> {
     let count = own + shares.iter().map(|top| below::count(&top.entry)).sum::<u64>();
     let message = format!("Depth: infinity lists up to {LISTED_MAX} entries, and here are {count}: use Depth: 1");
     if count <= LISTED_MAX { Ok(()) } else { Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, message)) }
@@ -174,8 +174,9 @@ fn check_count(own: u64, shares: &[Top]) -> Result<()> {
 
 type Texts = BoxStream<'static, onggi_services::Result<String>>;
 
-pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (mut answer, mut entry) = (Answer::new(asked, base, wanted(body).await?).await?, asked.existing(&path).await?);
+pub async fn find(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+    let (mut answer, mut entry) =
+        (PropfindRenderer::new(asked, base, requested_properties(body).await?).await?, asked.existing(&path).await?);
     let (depth, home) = (if entry.record.is_folder() { depth(asked)? } else { Depth::Zero }, asked.home());
     let wants_stored = answer.wants_stored(&home);
     let stored =
@@ -184,54 +185,62 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
     answer.shared_bytes = index.as_ref().map_or(0, |index| index.entry.record.totals().bytes);
     if depth == Depth::Zero {
         index.iter().for_each(|index| index.add_to(&mut entry));
-        return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &home, &stored)).into()));
+        return Ok(multistatus(format!("{BEGIN}{}{END}", answer.render(&entry, &home, &stored)).into()));
     }
     let (answer, recursive) = (Arc::new(answer), depth == Depth::Infinity);
     let (mut folder, pages) = asked.drive.children(&asked.actor, entry.record.id, recursive, wants_stored).await?;
-    let shares = if recursive && index.is_some() { Top::shares(asked.mounts, "/").await? } else { Vec::new() };
+    let shares = if recursive && index.is_some() { WalkRoot::shares(asked.mounts, "/").await? } else { Vec::new() };
     if recursive {
         check_count(below::count(&folder), &shares)?;
     }
     index.iter().for_each(|index| index.add_to(&mut folder));
-    let mut parts = vec![text(answer.of(&folder, &home, &stored))];
+    let mut parts = vec![text(answer.render(&folder, &home, &stored))];
     if let Some(index) = &index {
-        parts.push(of_index(asked, &answer, index, if recursive { depth } else { Depth::Zero }, shares));
+        parts.push(render_index(asked, &answer, index, if recursive { depth } else { Depth::Zero }, shares));
     }
-    parts.push(of_pages(answer, home, pages));
+    parts.push(render_pages(answer, home, pages));
     Ok(streamed(parts))
 }
 
-pub async fn find_in_index(asked: &Asked<'_>, base: &str, index: &Index, body: Body) -> Result<Response> {
-    let (answer, depth) = (Arc::new(Answer::new(asked, base, wanted(body).await?).await?), depth(asked)?);
+pub async fn find_in_index(asked: &DavRequest<'_>, base: &str, index: &VirtualFolder, body: Body) -> Result<Response> {
+    let (answer, depth) =
+        (Arc::new(PropfindRenderer::new(asked, base, requested_properties(body).await?).await?), depth(asked)?);
     let shares =
-        if depth == Depth::Infinity { Top::shares(asked.mounts, &index.entry.path).await? } else { Vec::new() };
+        if depth == Depth::Infinity { WalkRoot::shares(asked.mounts, &index.entry.path).await? } else { Vec::new() };
     check_count(0, &shares)?;
-    Ok(streamed(vec![of_index(asked, &answer, index, depth, shares)]))
+    Ok(streamed(vec![render_index(asked, &answer, index, depth, shares)]))
 }
 
 /// Renders a virtual folder and its members. If the depth is infinity, `shares` are all shares below it. They are
 /// listed without their locks and stored properties, which are in the trees of others.
-fn of_index(asked: &Asked<'_>, answer: &Arc<Answer>, index: &Index, depth: Depth, shares: Vec<Top>) -> Texts {
-    let mut rows = vec![(index.entry.clone(), Home::Index)];
-    let is_listed = |home: &Home| depth == Depth::One || depth == Depth::Infinity && matches!(home, Home::Index);
+fn render_index(
+    asked: &DavRequest<'_>,
+    answer: &Arc<PropfindRenderer>,
+    index: &VirtualFolder,
+    depth: Depth,
+    shares: Vec<WalkRoot>,
+) -> Texts {
+    let mut rows = vec![(index.entry.clone(), EntryHome::Index)];
+    let is_listed =
+        |home: &EntryHome| depth == Depth::One || depth == Depth::Infinity && matches!(home, EntryHome::Index);
     rows.extend(index.members.iter().filter(|(_, home)| is_listed(home)).cloned());
     rows.extend(shares.iter().map(|top| (top.entry.clone(), top.home.clone())));
     let own = answer.clone();
-    let rows = stream::iter(rows).map(move |(entry, home)| Ok(own.of(&entry, &home, &DavRecord::default())));
+    let rows = stream::iter(rows).map(move |(entry, home)| Ok(own.render(&entry, &home, &DavRecord::default())));
     let mut parts: Vec<Texts> = vec![rows.boxed()];
     for top in shares {
         let pages = top.pages(asked.drive, true, answer.wants_stored(&top.home));
-        parts.push(of_pages(answer.clone(), top.home, pages));
+        parts.push(render_pages(answer.clone(), top.home, pages));
     }
     stream::iter(parts).flatten().boxed()
 }
 
-fn of_pages(answer: Arc<Answer>, home: Home, pages: ChildrenPages) -> Texts {
+fn render_pages(answer: Arc<PropfindRenderer>, home: EntryHome, pages: ChildrenPages) -> Texts {
     // A few entries at a time: with many locks, the text of one is long.
     let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().try_chunks(ENTRIES_AT_ONCE);
     let pages = entries.map_err(|failed: TryChunksError<_, Error>| failed.1);
     pages
-        .map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, &home, stored)).collect::<String>())
+        .map_ok(move |page| page.iter().map(|(entry, stored)| answer.render(entry, &home, stored)).collect::<String>())
         .boxed()
 }
 
@@ -247,8 +256,8 @@ fn streamed(mut parts: Vec<Texts>) -> Response {
 
 /// Returns whether a property is computed, so that clients cannot store it. The favourite flag is stored, and is the
 /// web page's star. It belongs to the owner: members neither see nor set it.
-fn is_computed((space, name): &Name, home: &Home) -> bool {
-    COMPUTED.contains(&space.as_str()) && ((space.as_str(), name.as_str()) != STAR || !matches!(home, Home::Own))
+fn is_computed((space, name): &Name, home: &EntryHome) -> bool {
+    COMPUTED.contains(&space.as_str()) && ((space.as_str(), name.as_str()) != STAR || !matches!(home, EntryHome::Own))
 }
 
 fn name_of(node: &Node) -> Name {
@@ -264,11 +273,11 @@ fn distinct_names<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Vec<Name>
 }
 
 /// Handles PROPPATCH, which makes all of its changes or none.
-pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+pub async fn patch(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
     let update = Node::parse(&request::document(body).await?, "propertyupdate")?;
     let entry = asked.existing(&path).await?;
-    asked.check_tags(Some(&entry))?;
-    asked.check_locks(&path, &[(&path, Touch::Change)]).await?;
+    asked.check_preconditions(Some(&entry))?;
+    asked.check_locks(&path, &[(&path, ChangeKind::Change)]).await?;
     let mut changes: Vec<(&Node, bool)> = Vec::new();
     for step in update.children.iter().filter(|step| step.is("set") || step.is("remove")) {
         changes.extend(step.child("prop").iter().flat_map(|prop| &prop.children).map(|node| (node, step.is("set"))));
@@ -325,7 +334,11 @@ fn date_of(node: &Node) -> Option<u64> {
     }
 }
 
-async fn change_stored(asked: &Asked<'_>, entry: EntryId, change: impl Fn(&mut DavRecord) -> Result<()>) -> Result<()> {
+async fn change_stored(
+    asked: &DavRequest<'_>,
+    entry: EntryId,
+    change: impl Fn(&mut DavRecord) -> Result<()>,
+) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         let before = asked.drive.dav(&asked.actor, entry).await?;
         let mut record = before.clone();
@@ -341,8 +354,8 @@ pub fn multistatus(body: Body) -> Response {
     (StatusCode::MULTI_STATUS, [(CONTENT_TYPE, XML)], body).into_response()
 }
 
-fn href(base: &str, home: &Home, entry: &Entry) -> String {
-    let path = home.shown(&entry.path);
+fn href(base: &str, home: &EntryHome, entry: &Entry) -> String {
+    let path = home.dav_path(&entry.path);
     format!("{base}{}{}", encoded(path.trim_end_matches('/')), if entry.record.is_folder() { "/" } else { "" })
 }
 
@@ -373,8 +386,8 @@ pub fn element((space, name): &Name, content: &str) -> String {
     }
 }
 
-impl Answer {
-    pub(super) async fn new(asked: &Asked<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
+impl PropfindRenderer {
+    pub(super) async fn new(asked: &DavRequest<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
         let ((names, has_values), user) = (wanted, asked.mounts.user);
         let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
         let is_in_space = asked.mount.as_ref().is_some_and(|mount| mount.is_space());
@@ -384,7 +397,7 @@ impl Answer {
                 let owner = asked.drive.as_owner(charged.clone(), MemberRole::Viewer).await?;
                 Some(quota.saturating_sub(asked.drive.usage(&owner).await?.total).to_string())
             }
-            _ => is_of_nextcloud(asked).then(|| UNLIMITED.to_string()),
+            _ => is_nextcloud_client(asked).then(|| UNLIMITED.to_string()),
         };
         let locks = if names.is_none() || is_named("lockdiscovery") { asked.locks().await? } else { Vec::new() };
         let may_share = asked.mount.as_ref().is_none_or(|mount| mount.is_managed());
@@ -395,7 +408,7 @@ impl Answer {
             }
             false => Default::default(),
         };
-        let previews = if is_named("has-preview") { asked.previews() } else { Offer::default() };
+        let previews = if is_named("has-preview") { asked.previews() } else { ThumbnailSupport::default() };
         let holders = members.iter().map(|(_, holder)| *holder).collect();
         let (users, teams) = asked.mounts.api.shares().users_and_teams(holders).await?;
         let with_members = members.iter().filter(|(_, id)| users.contains_key(id)).map(|(entry, _)| *entry).collect();
@@ -419,11 +432,11 @@ impl Answer {
         })
     }
 
-    fn wants_stored(&self, home: &Home) -> bool {
+    fn wants_stored(&self, home: &EntryHome) -> bool {
         self.names.as_ref().is_none_or(|names| names.iter().any(|name| !is_computed(name, home)))
     }
 
-    pub fn of(&self, entry: &Entry, home: &Home, stored: &DavRecord) -> String {
+    pub fn render(&self, entry: &Entry, home: &EntryHome, stored: &DavRecord) -> String {
         let content = |one: &DavProperty| match (one.namespace.as_str(), one.name.as_str()) {
             STAR => u8::from(has_star(stored)).to_string(),
             // Explorer prefers its own property, which a later upload by another program does not update.
@@ -433,7 +446,7 @@ impl Answer {
         let stored = stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), content(one)));
         let stored: Vec<(Name, String)> = stored.filter(|(name, _)| !is_computed(name, home)).collect();
         let usual = || {
-            let computed = USUAL.into_iter().map(|name| (DAV.to_owned(), name.to_owned()));
+            let computed = DEFAULT_PROPERTIES.into_iter().map(|name| (DAV.to_owned(), name.to_owned()));
             computed.chain(stored.iter().map(|(name, _)| name.clone())).collect()
         };
         let stored_value = |name: &Name| stored.iter().find(|(of, _)| of == name).map(|(_, content)| content.clone());
@@ -449,8 +462,8 @@ impl Answer {
     }
 
     /// Returns the value of a computed property as XML.
-    fn value(&self, entry: &Entry, home: &Home, (space, name): &Name) -> Option<String> {
-        let (path, is_own) = (home.shown(&entry.path), matches!(home, Home::Own));
+    fn value(&self, entry: &Entry, home: &EntryHome, (space, name): &Name) -> Option<String> {
+        let (path, is_own) = (home.dav_path(&entry.path), matches!(home, EntryHome::Own));
         let (head, own_name) = (head(entry), path.rsplit('/').next().unwrap_or(""));
         let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
         Some(match (space.as_str(), name.as_str(), head) {
@@ -471,7 +484,7 @@ impl Answer {
             (DAV, "getcontenttype", Some(head)) => {
                 escaped(file_metadata::media_type(head.headers.content_type.as_deref(), own_name))
             }
-            (DAV, "supportedlock" | "lockdiscovery", _) if matches!(home, Home::Index) => String::new(),
+            (DAV, "supportedlock" | "lockdiscovery", _) if matches!(home, EntryHome::Index) => String::new(),
             (DAV, "supportedlock", _) => locks::SUPPORTED.into(),
             (DAV, "lockdiscovery", _) if self.has_own_locks && !is_own => String::new(),
             (DAV, "lockdiscovery", _) => locks::discovery(&self.locks, &self.base, home, &entry.path),
@@ -483,18 +496,18 @@ impl Answer {
             (OWNCLOUD, "id", _) => home.id(self.user, entry),
             (OWNCLOUD, "fileid", _) => home.file_id(entry).to_string(),
             (OWNCLOUD, "permissions", _) => home.permissions(entry),
-            (NEXTCLOUD, "mount-type", _) if matches!(home, Home::Shared(_)) => "shared".into(),
+            (NEXTCLOUD, "mount-type", _) if matches!(home, EntryHome::Shared(_)) => "shared".into(),
             (NEXTCLOUD, "has-preview", Some(head)) => {
                 let media_type = file_metadata::media_type(head.headers.content_type.as_deref(), own_name);
-                self.previews.has(media_type, bytes).to_string()
+                self.previews.supports(media_type, bytes).to_string()
             }
             (NEXTCLOUD, "has-preview", None) => "false".into(),
             (NEXTCLOUD, "creation_time", _) => (entry.record.created_ms / 1000).to_string(),
             (NEXTCLOUD, "upload_time", Some(head)) => (head.modified_ms / 1000).to_string(),
             (OWNCLOUD, "checksums", _) => format!("<oc:checksum>{}</oc:checksum>", checksum(entry)?),
             (OWNCLOUD, "owner-id" | "owner-display-name", _) => escaped(match home {
-                Home::Shared(mount) => &mount.shared.owner,
-                Home::Own | Home::Index => &self.user_name,
+                EntryHome::Shared(mount) => &mount.shared.owner,
+                EntryHome::Own | EntryHome::Index => &self.user_name,
             }),
             _ => return None,
         })

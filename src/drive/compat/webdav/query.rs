@@ -79,7 +79,7 @@ fn required<'n>(node: &'n Node, name: &str) -> Result<&'n Node> {
     node.child(name).ok_or_else(|| DriveError::invalid(format!("`{}` needs `{name}`", node.name)))
 }
 
-fn sole(node: &Node) -> Result<&Node> {
+fn only_child(node: &Node) -> Result<&Node> {
     match &node.children[..] {
         [child] => Ok(child),
         _ => Err(DriveError::invalid(format!("`{}` needs exactly one element", node.name))),
@@ -87,7 +87,7 @@ fn sole(node: &Node) -> Result<&Node> {
 }
 
 /// Refuses children that are not in `names`, and a second child of the same name.
-fn only(node: &Node, names: &[&str]) -> Result<()> {
+fn check_children(node: &Node, names: &[&str]) -> Result<()> {
     for (at, child) in node.children.iter().enumerate() {
         if !names.contains(&child.name.as_str()) || node.children[..at].iter().any(|other| other.name == child.name) {
             return Err(unknown(child));
@@ -104,16 +104,16 @@ fn named<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {
 }
 
 impl Query {
-    pub fn of_search(document: &[u8]) -> Result<Self> {
+    pub fn from_search(document: &[u8]) -> Result<Self> {
         let request = Node::parse(document, "searchrequest")?;
-        only(&request, &["basicsearch"])?;
+        check_children(&request, &["basicsearch"])?;
         let search = required(&request, "basicsearch")?;
-        only(search, &["select", "from", "where", "orderby", "limit"])?;
+        check_children(search, &["select", "from", "where", "orderby", "limit"])?;
         let (select, from) = (required(search, "select")?, required(search, "from")?);
-        only(select, &["prop", "allprop"])?;
-        only(from, &["scope"])?;
+        check_children(select, &["prop", "allprop"])?;
+        check_children(from, &["scope"])?;
         let scope = required(from, "scope")?;
-        only(scope, &["href", "depth"])?;
+        check_children(scope, &["href", "depth"])?;
         let depth = match scope.child("depth").map(Node::text).as_deref().map(str::trim) {
             Some("0") => 0,
             Some("1") => 1,
@@ -121,7 +121,7 @@ impl Query {
             Some(_) => return Err(DriveError::invalid("`depth` must be 0, 1 or infinity")),
         };
         let condition = match named(search, "where") {
-            Some(clause) => Condition::parse(sole(clause)?, &mut 0)?,
+            Some(clause) => Condition::parse(only_child(clause)?, &mut 0)?,
             None => Condition::All(Vec::new()),
         };
         let orders = named(search, "orderby").map_or(&[][..], |clause| &clause.children);
@@ -135,29 +135,29 @@ impl Query {
     }
 
     /// Parses the body of a REPORT. `scope` is the address of the request.
-    pub fn of_report(document: &[u8], scope: &str) -> Result<Self> {
+    pub fn from_report(document: &[u8], scope: &str) -> Result<Self> {
         let report = Node::parse_any(document).ok_or_else(|| DriveError::invalid("the body is no well-formed XML"))?;
         if (report.namespace.as_str(), report.name.as_str()) != (OWNCLOUD, "filter-files") {
             return Err(not_implemented("the only report is `filter-files`"));
         }
-        only(&report, &["prop", "filter-rules", "limit"])?;
+        check_children(&report, &["prop", "filter-rules", "limit"])?;
         let rules = named(&report, "filter-rules").ok_or_else(|| DriveError::invalid("`filter-rules` is missing"))?;
-        only(rules, &["favorite"])?;
-        let condition = Condition::is(Field::IsFavourite, Field::IsFavourite.value(&sole(rules)?.text())?);
+        check_children(rules, &["favorite"])?;
+        let condition = Condition::is(Field::IsFavourite, Field::IsFavourite.value(&only_child(rules)?.text())?);
         let (names, (skipped, limit)) = (properties::names_in(&report)?, limits(&report)?);
         Ok(Self { names, scope: scope.to_owned(), depth: usize::MAX, condition, order: Vec::new(), skipped, limit })
     }
 }
 
 fn order(node: &Node) -> Result<(Field, bool)> {
-    only(node, &["prop", "ascending", "descending"])?;
-    Ok((Field::of(node)?, named(node, "descending").is_some()))
+    check_children(node, &["prop", "ascending", "descending"])?;
+    Ok((Field::from_prop(node)?, named(node, "descending").is_some()))
 }
 
 /// Returns how many results to skip, and the limit. As in Nextcloud, a limit of 0 means no limit.
 fn limits(parent: &Node) -> Result<(usize, Option<usize>)> {
     let Some(limit) = named(parent, "limit") else { return Ok((0, None)) };
-    only(limit, &["nresults", "firstresult"])?;
+    check_children(limit, &["nresults", "firstresult"])?;
     let number = |name: &str| {
         let number = named(limit, name).map_or(Ok(0), |node| node.text().trim().parse::<usize>());
         number.map_err(|_| DriveError::invalid(format!("`{name}` must be a number")))
@@ -167,8 +167,8 @@ fn limits(parent: &Node) -> Result<(usize, Option<usize>)> {
 
 impl Field {
     /// Parses the field in the `prop` child of an element.
-    fn of(parent: &Node) -> Result<Self> {
-        let property = sole(required(parent, "prop")?)?;
+    fn from_prop(parent: &Node) -> Result<Self> {
+        let property = only_child(required(parent, "prop")?)?;
         Ok(match (property.namespace.as_str(), property.name.as_str()) {
             (DAV, "displayname") => Self::Name,
             (DAV, "getcontenttype") => Self::MediaType,
@@ -219,7 +219,7 @@ impl Condition {
         let orderings = match (node.namespace.as_str(), node.name.as_str()) {
             (DAV, "and") => return inner().map(Self::All),
             (DAV, "or") => return inner().map(Self::Any),
-            (DAV, "not") => return Ok(Self::Not(Box::new(Self::parse(sole(node)?, count)?))),
+            (DAV, "not") => return Ok(Self::Not(Box::new(Self::parse(only_child(node)?, count)?))),
             (DAV, "is-collection") => return Ok(Self::is(Field::IsFolder, Value::Number(1))),
             (DAV, "eq" | "like") => Ordering::Equal..=Ordering::Equal,
             (DAV, "lt") => Ordering::Less..=Ordering::Less,
@@ -228,8 +228,8 @@ impl Condition {
             (DAV, "gte") => Ordering::Equal..=Ordering::Greater,
             _ => return Err(unknown(node)),
         };
-        only(node, &["prop", "literal"])?;
-        let (field, literal) = (Field::of(node)?, required(node, "literal")?.text());
+        check_children(node, &["prop", "literal"])?;
+        let (field, literal) = (Field::from_prop(node)?, required(node, "literal")?.text());
         if literal.len() > LITERAL_BYTES_MAX {
             return Err(DriveError::invalid(format!("a literal can have {LITERAL_BYTES_MAX} bytes")));
         }
@@ -251,9 +251,9 @@ impl Condition {
     }
 
     /// Returns the number that a field must equal in every match, if the condition states it directly.
-    pub fn demands(&self, wanted: Field) -> Option<u64> {
+    pub fn required_value(&self, wanted: Field) -> Option<u64> {
         match self {
-            Self::All(all) => all.iter().find_map(|one| one.demands(wanted)),
+            Self::All(all) => all.iter().find_map(|one| one.required_value(wanted)),
             Self::Compare(field, orderings, Value::Number(number)) => {
                 (*field == wanted && *orderings == (Ordering::Equal..=Ordering::Equal)).then_some(*number)
             }
@@ -314,7 +314,7 @@ mod tests {
             Field::Modified => Value::Number(1_000_000_000),
             _ => Value::Number(0),
         };
-        match Query::of_search(format!("<searchrequest xmlns='DAV:'>{search}</searchrequest>").as_bytes()) {
+        match Query::from_search(format!("<searchrequest xmlns='DAV:'>{search}</searchrequest>").as_bytes()) {
             Ok(query) => query.condition.holds(&of).to_string(),
             Err(error) => error.status.as_str().to_owned(),
         }

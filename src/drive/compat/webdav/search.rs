@@ -22,11 +22,11 @@ use onggi_services::drive::{DriveService, name};
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
-use crate::compat::webdav::below::{self, SEARCHED_MAX, Top};
-use crate::compat::webdav::mounts::{Home, Spot};
-use crate::compat::webdav::properties::{self, Answer, BEGIN, END};
+use crate::compat::webdav::below::{self, SEARCHED_MAX, WalkRoot};
+use crate::compat::webdav::mounts::{EntryHome, ResolvedPath};
+use crate::compat::webdav::properties::{self, BEGIN, END, PropfindRenderer};
 use crate::compat::webdav::query::{Field, Query, Value};
-use crate::compat::webdav::{Asked, Place};
+use crate::compat::webdav::{DavRequest, DavResource};
 use crate::error::{DriveError, Result};
 use crate::{file_metadata, request};
 
@@ -43,7 +43,7 @@ struct Scope {
     base: String,
     /// The WebDAV path of the scope, without a trailing slash.
     path: String,
-    tops: Vec<Top>,
+    tops: Vec<WalkRoot>,
 }
 
 struct Match {
@@ -61,29 +61,29 @@ struct Matches<'a> {
     kept: Vec<Match>,
 }
 
-pub async fn answer(asked: &Asked<'_>, body: Body) -> Result<Response> {
+pub async fn handle(asked: &DavRequest<'_>, body: Body) -> Result<Response> {
     let document = request::document(body).await?;
     let query = match asked.head.method.as_str() {
-        "REPORT" => Query::of_report(&document, asked.head.uri.path())?,
-        _ => Query::of_search(&document)?,
+        "REPORT" => Query::from_report(&document, asked.head.uri.path())?,
+        _ => Query::from_search(&document)?,
     };
-    let scope = Scope::of(asked, &query.scope).await?;
+    let scope = Scope::resolve(asked, &query.scope).await?;
     let found = find(asked, &query, &scope).await?;
-    let answer = Answer::new(asked, &scope.base, (query.names, true)).await?;
+    let answer = PropfindRenderer::new(asked, &scope.base, (query.names, true)).await?;
     let (drive, shared) = (asked.drive.clone(), Arc::new((answer, scope.tops)));
     let pages = stream::iter(found).chunks(ENTRIES_AT_ONCE).then(move |page| {
         let (drive, shared) = (drive.clone(), shared.clone());
-        async move { described(&drive, &shared.0, &shared.1, page).await }
+        async move { render_page(&drive, &shared.0, &shared.1, page).await }
     });
     let document = stream::iter([Ok(BEGIN.to_owned())]).chain(pages).chain(stream::iter([Ok(END.to_owned())]));
     Ok(properties::multistatus(Body::from_stream(document)))
 }
 
 /// Renders a page of matches. Entries that were deleted in the meantime are left out.
-async fn described(
+async fn render_page(
     drive: &DriveService,
-    answer: &Answer,
-    tops: &[Top],
+    answer: &PropfindRenderer,
+    tops: &[WalkRoot],
     page: Vec<(usize, EntryId)>,
 ) -> std::result::Result<String, Error> {
     let (mut by_top, mut texts) = (BTreeMap::<usize, Vec<EntryId>>::new(), HashMap::new());
@@ -92,7 +92,7 @@ async fn described(
     }
     for (top, entries) in by_top {
         for (entry, stored) in drive.entries_with_dav(&tops[top].actor, entries).await? {
-            texts.insert((top, entry.record.id), answer.of(&entry, &tops[top].home, &stored));
+            texts.insert((top, entry.record.id), answer.render(&entry, &tops[top].home, &stored));
         }
     }
     Ok(page.iter().filter_map(|found| texts.remove(found)).collect())
@@ -102,24 +102,24 @@ fn too_many(message: String) -> DriveError {
     DriveError::new(StatusCode::INSUFFICIENT_STORAGE, "too_many", message)
 }
 
-async fn find(asked: &Asked<'_>, query: &Query, scope: &Scope) -> Result<Vec<(usize, EntryId)>> {
+async fn find(asked: &DavRequest<'_>, query: &Query, scope: &Scope) -> Result<Vec<(usize, EntryId)>> {
     let entries: u64 = scope.tops.iter().map(|top| below::count(&top.entry)).sum();
     let kept_max = query.limit.map_or(usize::MAX, |limit| limit.saturating_add(query.skipped)).min(MATCHES_MAX + 1);
     ticket::buffer_document(entries.min(kept_max as u64) * MATCH_BYTES).await?;
     let mut matches = Matches { query, scope, kept_max, kept: Vec::new() };
-    if let Some(id) = query.condition.demands(Field::FileId) {
+    if let Some(id) = query.condition.required_value(Field::FileId) {
         for (at, top) in scope.tops.iter().enumerate() {
             let Some(entry) = top.home.entry_of(id) else { continue };
             for (entry, stored) in asked.drive.entries_with_dav(&top.actor, vec![entry]).await? {
-                matches.offer(at, &entry, has_star(&stored));
+                matches.add_if_match(at, &entry, has_star(&stored));
             }
         }
-    } else if query.condition.demands(Field::IsFavourite) == Some(1) {
+    } else if query.condition.required_value(Field::IsFavourite) == Some(1) {
         // Only the user's own drive has stars, and it comes first in `tops`.
-        let mut next = scope.tops.first().filter(|top| matches!(top.home, Home::Own)).map(|_| EntryId(0));
+        let mut next = scope.tops.first().filter(|top| matches!(top.home, EntryHome::Own)).map(|_| EntryId(0));
         while let Some(from) = next {
             let (starred, after) = asked.drive.starred(asked.mounts.user, from, ENTRIES_AT_ONCE).await?;
-            starred.iter().for_each(|entry| matches.offer(0, entry, true));
+            starred.iter().for_each(|entry| matches.add_if_match(0, entry, true));
             next = after;
         }
     } else if entries > SEARCHED_MAX && query.depth > 1 {
@@ -137,37 +137,39 @@ async fn find(asked: &Asked<'_>, query: &Query, scope: &Scope) -> Result<Vec<(us
 impl Scope {
     /// Resolves the scope of a search. Nextcloud does not decode a scope that is relative to `/remote.php/dav`, but
     /// some clients encode it, so both forms are tried.
-    async fn of(asked: &Asked<'_>, href: &str) -> Result<Self> {
+    async fn resolve(asked: &DavRequest<'_>, href: &str) -> Result<Self> {
         if let Some(at) = href.find("/remote.php/") {
-            return Self::at(asked, &href[at..]).await;
+            return Self::resolve_address(asked, &href[at..]).await;
         }
         let address = format!("/remote.php/dav/{href}");
-        let as_it_is = Self::at(asked, &properties::encoded(&address)).await;
+        let as_it_is = Self::resolve_address(asked, &properties::encoded(&address)).await;
         match as_it_is {
-            Err(error) if error.status.is_client_error() && href.contains('%') => Self::at(asked, &address).await,
+            Err(error) if error.status.is_client_error() && href.contains('%') => {
+                Self::resolve_address(asked, &address).await
+            }
             scope => scope,
         }
     }
 
-    async fn at(asked: &Asked<'_>, address: &str) -> Result<Self> {
-        let Place::Entry { base, path } = Place::parse(address, &asked.mounts.user.principal.name)? else {
+    async fn resolve_address(asked: &DavRequest<'_>, address: &str) -> Result<Self> {
+        let DavResource::Entry { base, path } = DavResource::parse(address, &asked.mounts.user.principal.name)? else {
             return Err(DriveError::invalid("only files and folders can be searched"));
         };
         let is_root = path.is_empty();
         let (there, path) = match asked.mounts.resolve(&path).await? {
-            Spot::Own => (asked.within(None), path),
-            Spot::Shared(mount, path) => (asked.within(Some(mount)), path),
-            Spot::Index(index) => {
-                let tops = Top::shares(asked.mounts, &index.entry.path).await?;
+            ResolvedPath::Own => (asked.within(None), path),
+            ResolvedPath::Shared(mount, path) => (asked.within(Some(mount)), path),
+            ResolvedPath::Index(index) => {
+                let tops = WalkRoot::shares(asked.mounts, &index.entry.path).await?;
                 return Ok(Self { base, path: index.entry.path, tops });
             }
-            Spot::Nowhere => return Err(DriveError::not_found("there is no such file or folder")),
+            ResolvedPath::Nowhere => return Err(DriveError::not_found("there is no such file or folder")),
         };
         let (entry, home) = (there.existing(&path).await?, there.home());
-        let path = home.shown(&entry.path).trim_end_matches('/').to_owned();
-        let mut tops = vec![Top { actor: there.actor, home, entry }];
+        let path = home.dav_path(&entry.path).trim_end_matches('/').to_owned();
+        let mut tops = vec![WalkRoot { actor: there.actor, home, entry }];
         if is_root {
-            tops.extend(Top::shares(asked.mounts, "/").await?);
+            tops.extend(WalkRoot::shares(asked.mounts, "/").await?);
         }
         Ok(Self { base, path, tops })
     }
@@ -181,14 +183,14 @@ impl Matches<'_> {
             || query.order.iter().any(|(field, _)| *field == Field::IsFavourite);
         for (at, top) in scope.tops.iter().enumerate() {
             let is_starred = with_dav && has_star(&drive.dav(&top.actor, top.entry.record.id).await?);
-            self.offer(at, &top.entry, is_starred);
+            self.add_if_match(at, &top.entry, is_starred);
             if query.depth == 0 {
                 continue;
             }
             let mut pages = top.pages(drive, query.depth > 1, with_dav);
             while let Some(page) = pages.try_next().await? {
                 for some in page.chunks(ENTRIES_AT_ONCE) {
-                    some.iter().for_each(|(entry, stored)| self.offer(at, entry, has_star(stored)));
+                    some.iter().for_each(|(entry, stored)| self.add_if_match(at, entry, has_star(stored)));
                     if Instant::now() > end {
                         return Err(too_many("the search takes too long: search a smaller folder".to_owned()));
                     }
@@ -200,10 +202,10 @@ impl Matches<'_> {
     }
 
     /// Keeps the entry if it matches. As in Nextcloud, the searched folder itself is not a match.
-    fn offer(&mut self, at: usize, entry: &Entry, is_starred: bool) {
+    fn add_if_match(&mut self, at: usize, entry: &Entry, is_starred: bool) {
         let (query, scope) = (self.query, self.scope);
         let top = &scope.tops[at];
-        let path = top.home.shown(&entry.path);
+        let path = top.home.dav_path(&entry.path);
         let is_inside = match path.trim_end_matches('/').strip_prefix(&scope.path) {
             Some("") => query.depth == 0 || !entry.record.is_folder(),
             Some(rest) => rest.starts_with('/') && rest.matches('/').count() <= query.depth,
@@ -231,7 +233,7 @@ impl Matches<'_> {
     }
 }
 
-fn value(field: Field, top: &Top, entry: &Entry, path: &str, is_starred: bool) -> Value {
+fn value(field: Field, top: &WalkRoot, entry: &Entry, path: &str, is_starred: bool) -> Value {
     let (head, own_name) = (entry.record.file().map(|file| &file.head), path.rsplit('/').next().unwrap_or(""));
     Value::Number(match field {
         Field::Name => return Value::Text(name::folded(own_name)),
@@ -245,7 +247,7 @@ fn value(field: Field, top: &Top, entry: &Entry, path: &str, is_starred: bool) -
         Field::Uploaded => head.map_or(entry.record.created_ms, |head| head.modified_ms) / 1000,
         Field::Bytes => head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes),
         Field::FileId => top.home.file_id(entry),
-        Field::IsFavourite => u64::from(is_starred && matches!(top.home, Home::Own)),
+        Field::IsFavourite => u64::from(is_starred && matches!(top.home, EntryHome::Own)),
         Field::IsFolder => u64::from(head.is_none()),
     })
 }

@@ -22,13 +22,13 @@ use onggi_services::Secret;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::name;
-use onggi_services::drive::shares::{LinkTerms, Shared};
+use onggi_services::drive::shares::{LinkTerms, OwnedLink};
 use onggi_web::headers::private;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::compat::webdav::mounts::{Home, Mounts};
-use crate::compat::webdav::{XML, actor, failure, forbidden, not_allowed, not_implemented};
+use crate::compat::webdav::mounts::{EntryHome, Mounts};
+use crate::compat::webdav::{XML, actor, error_response, forbidden, not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
 use crate::operations::links::url;
 use crate::router::DriveApi;
@@ -55,19 +55,19 @@ pub struct Address {
 }
 
 #[derive(Clone)]
-struct Call<'a> {
+struct ShareCall<'a> {
     api: &'a DriveApi,
     /// The user, as an actor in their own drive.
     user: &'a Actor,
     /// The user, or the team space in whose name they act.
     actor: Actor,
-    home: Home,
+    home: EntryHome,
     origin: &'a str,
     /// The fields of the query and the body.
     fields: &'a HashMap<String, String>,
 }
 
-pub async fn answer(State(api): State<DriveApi>, Path(address): Path<Address>, request: Request) -> Response {
+pub async fn handle(State(api): State<DriveApi>, Path(address): Path<Address>, request: Request) -> Response {
     let wants_json = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "format=json"))
         || request::text(request.headers(), ACCEPT.as_str()).is_some_and(|accept| accept.contains("application/json"));
     let is_first_version = address.version == "v1.php";
@@ -76,9 +76,11 @@ pub async fn answer(State(api): State<DriveApi>, Path(address): Path<Address>, r
             let code = if is_first_version { 100 } else { 200 };
             (StatusCode::OK, json!({ "status": "ok", "statuscode": code, "message": "OK" }), data)
         }
-        Err(error) if error.status == StatusCode::UNAUTHORIZED || error.retry_after.is_some() => return failure(error),
+        Err(error) if error.status == StatusCode::UNAUTHORIZED || error.retry_after.is_some() => {
+            return error_response(error);
+        }
         Err(error) => {
-            access::fails_with(error.code);
+            access::note_error_code(error.code);
             let meta = json!({ "status": "failure", "statuscode": error.status.as_u16(), "message": error.message });
             (if is_first_version { StatusCode::OK } else { error.status }, meta, json!([]))
         }
@@ -125,11 +127,12 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
         fields.extend(form_urlencoded::parse(&body).into_owned());
     }
     let origin = request::origin(&head.uri, &head.headers);
-    let mut call = Call { api, user: &user, actor: user.clone(), home: Home::Own, origin: &origin, fields: &fields };
+    let mut call =
+        ShareCall { api, user: &user, actor: user.clone(), home: EntryHome::Own, origin: &origin, fields: &fields };
     if let Some(number) = number {
         call = call.follow_number(number).await?;
         if let Some(member) = call.find_member(number).await? {
-            return call.on_member(&head.method, member).await;
+            return call.handle_member(&head.method, member).await;
         }
     }
     match (head.method.as_str(), number) {
@@ -144,7 +147,7 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
             Some((_, None)) => Err(DriveError::invalid("`path` is missing")),
             None => Err(forbidden("only its owner, or a manager of its team space, can share this")),
         },
-        ("GET", Some(number)) => Ok(call.shown(&call.find(number).await?).into_iter().collect()),
+        ("GET", Some(number)) => Ok(call.link_json(&call.find(number).await?).into_iter().collect()),
         ("PUT", Some(number)) => call.update(call.find(number).await?).await,
         ("DELETE", Some(number)) => {
             api.shares().revoke(&call.actor, call.find(number).await?.link.link).await?;
@@ -159,7 +162,7 @@ fn number_of(link: LinkId) -> u32 {
     (u128::from_be_bytes(link.0) >> 97) as u32
 }
 
-impl Call<'_> {
+impl ShareCall<'_> {
     fn field(&self, name: &str) -> Option<&str> {
         self.fields.get(name).map(String::as_str)
     }
@@ -177,7 +180,7 @@ impl Call<'_> {
         Mounts { api: self.api, user: self.user }
     }
 
-    async fn find(&self, number: &str) -> Result<Shared> {
+    async fn find(&self, number: &str) -> Result<OwnedLink> {
         let gone = || DriveError::not_found("there is no such share");
         let number: u32 = number.parse().map_err(|_| gone())?;
         let after = (u128::from(number) << 97).checked_sub(1).map(|id| LinkId(id.to_be_bytes()));
@@ -204,7 +207,7 @@ impl Call<'_> {
         for _ in 0..LISTED_MAX / PAGE {
             let page = self.api.shares().list(&self.actor, of.clone(), after, PAGE).await?;
             let wanted = page.links.iter().filter(|shared| shared.entry.as_ref().is_some_and(is_wanted));
-            shown.extend(wanted.filter_map(|shared| self.shown(shared)));
+            shown.extend(wanted.filter_map(|shared| self.link_json(shared)));
             after = page.next;
             if after.is_none() {
                 return Ok(shown.into());
@@ -224,15 +227,15 @@ impl Call<'_> {
         }
         let made =
             self.api.shares().create(&self.actor, at, self.role()?.unwrap_or(LinkRole::View), self.terms()?).await?;
-        Ok(self.shown(&made).unwrap_or_default())
+        Ok(self.link_json(&made).unwrap_or_default())
     }
 
-    async fn update(&self, shared: Shared) -> Result<Value> {
+    async fn update(&self, shared: OwnedLink) -> Result<Value> {
         if self.role()?.is_some_and(|role| role != shared.link.role) {
             return Err(not_implemented("what a link allows cannot be changed: make another link on the web page"));
         }
         let changed = self.api.shares().update(&self.actor, shared.link.link, self.terms()?).await?;
-        Ok(self.shown(&changed).unwrap_or_default())
+        Ok(self.link_json(&changed).unwrap_or_default())
     }
 
     fn role(&self) -> Result<Option<LinkRole>> {
@@ -267,7 +270,7 @@ impl Call<'_> {
     }
 
     /// Returns a link as JSON, or `None` if its entry is in the trash or gone.
-    fn shown(&self, shared: &Shared) -> Option<Value> {
+    fn link_json(&self, shared: &OwnedLink) -> Option<Value> {
         let (link, entry) = (&shared.link, shared.entry.as_ref()?);
         let permissions = match link.role {
             LinkRole::View => READ,
@@ -296,7 +299,7 @@ impl Call<'_> {
     fn with_entry(&self, mut share: Value, entry: &Entry) -> Value {
         // `uid_owner` is who shares. Clients let only that user change the share.
         let (user, owner) = (&self.user.principal.name, &self.actor.principal.name);
-        let (path, file_id) = (self.home.shown(&entry.path), self.home.file_id(entry));
+        let (path, file_id) = (self.home.dav_path(&entry.path), self.home.file_id(entry));
         let (kind, media_type) = match entry.record.is_folder() {
             true => ("folder", "httpd/unix-directory"),
             false => ("file", file_metadata::media_type(None, &entry.path)),

@@ -13,25 +13,27 @@ use onggi_cluster::metadata::tree::query::Walked;
 use onggi_cluster::metadata::tree::{EntryKind, EntryName, TrashRecord};
 use onggi_services::Error;
 use onggi_services::drive::name;
-use onggi_services::drive::thumbnails::Offer;
-use onggi_services::drive::whole_folder::FixedFile;
+use onggi_services::drive::thumbnails::ThumbnailSupport;
+use onggi_services::drive::whole_folder::PinnedFile;
 use onggi_web::html::escaped;
 
 use crate::compat::webdav::document::DAV;
 use crate::compat::webdav::listing::{self, Row};
-use crate::compat::webdav::locks::Touch;
+use crate::compat::webdav::locks::ChangeKind;
 use crate::compat::webdav::properties::{NEXTCLOUD, OWNCLOUD, name_text};
-use crate::compat::webdav::{Asked, Place, entries, forbidden, not_allowed, not_implemented};
+use crate::compat::webdav::{DavRequest, DavResource, entries, forbidden, not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
 use crate::file_metadata::media_type;
-use crate::operations::download::{self, ASK_AGAIN};
+use crate::operations::download::{self, CACHE_REVALIDATE};
 
 const PAGE: usize = 200;
 
-pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<Response> {
+pub async fn handle(asked: &DavRequest<'_>, names: &[String], body: Body) -> Result<Response> {
     let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
     let item = match (names, method) {
-        ([], "PROPFIND") => return listing::answer(asked, body, Row::folder(String::new()), rows(asked)).await,
+        ([], "PROPFIND") => {
+            return listing::propfind_response(asked, body, Row::folder(String::new()), rows(asked)).await;
+        }
         ([], "DELETE") => {
             return Ok(drive.empty_trash(actor).await.map(|()| StatusCode::NO_CONTENT.into_response())?);
         }
@@ -42,7 +44,7 @@ pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<R
         }
         ([name, below @ ..], _) => {
             let path = below.iter().map(|name| name::entry_name(name).ok()).collect::<Option<_>>();
-            drive.inside_trashed(actor, item(asked, name).await?, path.ok_or_else(gone)?).await?
+            drive.inside_trashed(actor, item(asked, name).await?, path.ok_or_else(not_in_trash)?).await?
         }
     };
     if ["MOVE", "DELETE"].contains(&method) {
@@ -50,8 +52,13 @@ pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<R
     }
     match method {
         "PROPFIND" => {
-            listing::answer(asked, body, row(String::new(), &item, asked.previews()), rows_inside(asked, item.clone()))
-                .await
+            listing::propfind_response(
+                asked,
+                body,
+                row(String::new(), &item, asked.previews()),
+                rows_inside(asked, item.clone()),
+            )
+            .await
         }
         "GET" | "HEAD" => get(asked, &item).await,
         "MOVE" => restore(asked, &item).await,
@@ -64,28 +71,28 @@ fn name_of(item: &TrashRecord) -> String {
     format!("{}.d{}", item.name.name, item.seq)
 }
 
-fn gone() -> DriveError {
+fn not_in_trash() -> DriveError {
     DriveError::not_found("this is not in the trash")
 }
 
-async fn item(asked: &Asked<'_>, name: &str) -> Result<TrashRecord> {
-    let seq = name.rsplit_once(".d").and_then(|(_, seq)| seq.parse::<u64>().ok()).ok_or_else(gone)?;
+async fn item(asked: &DavRequest<'_>, name: &str) -> Result<TrashRecord> {
+    let seq = name.rsplit_once(".d").and_then(|(_, seq)| seq.parse::<u64>().ok()).ok_or_else(not_in_trash)?;
     let found = asked.drive.trash(&asked.actor, Some(seq.saturating_add(1)), 1).await?.pop();
-    found.filter(|item| name_of(item) == name).ok_or_else(gone)
+    found.filter(|item| name_of(item) == name).ok_or_else(not_in_trash)
 }
 
-fn rows(asked: &Asked<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
+fn rows(asked: &DavRequest<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
     let (start, previews) = ((asked.drive.clone(), asked.actor.clone(), None), asked.previews());
     let pages = stream::try_unfold(start, move |(drive, actor, before)| async move {
         let items = drive.trash(&actor, before, PAGE).await?;
         let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
         let rows = items.iter().filter(|item| !item.purging).map(|item| row(name_of(item), item, previews)).collect();
-        Ok(Some((listing::all(rows), (drive, actor, Some(last)))))
+        Ok(Some((listing::row_stream(rows), (drive, actor, Some(last)))))
     });
     pages.try_flatten().boxed()
 }
 
-fn rows_inside(asked: &Asked<'_>, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
+fn rows_inside(asked: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
     let first = item.entry.is_folder().then(|| (asked.drive.clone(), asked.actor.clone(), item, None));
     let previews = asked.previews();
     let pages = stream::try_unfold(first, move |next| async move {
@@ -101,12 +108,12 @@ fn rows_inside(asked: &Asked<'_>, item: TrashRecord) -> BoxStream<'static, onggi
             )
         };
         let rows = page.entries.into_iter().map(inside).collect();
-        Ok(Some((listing::all(rows), page.next.map(|after| (drive, actor, item, Some(after))))))
+        Ok(Some((listing::row_stream(rows), page.next.map(|after| (drive, actor, item, Some(after))))))
     });
     pages.try_flatten().boxed()
 }
 
-fn row(name: String, item: &TrashRecord, previews: Offer) -> Row {
+fn row(name: String, item: &TrashRecord, previews: ThumbnailSupport) -> Row {
     let (own_name, place) = (name_text(&item.name.name), name_text(item.path.trim_start_matches('/')));
     let row = match &item.entry.kind {
         EntryKind::Folder(folder) => Row::folder(name).with(OWNCLOUD, "size", folder.totals.bytes),
@@ -116,7 +123,7 @@ fn row(name: String, item: &TrashRecord, previews: Offer) -> Row {
             row.with(DAV, "getcontenttype", escaped(media_type)).with(
                 NEXTCLOUD,
                 "has-preview",
-                previews.has(media_type, file.head.bytes),
+                previews.supports(media_type, file.head.bytes),
             )
         }
     };
@@ -129,24 +136,25 @@ fn row(name: String, item: &TrashRecord, previews: Offer) -> Row {
         .with(NEXTCLOUD, "trashbin-deletion-time", item.trashed_ms / 1000)
 }
 
-async fn get(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
-    let file = FixedFile::of(&item.entry).ok_or_else(|| not_allowed("a deleted folder is listed with PROPFIND"))?;
-    let mut response = Response::new(Body::from_stream(asked.drive.read_fixed(&asked.actor, file).await?));
-    download::restrict(&mut response, &item.name.name, None);
+async fn get(asked: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
+    let file =
+        PinnedFile::from_record(&item.entry).ok_or_else(|| not_allowed("a deleted folder is listed with PROPFIND"))?;
+    let mut response = Response::new(Body::from_stream(asked.drive.read_pinned_file(&asked.actor, file).await?));
+    download::add_security_headers(&mut response, &item.name.name, None);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, file.bytes.into());
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
-    headers.insert(CACHE_CONTROL, ASK_AGAIN);
+    headers.insert(CACHE_CONTROL, CACHE_REVALIDATE);
     Ok(response)
 }
 
 /// Restores an item. If its name was taken in the meantime, the item gets a numbered name.
-async fn restore(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
-    if asked.destination_place()? != Place::Restore {
+async fn restore(asked: &DavRequest<'_>, item: &TrashRecord) -> Result<Response> {
+    if asked.destination_resource()? != DavResource::Restore {
         return Err(forbidden("an item of the trash can only be moved to `restore`"));
     }
     if let Ok(path) = name::tree_path(&item.path) {
-        asked.check_locks(&path, &[(&path, Touch::Replace)]).await?;
+        asked.check_locks(&path, &[(&path, ChangeKind::Replace)]).await?;
     }
-    Ok(entries::written(asked, &asked.drive.untrash(&asked.actor, item.seq, None).await?, true))
+    Ok(entries::written_response(asked, &asked.drive.untrash(&asked.actor, item.seq, None).await?, true))
 }

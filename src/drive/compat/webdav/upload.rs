@@ -23,9 +23,9 @@ use sha1::{Digest, Sha1};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::compat::webdav::locks::Touch;
+use crate::compat::webdav::locks::ChangeKind;
 use crate::compat::webdav::mounts::MountKind;
-use crate::compat::webdav::{Asked, entries, not_allowed, precondition_failed};
+use crate::compat::webdav::{DavRequest, entries, not_allowed, precondition_failed};
 use crate::error::{DriveError, Result};
 use crate::request;
 
@@ -33,33 +33,33 @@ use crate::request;
 const SECONDS_MAX: u64 = 253_402_300_799;
 /// Permits for draining unauthenticated uploads. Anybody can send such an upload, so only a few are read at once, up to
 /// a size limit, and only while they are fast.
-static HEARD_OUT: Semaphore = Semaphore::const_new(4);
-const HEARD_OUT_BYTES_MAX: u64 = 16 << 30;
-const HEARD_OUT_BYTES_PER_SECOND_MIN: u64 = 128 << 10;
-const HEARD_OUT_PAUSE_MAX: Duration = Duration::from_secs(5);
+static DRAIN_PERMITS: Semaphore = Semaphore::const_new(4);
+const DRAIN_BYTES_MAX: u64 = 16 << 30;
+const DRAIN_BYTES_PER_SECOND_MIN: u64 = 128 << 10;
+const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Reads and discards an upload that has no password. KDE sends a whole file before it reads the response that asks for
 /// a password, and gives up if the connection closes before that.
-pub async fn hear_out(headers: &HeaderMap, body: Body) {
-    let is_sent = request::content_length(headers).is_some_and(|bytes| bytes <= HEARD_OUT_BYTES_MAX);
-    let Some(_permit) = HEARD_OUT.try_acquire().ok().filter(|_| is_sent && !headers.contains_key(EXPECT)) else {
+pub async fn drain_unauthenticated(headers: &HeaderMap, body: Body) {
+    let is_sent = request::content_length(headers).is_some_and(|bytes| bytes <= DRAIN_BYTES_MAX);
+    let Some(_permit) = DRAIN_PERMITS.try_acquire().ok().filter(|_| is_sent && !headers.contains_key(EXPECT)) else {
         return;
     };
-    let (mut pieces, mut end) = (request::pieces(body), Instant::now() + HEARD_OUT_PAUSE_MAX);
+    let (mut pieces, mut end) = (request::pieces(body), Instant::now() + DRAIN_PAUSE_MAX);
     while let Ok(Some(Ok(piece))) = timeout_at(end, pieces.next()).await {
-        let earned = Duration::from_secs_f64(piece.len() as f64 / HEARD_OUT_BYTES_PER_SECOND_MIN as f64);
-        end = (end + earned).min(Instant::now() + HEARD_OUT_PAUSE_MAX);
+        let earned = Duration::from_secs_f64(piece.len() as f64 / DRAIN_BYTES_PER_SECOND_MIN as f64);
+        end = (end + earned).min(Instant::now() + DRAIN_PAUSE_MAX);
     }
 }
 
-pub async fn put(asked: &Asked<'_>, path: TreePath, body: Body) -> Result<Response> {
+pub async fn put(asked: &DavRequest<'_>, path: TreePath, body: Body) -> Result<Response> {
     if ["content-range", "oc-chunked"].iter().any(|name| asked.header(name).is_some()) {
         return Err(DriveError::invalid("PUT takes a whole file"));
     }
     let standing = asked.entry(&path).await?;
-    asked.check_tags(standing.as_ref())?;
-    asked.check_locks(&path, &[(&path, touch(standing.as_ref()))]).await?;
-    let is_conditional = asked.names_a_state();
+    asked.check_preconditions(standing.as_ref())?;
+    asked.check_locks(&path, &[(&path, change_kind(standing.as_ref()))]).await?;
+    let is_conditional = asked.is_conditional();
     let must_be_new = asked.header("if-none-match") == Some("*");
     let target = target(asked, path, standing.as_ref(), (is_conditional, must_be_new)).await?;
     // Finder sends its files in chunked encoding.
@@ -70,16 +70,16 @@ pub async fn put(asked: &Asked<'_>, path: TreePath, body: Body) -> Result<Respon
         Some(sha1) => with_sha1(request::pieces(body), sha1),
         None => request::pieces(body),
     };
-    stored(asked, asked.drive.put_file(&asked.actor, target, claims, pieces).await, standing.is_none())
+    upload_response(asked, asked.drive.put_file(&asked.actor, target, claims, pieces).await, standing.is_none())
 }
 
-pub fn touch(standing: Option<&Entry>) -> Touch {
-    if standing.is_some() { Touch::Change } else { Touch::Replace }
+pub fn change_kind(standing: Option<&Entry>) -> ChangeKind {
+    if standing.is_some() { ChangeKind::Change } else { ChangeKind::Replace }
 }
 
 /// Returns where and how to write the file. `standing` is the existing entry that the conditions were checked against.
 pub async fn target(
-    asked: &Asked<'_>,
+    asked: &DavRequest<'_>,
     path: TreePath,
     standing: Option<&Entry>,
     (is_conditional, must_be_new): (bool, bool),
@@ -100,7 +100,7 @@ pub async fn target(
         Some(EntryKind::File(file)) if is_conditional => WriteMode::Update { rev: file.head.rev },
         Some(EntryKind::File(_)) => WriteMode::Overwrite,
         // Only a new revision makes a hidden file visible again.
-        None if asked.is_in(MountKind::Hidden) => WriteMode::Replace(WriteCondition::None),
+        None if asked.is_in_mount(MountKind::Hidden) => WriteMode::Replace(WriteCondition::None),
         None => {
             asked.check_parent(&path).await?;
             if must_be_new { WriteMode::Add } else { WriteMode::Overwrite }
@@ -118,7 +118,11 @@ pub async fn target(
     })
 }
 
-pub fn stored(asked: &Asked<'_>, outcome: onggi_services::Result<EntryChanged>, is_new: bool) -> Result<Response> {
+pub fn upload_response(
+    asked: &DavRequest<'_>,
+    outcome: onggi_services::Result<EntryChanged>,
+    is_new: bool,
+) -> Result<Response> {
     use Refusal::{EntryExists, NoSuchEntry, NoSuchKey, PreconditionFailed, StaleRevision};
     let changed = match outcome {
         Err(Error::Refused(
@@ -128,7 +132,7 @@ pub fn stored(asked: &Asked<'_>, outcome: onggi_services::Result<EntryChanged>, 
         }
         outcome => outcome?,
     };
-    let mut response = entries::written(asked, &changed.into(), is_new);
+    let mut response = entries::written_response(asked, &changed.into(), is_new);
     if asked.header("x-oc-mtime").is_some() {
         response.headers_mut().insert("x-oc-mtime", HeaderValue::from_static("accepted"));
     }
@@ -143,7 +147,7 @@ pub fn modified_ms(seconds: &str) -> Result<u64> {
 }
 
 /// Reads `OC-Checksum: KIND:HEX`, if it is of this kind.
-pub fn checksum<const BYTES: usize>(asked: &Asked<'_>, kind: &str) -> Result<Option<[u8; BYTES]>> {
+pub fn checksum<const BYTES: usize>(asked: &DavRequest<'_>, kind: &str) -> Result<Option<[u8; BYTES]>> {
     let mut claims = asked.header("oc-checksum").unwrap_or("").split(' ').filter_map(|claim| claim.split_once(':'));
     let Some((_, digits)) = claims.find(|(of, _)| of.eq_ignore_ascii_case(kind)) else { return Ok(None) };
     let digest = hex::decode(digits).ok().and_then(|digest| digest.try_into().ok());

@@ -15,9 +15,9 @@ use onggi_web::html::escaped;
 
 use crate::compat::webdav::document::DAV;
 use crate::compat::webdav::listing::{self, Row};
-use crate::compat::webdav::locks::Touch;
+use crate::compat::webdav::locks::ChangeKind;
 use crate::compat::webdav::properties::OWNCLOUD;
-use crate::compat::webdav::{Asked, Place, entries, forbidden, not_allowed};
+use crate::compat::webdav::{DavRequest, DavResource, entries, forbidden, not_allowed};
 use crate::error::{DriveError, Result};
 use crate::file_metadata::media_type;
 use crate::operations::download;
@@ -25,19 +25,19 @@ use crate::operations::download;
 /// Only this many of the newest revisions can be reached.
 const REVISIONS_MAX: usize = 1000;
 
-pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: Body) -> Result<Response> {
+pub async fn handle(asked: &DavRequest<'_>, file: &str, version: Option<&str>, body: Body) -> Result<Response> {
     let file = file.parse().map_err(|_| DriveError::not_found("there is no file with this id"))?;
-    let (mount, id) = asked.mounts.of_file_id(file).await?;
+    let (mount, id) = asked.mounts.resolve_file_id(file).await?;
     let asked = &asked.within(mount);
     let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
     let Revisions { of, revisions, .. } = drive.revisions(actor, At::Entry(id), None, REVISIONS_MAX).await?;
-    let (mut named, path) = (named(revisions).into_iter(), &of.entry.path);
+    let (mut named, path) = (with_version_names(revisions).into_iter(), &of.entry.path);
     let Some(version) = version else {
         if method != "PROPFIND" {
             return Err(not_allowed("the versions of a file take PROPFIND"));
         }
         let rows = named.rev().map(|(name, revision)| row(name, &revision, path)).collect();
-        return listing::answer(asked, body, Row::folder(String::new()), listing::all(rows)).await;
+        return listing::propfind_response(asked, body, Row::folder(String::new()), listing::row_stream(rows)).await;
     };
     let (_, revision) =
         named.find(|(name, _)| name == version).ok_or_else(|| DriveError::not_found("there is no such version"))?;
@@ -45,15 +45,23 @@ pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: 
         asked.check_unmodified(revision.modified_ms)?;
     }
     match method {
-        "PROPFIND" => listing::answer(asked, body, row(String::new(), &revision, path), listing::all(Vec::new())).await,
+        "PROPFIND" => {
+            listing::propfind_response(
+                asked,
+                body,
+                row(String::new(), &revision, path),
+                listing::row_stream(Vec::new()),
+            )
+            .await
+        }
         "GET" | "HEAD" => {
             let file = drive.file(actor, At::Entry(id), Some(revision.rev)).await?;
-            Ok(download::answer(drive, &file, &asked.head.headers).await?)
+            Ok(download::file_response(drive, &file, &asked.head.headers).await?)
         }
-        "MOVE" if asked.destination_place()? == Place::Restore => {
+        "MOVE" if asked.destination_resource()? == DavResource::Restore => {
             let path = name::tree_path(path)?;
-            asked.check_locks(&path, &[(&path, Touch::Change)]).await?;
-            Ok(entries::written(asked, &drive.restore(actor, At::Entry(id), revision.rev).await?, false))
+            asked.check_locks(&path, &[(&path, ChangeKind::Change)]).await?;
+            Ok(entries::written_response(asked, &drive.restore(actor, At::Entry(id), revision.rev).await?, false))
         }
         "MOVE" => Err(forbidden("a version can only be moved to `restore`")),
         "DELETE" if revision.rev == of.head.rev => Err(forbidden("the current version cannot be deleted")),
@@ -66,7 +74,7 @@ pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: 
 
 /// Names the revisions. It takes them newest first, and returns them oldest first. If several are from the same second,
 /// the later ones also have their number in the name.
-fn named(revisions: Vec<RevisionRecord>) -> Vec<(String, RevisionRecord)> {
+fn with_version_names(revisions: Vec<RevisionRecord>) -> Vec<(String, RevisionRecord)> {
     let mut seconds = HashSet::new();
     let name = |revision: RevisionRecord| {
         let second = revision.modified_ms / 1000;

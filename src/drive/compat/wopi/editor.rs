@@ -18,7 +18,7 @@ use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 
-const KEPT_FOR: Duration = Duration::from_secs(10 * 60);
+const CACHE_LIFE: Duration = Duration::from_secs(10 * 60);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The largest discovery document. OnlyOffice repeats a long address for each action of each type.
 const DOCUMENT_BYTES_MAX: usize = 8 << 20;
@@ -27,11 +27,11 @@ const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone)]
 pub struct Editor {
     config: Arc<OfficeConfig>,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<DiscoveryCache>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct DiscoveryCache {
     actions: Option<Arc<Actions>>,
     ask_at: Option<Instant>,
 }
@@ -75,7 +75,7 @@ impl Editor {
         }
         let answer = self.discover().await;
         let mut known = self.known.lock();
-        known.ask_at = Some(Instant::now() + if answer.is_ok() { KEPT_FOR } else { RETRY_AFTER });
+        known.ask_at = Some(Instant::now() + if answer.is_ok() { CACHE_LIFE } else { RETRY_AFTER });
         match answer {
             Ok(actions) => known.actions = Some(Arc::new(actions)),
             Err(error) => tracing::warn!(why = root_cause(&*error), "cannot read the discovery document of office.url"),

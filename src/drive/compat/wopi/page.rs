@@ -42,7 +42,7 @@ fn unreachable_editor() -> DriveError {
 /// Opens a file in the editor. People see the response in its own tab, so errors are HTML pages too.
 pub async fn open(State(api): State<DriveApi>, head: Parts) -> Response {
     with_editor(&api, &head).await.unwrap_or_else(|error| {
-        access::fails_with(error.code);
+        access::note_error_code(error.code);
         let body = format!(
             "<p>The file cannot be opened: {}.</p><p><a href=\"/drive\">Onggi</a></p>",
             escaped(&error.message)

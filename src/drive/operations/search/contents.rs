@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
 use onggi_services::drive::contents::Query;
-use onggi_services::drive::contents::lookup::{Hit, Rank, Wanted};
+use onggi_services::drive::contents::lookup::{ContentSearchRequest, Hit, Rank};
 use onggi_services::drive::name::{QUERY, QUERY_WORDS};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -83,7 +83,7 @@ pub async fn search_contents(
     QUERY.check(&asked.query).and(QUERY_WORDS.check(&asked.query)).map_err(onggi_services::Error::from)?;
     // The cursor is a place in the order of hits, so a forged one finds nothing else.
     let rank = |cursor: &str| Rank::parse(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not of a search"));
-    let wanted = Wanted {
+    let wanted = ContentSearchRequest {
         query: Query::new(&asked.query),
         folder: asked.path.as_deref().map(request::at).transpose()?,
         fits: Arc::new(condition(asked.kinds, time(asked.modified_from)?, time(asked.modified_before)?)),

@@ -13,9 +13,9 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::entry_json::Done;
 use crate::error::{DriveError, Result};
-use crate::operations::resume_upload::{self, Progress, give_up};
+use crate::operations::resume_upload::{self, Progress, cancel_session};
 use crate::operations::share::{AuthorizedLink, SharedEntryJson, path, private, shown_path};
-use crate::operations::upload::announced;
+use crate::operations::upload::announced_length;
 use crate::request;
 use crate::router::DriveApi;
 
@@ -76,10 +76,10 @@ pub async fn upload(
             let media_type = request::content_type(&head.headers).map(str::to_owned);
             let arriving = LinkUpload { path, bytes, media_type };
             let stored = api.shares().put_file(&access, arriving, request::pieces(body)).await?;
-            Ok(arrived(&api, &access, &stored, shown).await)
+            Ok(finish_visitor_upload(&api, &access, &stored, shown).await)
         }
         Some("resumable") => {
-            let bytes = announced(&head.headers)?;
+            let bytes = announced_length(&head.headers)?;
             let media_type = request::text(&head.headers, "x-upload-content-type").map(str::to_owned);
             let session = api.shares().begin_upload(&access, LinkUpload { path, bytes, media_type }).await?;
             let address = format!("{}{}/{session}", request::origin(&head.uri, &head.headers), head.uri.path());
@@ -120,7 +120,7 @@ pub async fn resume(
     let session = api.shares().upload(&access, resume_upload::parse(&session)?).await?;
     let shown = session.details.visitor.as_ref().map(|place| path(&place.path)).transpose()?.unwrap_or_default();
     Ok(match resume_upload::resume(&api, access.owner(), session, request).await? {
-        Progress::Finished(entry) => arrived(&api, &access, &entry, shown_path(&shown)).await,
+        Progress::Finished(entry) => finish_visitor_upload(&api, &access, &entry, shown_path(&shown)).await,
         Progress::Incomplete { received } => resume_upload::incomplete(received),
     })
 }
@@ -137,11 +137,11 @@ pub async fn cancel(
     Path((_, session)): Path<(String, String)>,
 ) -> Result<Response> {
     let session = api.shares().upload(&access, resume_upload::parse(&session)?).await?;
-    give_up(&api, access.owner(), session).await
+    cancel_session(&api, access.owner(), session).await
 }
 
-async fn arrived(api: &DriveApi, access: &LinkAccess, stored: &Entry, shown: String) -> Response {
-    api.shares().tell_of_upload(access, stored).await;
+async fn finish_visitor_upload(api: &DriveApi, access: &LinkAccess, stored: &Entry, shown: String) -> Response {
+    api.shares().send_upload_notice(access, stored).await;
     let answer = match access.link.role {
         LinkRole::Drop => SharedUpload::Dropped(Done {}),
         LinkRole::View | LinkRole::Edit => SharedUpload::Stored(SharedEntryJson::new(stored, shown)),

@@ -82,8 +82,8 @@ async fn refused() {
     let cut = Bytes::copy_from_slice(&body[..body.len() - 12]);
     let (_, file) = read_pieces(vec![cut]).await.unwrap();
     assert_eq!(content(file).await.unwrap_err().code, ErrorCode::IncompleteBody);
-    assert!(PostForm::of(&[]).key().is_err());
-    assert!(PostForm::of(&[("x-amz-meta-a", "b\nc")]).to_headers().is_err());
+    assert!(PostForm::from_fields(&[]).key().is_err());
+    assert!(PostForm::from_fields(&[("x-amz-meta-a", "b\nc")]).to_headers().is_err());
 }
 
 /// The sender of a form is not authenticated while its fields are read.

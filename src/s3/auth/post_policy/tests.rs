@@ -20,7 +20,7 @@ async fn authenticate(
     now: u64,
     options: AuthOptions,
 ) -> Result<AuthenticatedForm> {
-    let form = PostForm::of(fields);
+    let form = PostForm::from_fields(fields);
     let bucket = BucketName::parse(bucket).unwrap();
     let now = LatestTime { unix_ms: now * 1000 };
     let lookup = async |access_key: String| {
@@ -123,7 +123,10 @@ fn policy(conditions: &str) -> Result<PostPolicy> {
 
 fn check(conditions: &str, fields: &[(&str, &str)]) -> bool {
     let conditions = format!(r#"{{"bucket":"photos"}},{conditions}"#);
-    policy(&conditions).unwrap().check(&PostForm::of(fields), &BucketName::parse("photos").unwrap(), MADE).is_ok()
+    policy(&conditions)
+        .unwrap()
+        .check(&PostForm::from_fields(fields), &BucketName::parse("photos").unwrap(), MADE)
+        .is_ok()
 }
 
 #[test]

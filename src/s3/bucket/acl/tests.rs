@@ -10,7 +10,7 @@ use crate::bucket::acl::{document, from_headers, parse_document};
 use crate::error::ErrorCode;
 use crate::owner::{canonical_id, parse_canonical_id};
 use crate::xml::Owner;
-use onggi_services::access::{AskedAcl, BucketAccess, CannedAcl};
+use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
 
 const OWNER: UserId = UserId(1);
 
@@ -22,11 +22,11 @@ fn root() -> Owner {
     Owner { id: canonical_id(OWNER), display_name: "root".to_owned() }
 }
 
-fn asked(headers: &[(&'static str, &str)], ownership: Ownership) -> Result<Option<AskedAcl>, ErrorCode> {
+fn asked(headers: &[(&'static str, &str)], ownership: Ownership) -> Result<Option<RequestedAcl>, ErrorCode> {
     let header =
         |(name, value): &(&'static str, &str)| (HeaderName::from_static(name), HeaderValue::from_str(value).unwrap());
     let headers: HeaderMap = headers.iter().map(header).collect();
-    from_headers(&headers, &BucketAccess::of_new_bucket(OWNER, ownership)).map_err(|error| error.code)
+    from_headers(&headers, &BucketAccess::for_new_bucket(OWNER, ownership)).map_err(|error| error.code)
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn headers_describe_the_whole_list() {
         grant(Grantee::User(UserId(3)), Permission::WriteAcp),
     ];
     let headers = [("x-amz-grant-read", two.as_str()), ("x-amz-grant-write-acp", ana.as_str())];
-    assert_eq!(asked(&headers, Ownership::Unset), Ok(Some(AskedAcl::Grants(expected))));
+    assert_eq!(asked(&headers, Ownership::Unset), Ok(Some(RequestedAcl::Grants(expected))));
     let canned = |name| asked(&[("x-amz-acl", name)], Ownership::Unset);
-    assert_eq!(canned("public-read"), Ok(Some(AskedAcl::Canned(CannedAcl::PublicRead))));
+    assert_eq!(canned("public-read"), Ok(Some(RequestedAcl::Canned(CannedAcl::PublicRead))));
     assert_eq!(asked(&[], Ownership::Unset), Ok(None));
 }
 

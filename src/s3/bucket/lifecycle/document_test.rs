@@ -18,17 +18,17 @@ fn answer(rules: &str) -> String {
 }
 
 /// Checks a single enabled rule. Returns `ok` if it is returned unchanged.
-fn of_rule(elements: &str) -> String {
+fn answer_to_rule(elements: &str) -> String {
     let answer = answer(&format!("<Rule><ID>r</ID>{elements}</Rule>"));
     if answer.contains(elements) { "ok".to_owned() } else { answer }
 }
 
-fn of_filter(filter: &str) -> String {
-    of_rule(&format!("<Filter>{filter}</Filter><Status>Enabled</Status><Expiration><Days>1</Days></Expiration>"))
+fn answer_to_filter(filter: &str) -> String {
+    answer_to_rule(&format!("<Filter>{filter}</Filter><Status>Enabled</Status><Expiration><Days>1</Days></Expiration>"))
 }
 
-fn of_action(action: &str) -> String {
-    of_rule(&format!("<Filter></Filter><Status>Enabled</Status>{action}"))
+fn answer_to_action(action: &str) -> String {
+    answer_to_rule(&format!("<Filter></Filter><Status>Enabled</Status>{action}"))
 }
 
 #[test]
@@ -62,10 +62,10 @@ fn filters_come_back_as_they_were() {
         "<ObjectSizeLessThan>500</ObjectSizeLessThan>",
         "<And><Prefix></Prefix><Tag><Key>k</Key><Value>v</Value></Tag></And>",
     ] {
-        assert_eq!(of_filter(filter), "ok", "{filter}");
+        assert_eq!(answer_to_filter(filter), "ok", "{filter}");
     }
     assert_eq!(
-        of_action("<Expiration><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration>"),
+        answer_to_action("<Expiration><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration>"),
         "ok"
     );
 }
@@ -91,32 +91,32 @@ fn what_is_wrong_is_said_as_amazon_does() {
         answer(&format!("{rule}{old}")),
         answer(&format!("{old}{rule}")),
         answer(&rule.replace("<ID>r</ID>", &format!("<ID>{}</ID>", "i".repeat(256)))),
-        of_rule("<Status>Enabled</Status><Expiration><Days>1</Days></Expiration>"),
-        of_rule("<Filter/><Status>On</Status><Expiration><Days>1</Days></Expiration>"),
-        of_action(""),
-        of_action("<Expiration/>"),
-        of_action("<Expiration><Days>0</Days></Expiration>"),
-        of_action("<Expiration><Days>1</Days><Date>2030-01-01T00:00:00Z</Date></Expiration>"),
-        of_action("<Expiration><Date>2030-01-01T10:00:00Z</Date></Expiration>"),
-        of_action("<Expiration><Date>tomorrow</Date></Expiration>"),
-        of_action(&noncurrent("<NoncurrentDays>-1</NoncurrentDays>")),
-        of_action(&noncurrent("<NewerNoncurrentVersions>1</NewerNoncurrentVersions>")),
-        of_action(&noncurrent(
+        answer_to_rule("<Status>Enabled</Status><Expiration><Days>1</Days></Expiration>"),
+        answer_to_rule("<Filter/><Status>On</Status><Expiration><Days>1</Days></Expiration>"),
+        answer_to_action(""),
+        answer_to_action("<Expiration/>"),
+        answer_to_action("<Expiration><Days>0</Days></Expiration>"),
+        answer_to_action("<Expiration><Days>1</Days><Date>2030-01-01T00:00:00Z</Date></Expiration>"),
+        answer_to_action("<Expiration><Date>2030-01-01T10:00:00Z</Date></Expiration>"),
+        answer_to_action("<Expiration><Date>tomorrow</Date></Expiration>"),
+        answer_to_action(&noncurrent("<NoncurrentDays>-1</NoncurrentDays>")),
+        answer_to_action(&noncurrent("<NewerNoncurrentVersions>1</NewerNoncurrentVersions>")),
+        answer_to_action(&noncurrent(
             "<NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>101</NewerNoncurrentVersions>",
         )),
-        of_action(&abort("0")),
-        of_rule(&format!("{tag}{markers}")),
-        of_rule(&format!("{larger}{markers}")),
-        of_rule(&format!("{tag}{}", abort("1"))),
-        of_rule(&format!("{larger}{}", abort("1"))),
-        of_filter("<Prefix>a</Prefix><Tag><Key>k</Key><Value>v</Value></Tag>"),
-        of_filter("<ObjectSizeLessThan>0</ObjectSizeLessThan>"),
-        of_filter(
+        answer_to_action(&abort("0")),
+        answer_to_rule(&format!("{tag}{markers}")),
+        answer_to_rule(&format!("{larger}{markers}")),
+        answer_to_rule(&format!("{tag}{}", abort("1"))),
+        answer_to_rule(&format!("{larger}{}", abort("1"))),
+        answer_to_filter("<Prefix>a</Prefix><Tag><Key>k</Key><Value>v</Value></Tag>"),
+        answer_to_filter("<ObjectSizeLessThan>0</ObjectSizeLessThan>"),
+        answer_to_filter(
             "<And><ObjectSizeGreaterThan>5</ObjectSizeGreaterThan><ObjectSizeLessThan>5</ObjectSizeLessThan></And>",
         ),
-        of_action(transition),
-        of_action(&format!("<Expiration><Days>0</Days></Expiration>{transition}")),
-        of_action("<Compression/>"),
+        answer_to_action(transition),
+        answer_to_action(&format!("<Expiration><Days>0</Days></Expiration>{transition}")),
+        answer_to_action("<Compression/>"),
     ];
     expect![[r#"
         InvalidRequest: At least one lifecycle rule must be specified.

@@ -27,12 +27,12 @@ fn answer(document: &str) -> String {
 }
 
 /// Returns the result for a single enabled rule to `there`.
-fn of_rule(elements: &str) -> String {
+fn answer_to_rule(elements: &str) -> String {
     answer(&document(&format!("<Rule><Status>Enabled</Status>{elements}{THERE}</Rule>")))
 }
 
-fn of_filter(filter: &str) -> String {
-    let answer = of_rule(&format!("{SECOND}<Filter>{filter}</Filter>"));
+fn answer_to_filter(filter: &str) -> String {
+    let answer = answer_to_rule(&format!("{SECOND}<Filter>{filter}</Filter>"));
     match (answer.find("<Filter>"), answer.find("</Filter>")) {
         (Some(from), Some(to)) => answer[from + "<Filter>".len()..to].to_owned(),
         _ => answer,
@@ -74,24 +74,27 @@ fn second_form() {
 fn filters() {
     let tag = |key: &str| format!("<Tag><Key>{key}</Key><Value>v</Value></Tag>");
     let (a, b) = (tag("a"), tag("b"));
-    assert_eq!(of_filter(""), "<Prefix></Prefix>");
-    assert_eq!(of_filter("<Prefix> x</Prefix>"), "<Prefix> x</Prefix>");
-    assert_eq!(of_filter(&a), a);
-    assert_eq!(of_filter(&format!("<And>{a}{b}</And>")), format!("<And>{a}{b}</And>"));
-    assert_eq!(of_filter(&format!("<And><Prefix/>{a}</And>")), a, "the same objects, said shorter");
+    assert_eq!(answer_to_filter(""), "<Prefix></Prefix>");
+    assert_eq!(answer_to_filter("<Prefix> x</Prefix>"), "<Prefix> x</Prefix>");
+    assert_eq!(answer_to_filter(&a), a);
+    assert_eq!(answer_to_filter(&format!("<And>{a}{b}</And>")), format!("<And>{a}{b}</And>"));
+    assert_eq!(answer_to_filter(&format!("<And><Prefix/>{a}</And>")), a, "the same objects, said shorter");
     let malformed =
         "MalformedXML: The XML you provided was not well-formed or did not validate against our published schema";
-    assert_eq!(of_filter(&format!("{a}{b}")), malformed);
-    assert_eq!(of_filter(&format!("<Prefix>x</Prefix>{a}")), malformed);
-    assert_eq!(of_filter("<Tag><Key>a</Key></Tag>"), malformed);
-    assert_eq!(of_filter(&format!("<And>{a}{a}</And>")), "InvalidTag: Cannot provide multiple Tags with the same key");
+    assert_eq!(answer_to_filter(&format!("{a}{b}")), malformed);
+    assert_eq!(answer_to_filter(&format!("<Prefix>x</Prefix>{a}")), malformed);
+    assert_eq!(answer_to_filter("<Tag><Key>a</Key></Tag>"), malformed);
+    assert_eq!(
+        answer_to_filter(&format!("<And>{a}{a}</And>")),
+        "InvalidTag: Cannot provide multiple Tags with the same key"
+    );
     let long = format!("<Prefix>{}</Prefix>", "x".repeat(1025));
-    assert_eq!(of_filter(&long), "InvalidArgument: The maximum size of a prefix is 1024.");
+    assert_eq!(answer_to_filter(&long), "InvalidArgument: The maximum size of a prefix is 1024.");
     // If the element was ignored, the rule would apply to more objects than requested.
     let size = "<ObjectSizeLessThan>5</ObjectSizeLessThan>";
     let refused = "NotImplemented: <ObjectSizeLessThan> in <Filter> is not implemented.";
-    assert_eq!(of_filter(size), refused);
-    assert_eq!(of_filter(&format!("<And>{size}{a}</And>")), refused.replace("Filter", "And"));
+    assert_eq!(answer_to_filter(size), refused);
+    assert_eq!(answer_to_filter(&format!("<And>{size}{a}</And>")), refused.replace("Filter", "And"));
 }
 
 #[test]
@@ -113,11 +116,11 @@ fn what_is_not_enforced_is_refused_by_name() {
             in_destination("<ReplicationTime><Status>Enabled</Status></ReplicationTime>"),
             in_destination("<Metrics><Status>Enabled</Status></Metrics>"),
             in_destination("<StorageClass>GLACIER</StorageClass>"),
-            of_rule(
+            answer_to_rule(
                 "<Prefix/><SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Enabled</Status></SseKmsEncryptedObjects>\
                  </SourceSelectionCriteria>",
             ),
-            of_rule("<Prefix/><DeleteReplication><Status>Enabled</Status></DeleteReplication>"),
+            answer_to_rule("<Prefix/><DeleteReplication><Status>Enabled</Status></DeleteReplication>"),
         ]
         .join("\n"),
     );
@@ -129,8 +132,8 @@ fn the_two_forms_have_different_elements() {
         |status: &str| format!("<DeleteMarkerReplication><Status>{status}</Status></DeleteMarkerReplication>");
     let modifications = "<SourceSelectionCriteria><ReplicaModifications><Status>Enabled</Status></ReplicaModifications></SourceSelectionCriteria>";
     let tag = "<Filter><Tag><Key>a</Key><Value/></Tag></Filter>";
-    let first = |elements: &str| of_rule(&format!("<Prefix/>{elements}"));
-    let second = |elements: &str| of_rule(&format!("<Filter/>{elements}"));
+    let first = |elements: &str| answer_to_rule(&format!("<Prefix/>{elements}"));
+    let second = |elements: &str| answer_to_rule(&format!("<Filter/>{elements}"));
     expect![[r#"
         InvalidRequest: Priority cannot be used for this version of Cross Region Replication configuration schema. Please refer to S3 Developer Guide for more information.
         InvalidRequest: DeleteMarkerReplication cannot be used for this version of Cross Region Replication configuration schema. Please refer to S3 Developer Guide for more information.
@@ -147,9 +150,9 @@ fn the_two_forms_have_different_elements() {
             first(modifications),
             second(&markers("Enabled")),
             second("<Priority>1</Priority>"),
-            of_rule(&format!("<Priority>1</Priority>{}{tag}", markers("Enabled"))),
+            answer_to_rule(&format!("<Priority>1</Priority>{}{tag}", markers("Enabled"))),
             first("<Filter/>"),
-            of_rule(""),
+            answer_to_rule(""),
         ]
         .join("\n"),
     );

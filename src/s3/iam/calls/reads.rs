@@ -7,16 +7,16 @@ use onggi_cluster::metadata::account::iam::{
     BUILT_IN_POLICY, GROUP, IamUserRecord, ListIdentities, MANAGED_POLICY, ROLE,
 };
 
-use crate::iam::answers::{Content, Listed};
+use crate::iam::answers::{Content, ListedIdentity};
 use crate::iam::calls::{Call, Subject};
-use crate::iam::{Fault, Result};
+use crate::iam::{IamFault, Result};
 use onggi_services::{Principal, Services};
 
 /// Maximum number of items on a page, as in AWS. Members and keys come in pages of this size unless the caller asks for
 /// less, because earlier releases returned all of them at once.
 const PAGE_MAX: usize = 1000;
 /// The default number of users, groups, roles or policies on a page, as in AWS.
-const PAGE: usize = 100;
+const PAGE_DEFAULT: usize = 100;
 
 impl Call {
     pub(super) async fn read(&self, services: &Services, caller: &Principal) -> Result<Content> {
@@ -48,22 +48,25 @@ impl Call {
         };
         let has_policy = |name: &str| match user.policy(name) {
             Some(_) => Ok(name.to_owned()),
-            None => Err(Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")),
+            None => Err(IamFault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")),
         };
         Ok(match self.verb.as_str() {
             "GetUser" if self.subject == Subject::Group => {
                 let members = identity.list_linked(account, &user.name, self.marker(), self.limit(PAGE_MAX)?).await?;
-                Content::Group(caller.clone(), Listed { user, attachments: 0 }, members)
+                Content::Group(caller.clone(), ListedIdentity { user, attachments: 0 }, members)
             }
             "GetUser" => {
                 let attachments = self.attachments(services, caller, slice::from_ref(&user)).await?.pop().unwrap_or(0);
-                Content::User(caller.clone(), Listed { user: identity.shown(user).await?, attachments })
+                Content::User(
+                    caller.clone(),
+                    ListedIdentity { user: identity.with_client_trust_policy(user).await?, attachments },
+                )
             }
             "ListUserTags" => Content::Tags(user.tags),
             "ListGroupsForUser" | "ListAttachedUserPolicies" => {
                 let subject = if self.verb == "ListGroupsForUser" { Subject::Group } else { Subject::Policy };
                 let mut linked = identity.identities_named(account, user.links.clone()).await?;
-                linked.retain(|other| Subject::of_kind(&other.kind) == subject);
+                linked.retain(|other| Subject::from_kind(&other.kind) == subject);
                 match subject {
                     Subject::Group => Content::groups(caller, linked),
                     _ => {
@@ -78,7 +81,7 @@ impl Call {
             "ListSigningCertificates" => Content::None("Certificates"),
             "ListServiceSpecificCredentials" => Content::None("ServiceSpecificCredentials"),
             "GetLoginProfile" | "DeleteLoginProfile" => {
-                return Err(Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "IAM users have no passwords"));
+                return Err(IamFault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "IAM users have no passwords"));
             }
             "ListUserPolicies" => Content::Policies(user.policies),
             "ListUserVersions" => Content::Versions(user),
@@ -101,14 +104,14 @@ impl Call {
         match self.form.get("MaxItems").map(str::parse::<usize>) {
             None => Ok(usual),
             Some(Ok(limit @ 1..=PAGE_MAX)) => Ok(limit),
-            Some(_) => Err(Fault::invalid("MaxItems must be a number from 1 to 1000")),
+            Some(_) => Err(IamFault::invalid("MaxItems must be a number from 1 to 1000")),
         }
     }
 
     async fn users(&self, services: &Services, caller: &Principal) -> Result<Content> {
-        let limit = self.limit(PAGE)?;
+        let limit = self.limit(PAGE_DEFAULT)?;
         if self.form.get("Scope").is_some_and(|scope| scope != "Local") {
-            return Err(Fault::new(
+            return Err(IamFault::new(
                 StatusCode::NOT_IMPLEMENTED,
                 "NotImplemented",
                 "Only the Scope Local is implemented",
@@ -126,7 +129,7 @@ impl Call {
         let attachments = self.attachments(services, caller, &page.identities).await?;
         let mut users = Vec::with_capacity(page.identities.len());
         for (user, attachments) in page.identities.into_iter().zip(attachments) {
-            users.push(Listed { user: services.identity.shown(user).await?, attachments });
+            users.push(ListedIdentity { user: services.identity.with_client_trust_policy(user).await?, attachments });
         }
         Ok(Content::Users { caller: caller.clone(), subject: self.subject, users, next: page.next })
     }
@@ -160,7 +163,7 @@ impl Call {
             services.identity.iam_user(caller.user, &policy).await?;
         }
         let is_wanted =
-            |other: &IamUserRecord| only.is_none_or(|only| only == format!("{:?}", Subject::of_kind(&other.kind)));
+            |other: &IamUserRecord| only.is_none_or(|only| only == format!("{:?}", Subject::from_kind(&other.kind)));
         let mut linked =
             services.identity.list_linked(caller.user, &policy, self.marker(), self.limit(PAGE_MAX)?).await?;
         linked.identities.retain(is_wanted);

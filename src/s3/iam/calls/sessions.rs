@@ -12,12 +12,12 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamKind, ROLE};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_services::access::admission::RequestSender;
-use onggi_services::access::policy::{Access, Action, AskTarget, Budget, CLAIM};
+use onggi_services::access::policy::{Access, AccessTarget, Action, Budget, CLAIM};
 use onggi_services::access::trust::Trust;
 use onggi_services::accounts::identity::{
     FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms,
 };
-use onggi_services::accounts::single_sign_on::{Refused, WebIdentity};
+use onggi_services::accounts::single_sign_on::{SignOnError, WebIdentity};
 use onggi_services::accounts::{AccountError, SignIn};
 use onggi_services::{
     Error, Principal, Secret, Services, account_id, federated_user_arn, iam_arn, identity_arn, parse_account_id,
@@ -27,7 +27,7 @@ use onggi_storage_engine::format::Level;
 use crate::condition_keys;
 use crate::iam::answers::Content;
 use crate::iam::calls::{Call, no_such_policy, stored_policy_name};
-use crate::iam::{Fault, Result};
+use crate::iam::{IamFault, Result};
 
 /// The default duration of a role's session. A call may ask for another duration, up to the role's maximum.
 pub const SESSION_SECONDS: u32 = 3600;
@@ -57,7 +57,7 @@ impl Call {
     pub(super) fn session(&self, services: &Services, caller: &Principal) -> Result<Content> {
         let seconds = self.seconds(SESSION_TOKEN_SECONDS, SESSION_TOKEN_SECONDS_MAX)?;
         let terms = SessionTerms { seconds, ..SessionTerms::default() };
-        Ok(Content::Session(services.identity.create_session(parent_of(caller)?, terms)?))
+        Ok(Content::Session(services.identity.create_session(session_parent(caller)?, terms)?))
     }
 
     /// Runs GetFederationToken. The session may do only what both the caller's rights and one of the session's own
@@ -68,15 +68,15 @@ impl Call {
         sender: &RequestSender,
         caller: &Principal,
     ) -> Result<Content> {
-        let parent = parent_of(caller)?;
+        let parent = session_parent(caller)?;
         let name = self.name("Name", 32)?;
         if name.len() < 2 {
-            return Err(Fault::invalid("Name must have at least 2 characters"));
+            return Err(IamFault::invalid("Name must have at least 2 characters"));
         }
         let arn = federated_user_arn(caller.user, name);
         let tags = self.session_tags()?;
         require_federation(sender, caller, &arn, &tags)?;
-        let mut terms = self.terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
+        let mut terms = self.session_terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
         terms.seconds = self.seconds(SESSION_TOKEN_SECONDS, SESSION_TOKEN_SECONDS_MAX)?;
         terms.tags = tags;
         terms.federated =
@@ -93,7 +93,7 @@ impl Call {
     async fn session_links(&self, services: &Services, caller: &Principal) -> Result<Vec<String>> {
         let arns = self.list("PolicyArns.member.", ".arn");
         if arns.len() > SESSION_POLICY_ARNS_MAX {
-            return Err(Fault::invalid(format!("A session can have {SESSION_POLICY_ARNS_MAX} managed policies")));
+            return Err(IamFault::invalid(format!("A session can have {SESSION_POLICY_ARNS_MAX} managed policies")));
         }
         let links = arns.iter().map(|arn| stored_policy_name(arn, caller)).collect::<Result<Vec<_>>>()?;
         services.identity.managed_policies(caller.user, links.clone()).await?.ok_or_else(no_such_policy)?;
@@ -108,17 +108,17 @@ impl Call {
         sender: &RequestSender,
         caller: &Principal,
     ) -> Result<Content> {
-        let (arn, parent) = (self.form.get("RoleArn").unwrap_or(""), parent_of(caller)?);
+        let (arn, parent) = (self.form.get("RoleArn").unwrap_or(""), session_parent(caller)?);
         let (session, tags) = (self.session_name("session")?, self.session_tags()?);
-        let mut assume = asked_of(Action::AssumeRole, arn, session);
+        let mut assume = role_access(Action::AssumeRole, arn, session);
         condition_keys::add_request_tags(&mut assume.facts, &tags);
         if let Some(id) = self.form.get("ExternalId") {
             if !EXTERNAL_ID_BYTES.contains(&id.len()) {
-                return Err(Fault::invalid("ExternalId must have 2 to 1224 characters"));
+                return Err(IamFault::invalid("ExternalId must have 2 to 1224 characters"));
             }
             assume.facts.add("sts:externalid", id);
         }
-        let denied = |what: &str| Fault::denied(format!("{} may not {what} the role {arn}", caller.arn()));
+        let denied = |what: &str| IamFault::denied(format!("{} may not {what} the role {arn}", caller.arn()));
         let Some(account) = account_of_role(services, arn).await? else {
             let (all_facts, budget) = (sender.all_facts(), Budget::default());
             let asker = sender.requester(&all_facts, &budget, caller.user, "");
@@ -134,9 +134,9 @@ impl Call {
             }
             // Session tags would let the caller choose the values that policy conditions see for it.
             if !tags.is_empty() {
-                return Err(Fault::denied("Only the session of a role on record can have tags"));
+                return Err(IamFault::denied("Only the session of a role on record can have tags"));
             }
-            let terms = self.terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
+            let terms = self.session_terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
             let credentials = services.identity.create_session(parent, terms)?;
             let id = caller.identity().map_or_else(|| account_id(caller.user), |identity| identity.id.clone());
             return Ok(Content::RoleSession { credentials, arn: caller.arn(), id, bearer: None });
@@ -144,13 +144,14 @@ impl Call {
         let role = find_role(services, account, arn, session).await?;
         let role = role.filter(|role| role.trust.admits(sender, account, &assume)).ok_or_else(|| denied("assume"))?;
         if !tags.is_empty() {
-            if !role.trust.admits(sender, account, &assume.with(Action::TagSession)) {
+            if !role.trust.admits(sender, account, &assume.with_action(Action::TagSession)) {
                 return Err(denied("tag a session of"));
             }
             // Older releases would not see the tags.
             services.identity.require_level(Level(3)).await?;
         }
-        let (terms, (arn, id)) = (self.terms(services, role.seconds_max).await?, names_of(&role.session));
+        let (terms, (arn, id)) =
+            (self.session_terms(services, role.seconds_max).await?, session_arn_and_id(&role.session));
         let credentials =
             services.identity.create_session(parent, SessionTerms { role: Some(role.session), tags, ..terms })?;
         self.log(caller, &arn);
@@ -161,20 +162,20 @@ impl Call {
     /// neither.
     pub async fn assume_with_token(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
         let (sign_on, session) = (&services.single_sign_on, self.session_name("web")?);
-        let mut terms = self.terms(services, *ROLE_SECONDS.end()).await?;
+        let mut terms = self.session_terms(services, *ROLE_SECONDS.end()).await?;
         let usual = if sign_on.has_account() { CLAIMS_ROLE } else { OWN_ROLE };
         let asked = self.required("RoleArn").unwrap_or(usual);
         let asked = if sign_on.is_claims_role(asked) { CLAIMS_ROLE } else { asked };
         let bearer = sign_on.web_identity(self.required("WebIdentityToken")?).await?;
         let (parent, (arn, id)) = if asked == OWN_ROLE {
             let user = sign_on.user_of(&bearer).await?;
-            access::is_asked_by(&user.name);
+            access::note_user(&user.name);
             (SessionParent::User(user.id.0), (iam_arn(user.id, "user", "/", &user.name), account_id(user.id)))
         } else {
             let user = sign_on.known_user_of(&bearer).await?;
-            let (role, seconds_max) = role_of_bearer(services, sender, (asked, session), &bearer).await?;
+            let (role, seconds_max) = role_for_web_identity(services, sender, (asked, session), &bearer).await?;
             self.seconds(SESSION_SECONDS, seconds_max)?;
-            let names = names_of(terms.role.insert(role));
+            let names = session_arn_and_id(terms.role.insert(role));
             (user.map_or(SessionParent::Bearer, |user| SessionParent::User(user.0)), names)
         };
         terms.claims = Some(bearer.claims.for_session());
@@ -187,9 +188,9 @@ impl Call {
     /// Runs AssumeRoleWithLDAPIdentity, an extension of MinIO. The session ends when the person's user is disabled,
     /// even if the session acts in another account.
     pub async fn assume_with_ldap(&self, services: &Services, source: Option<IpAddr>) -> Result<Content> {
-        let mut terms = self.terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
+        let mut terms = self.session_terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
         let sign_in = SignIn {
-            user: self.name_in_directory()?.to_owned(),
+            user: self.ldap_username()?.to_owned(),
             password: Secret::new(self.required("LDAPPassword")?),
             device: String::new(),
             client: String::new(),
@@ -197,9 +198,10 @@ impl Call {
             // All clients whose address is known only to a proxy share one budget of sign-in attempts.
             address: source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         };
-        let person = services.accounts.ldap_identity(&services.identity, &sign_in).await.map_err(of_account)?;
+        let person =
+            services.accounts.ldap_identity(&services.identity, &sign_in).await.map_err(account_error_to_fault)?;
         let user = person.user;
-        access::is_asked_by(&user.name);
+        access::note_user(&user.name);
         terms.role = person.links.map(|(account, links)| SessionRole {
             account: account.0,
             name: "ldap".to_owned(),
@@ -216,10 +218,10 @@ impl Call {
         Ok(Content::Session(credentials))
     }
 
-    fn name_in_directory(&self) -> Result<&str> {
+    fn ldap_username(&self) -> Result<&str> {
         match self.required("LDAPUsername")? {
             name if name.len() > LDAP_NAME_BYTES_MAX => {
-                Err(Fault::invalid(format!("LDAPUsername can have {LDAP_NAME_BYTES_MAX} bytes")))
+                Err(IamFault::invalid(format!("LDAPUsername can have {LDAP_NAME_BYTES_MAX} bytes")))
             }
             name => Ok(name),
         }
@@ -241,14 +243,14 @@ impl Call {
         match self.form.get("DurationSeconds").map(str::parse) {
             None => Ok(default.into()),
             Some(Ok(seconds)) if (SESSION_SECONDS_MIN..=max).contains(&seconds) => Ok(u64::from(seconds)),
-            Some(_) => Err(Fault::invalid(format!(
+            Some(_) => Err(IamFault::invalid(format!(
                 "DurationSeconds must be from {SESSION_SECONDS_MIN} to {max}; for a role, its MaxSessionDuration is the limit"
             ))),
         }
     }
 
     /// Parses the policy and the duration of a session.
-    async fn terms(&self, services: &Services, seconds_max: u32) -> Result<SessionTerms> {
+    async fn session_terms(&self, services: &Services, seconds_max: u32) -> Result<SessionTerms> {
         let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(onggi_base::text::straightened);
         if let Some(policy) = &policy {
             if policy.len() > SESSION_POLICY_BYTES_MAX {
@@ -260,22 +262,22 @@ impl Call {
     }
 }
 
-fn of_account(error: AccountError) -> Fault {
+fn account_error_to_fault(error: AccountError) -> IamFault {
     let (status, code) = match error {
         AccountError::Service(error) => return error.into(),
         AccountError::TooManyAttempts { .. } => (StatusCode::TOO_MANY_REQUESTS, "Throttling"),
         AccountError::Busy => (StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
         _ => (StatusCode::FORBIDDEN, "AccessDenied"),
     };
-    Fault::new(status, code, error.to_string())
+    IamFault::new(status, code, error.to_string())
 }
 
-fn too_large(message: String) -> Fault {
-    Fault::new(StatusCode::BAD_REQUEST, "PackedPolicyTooLarge", message)
+fn too_large(message: String) -> IamFault {
+    IamFault::new(StatusCode::BAD_REQUEST, "PackedPolicyTooLarge", message)
 }
 
-fn asked_of(action: Action, role: &str, session: &str) -> Access {
-    let mut access = Access::new(action, AskTarget::Role(role.chars().take(ARN_CHARACTERS_MAX).collect()));
+fn role_access(action: Action, role: &str, session: &str) -> Access {
+    let mut access = Access::new(action, AccessTarget::Role(role.chars().take(ARN_CHARACTERS_MAX).collect()));
     access.facts.add("sts:rolesessionname", session);
     access
 }
@@ -284,31 +286,31 @@ fn asked_of(action: Action, role: &str, session: &str) -> Access {
 /// the session's name and tags, which policy conditions compare.
 fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tags: &Pairs) -> Result<()> {
     let Some(limits) = sender.limits() else { return Ok(()) };
-    let mut access = Access::new(Action::GetFederationToken, AskTarget::Role(arn.to_owned()));
+    let mut access = Access::new(Action::GetFederationToken, AccessTarget::Role(arn.to_owned()));
     condition_keys::add_request_tags(&mut access.facts, tags);
     let facts = sender.all_facts();
     let budget = Budget::default();
     let asker = sender.requester(&facts, &budget, caller.user, "");
     let needed: &[Action] =
         if tags.is_empty() { &[Action::GetFederationToken] } else { &[Action::GetFederationToken, Action::TagSession] };
-    match needed.iter().find(|action| !limits.allow(asker, &access.with(**action))) {
-        Some(action) => Err(Fault::denied(format!("{} needs sts:{} on {arn}", caller.arn(), action.name()))),
+    match needed.iter().find(|action| !limits.allow(asker, &access.with_action(**action))) {
+        Some(action) => Err(IamFault::denied(format!("{} needs sts:{} on {arn}", caller.arn(), action.name()))),
         None => Ok(()),
     }
 }
 
 /// Returns the access key from which a new session derives. Temporary credentials are refused, so that they cannot
 /// extend their own lifetime.
-fn parent_of(caller: &Principal) -> Result<SessionParent> {
+fn session_parent(caller: &Principal) -> Result<SessionParent> {
     match caller.access_key.starts_with(SESSION_KEY_PREFIX) {
-        true => Err(Fault::denied("Temporary credentials cannot request others")),
+        true => Err(IamFault::denied("Temporary credentials cannot request others")),
         false => Ok(SessionParent::AccessKey(caller.access_key.clone())),
     }
 }
 
 /// Returns the role that the holder of a web identity token assumes, and the longest duration of its sessions in
 /// seconds.
-async fn role_of_bearer(
+async fn role_for_web_identity(
     services: &Services,
     sender: &RequestSender,
     (arn, session): (&str, &str),
@@ -319,13 +321,13 @@ async fn role_of_bearer(
         let (name, id, session) = ("claims".to_owned(), "AROACLAIMS".to_owned(), session.to_owned());
         return Ok((SessionRole { account: account.0, name, id, session, links: Some(links) }, *ROLE_SECONDS.end()));
     }
-    let denied = || Fault::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
+    let denied = || IamFault::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let account = account_of_role(services, arn).await?.ok_or_else(denied)?;
     let role = find_role(services, account, arn, session).await?.ok_or_else(denied)?;
     // If the token has several audiences, conditions see only the audience that was accepted.
     let mut claims = bearer.claims.pairs();
     claims.retain(|(name, value)| name != "aud" || *value == bearer.audience);
-    let mut assume = asked_of(Action::AssumeRoleWithWebIdentity, arn, session);
+    let mut assume = role_access(Action::AssumeRoleWithWebIdentity, arn, session);
     assume.facts.add_named(CLAIM, &claims);
     let budget = Budget::default();
     match role.trust.admits_bearer(&bearer.issuer, sender.requester(&sender.facts, &budget, account, ""), &assume) {
@@ -338,7 +340,7 @@ async fn role_of_bearer(
 async fn account_of_role(services: &Services, arn: &str) -> Result<Option<UserId>> {
     let named = arn.strip_prefix("arn:aws:iam::").and_then(|rest| parse_account_id(rest.split(':').next()?));
     match named {
-        Some(account) if services.policies.exist(vec![account]).await? => Ok(Some(account)),
+        Some(account) if services.policies.all_users_exist(vec![account]).await? => Ok(Some(account)),
         _ => Ok(None),
     }
 }
@@ -363,18 +365,18 @@ async fn find_role(services: &Services, account: UserId, arn: &str, session: &st
 }
 
 /// Returns the ARN and the id of a session.
-fn names_of(SessionRole { account, name, id, session, .. }: &SessionRole) -> (String, String) {
+fn session_arn_and_id(SessionRole { account, name, id, session, .. }: &SessionRole) -> (String, String) {
     (format!("arn:aws:sts::{account:012}:assumed-role/{name}/{session}"), format!("{id}:{session}"))
 }
 
-impl From<Refused> for Fault {
-    fn from(refused: Refused) -> Self {
+impl From<SignOnError> for IamFault {
+    fn from(refused: SignOnError) -> Self {
         let (status, code) = match refused {
-            Refused::Service(error) => return error.into(),
-            Refused::Invalid(_) | Refused::Ended => (StatusCode::BAD_REQUEST, "InvalidIdentityToken"),
-            Refused::Expired => (StatusCode::BAD_REQUEST, "ExpiredTokenException"),
-            Refused::NotAdmitted(_) => (StatusCode::FORBIDDEN, "IDPRejectedClaim"),
-            Refused::Unreachable(_) => (StatusCode::BAD_REQUEST, "IDPCommunicationError"),
+            SignOnError::Service(error) => return error.into(),
+            SignOnError::Invalid(_) | SignOnError::Ended => (StatusCode::BAD_REQUEST, "InvalidIdentityToken"),
+            SignOnError::Expired => (StatusCode::BAD_REQUEST, "ExpiredTokenException"),
+            SignOnError::NotAdmitted(_) => (StatusCode::FORBIDDEN, "IDPRejectedClaim"),
+            SignOnError::Unreachable(_) => (StatusCode::BAD_REQUEST, "IDPCommunicationError"),
         };
         Self::new(status, code, refused.to_string())
     }

@@ -28,12 +28,12 @@ pub struct Budget {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self::of(STEPS_MAX)
+        Self::with_steps(STEPS_MAX)
     }
 }
 
 impl Budget {
-    fn of(steps: usize) -> Self {
+    fn with_steps(steps: usize) -> Self {
         Self { steps: AtomicUsize::new(steps), last_fold: Mutex::default() }
     }
 
@@ -59,7 +59,7 @@ impl Requester<'_> {
     }
 
     /// Returns the result of `fold`, or the cached result if `text` is the same as in the last call.
-    pub(super) fn folded_once(self, text: &str, fold: impl FnOnce() -> Option<String>) -> Option<String> {
+    pub(super) fn fold_cached(self, text: &str, fold: impl FnOnce() -> Option<String>) -> Option<String> {
         let Some(budget) = self.budget else { return fold() };
         let mut last = budget.last_fold.lock();
         if last.0 != text {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     fn all() -> KeyLimits {
-        KeyLimits::of_key(&document("Allow", &json!({"Resource": "*"}))).unwrap()
+        KeyLimits::from_key_policy(&document("Allow", &json!({"Resource": "*"}))).unwrap()
     }
 
     fn allows(limits: &KeyLimits, budget: &Budget, key: &str) -> bool {
@@ -103,8 +103,8 @@ mod tests {
             json!({"NotResource": ["arn:aws:s3:::jars/*x", "arn:aws:s3:::jars/*ac"]}),
             json!({"Resource": "arn:aws:s3:::*b", "Condition": {"StringNotLike": {"aws:UserAgent": "*x"}}}),
         ] {
-            let limits = all().and(&document("Deny", &deny)).unwrap();
-            let budgets: Vec<Budget> = (0..1_000).map(Budget::of).collect();
+            let limits = all().restrict_to(&document("Deny", &deny)).unwrap();
+            let budgets: Vec<Budget> = (0..1_000).map(Budget::with_steps).collect();
             for budget in &budgets {
                 let asker = Requester { bucket: "jars", budget: Some(budget), ..who(None) };
                 assert!(limits.deny(asker, &on_key(Action::GetObject, "aaaaaaaaab")), "{deny}");
@@ -117,9 +117,10 @@ mod tests {
     fn all_policies_and_all_keys_of_a_request_share_it() {
         // It allows everything, but only after it has tried its first resource at each character of the key.
         let slow = json!({"Resource": [format!("arn:aws:s3:::jars/*{}b", "a".repeat(400)), "arn:aws:s3:::jars/*"]});
-        let with =
-            |policies: usize| (0..policies).fold(all(), |limits, _| limits.and(&document("Allow", &slow)).unwrap());
-        let (key, small) = ("a".repeat(1_000), || Budget::of(1_000_000));
+        let with = |policies: usize| {
+            (0..policies).fold(all(), |limits, _| limits.restrict_to(&document("Allow", &slow)).unwrap())
+        };
+        let (key, small) = ("a".repeat(1_000), || Budget::with_steps(1_000_000));
         assert!(allows(&with(2), &small(), &key) && !allows(&with(5), &small(), &key));
         let (limits, budget) = (with(1), small());
         let allowed = (0..10).filter(|_| allows(&limits, &budget, &key)).count();
@@ -129,7 +130,9 @@ mod tests {
     #[test]
     fn parsing_the_policies_of_an_identity_has_a_budget_too() {
         let many = document("Allow", &json!({"Action": vec!["s3:*Object"; 100], "Resource": "*"}));
-        let budget = Budget::of(1_500_000);
-        assert!(Policy::parse_within(&many, &budget).is_ok() && Policy::parse_within(&many, &budget).is_err());
+        let budget = Budget::with_steps(1_500_000);
+        assert!(
+            Policy::parse_with_budget(&many, &budget).is_ok() && Policy::parse_with_budget(&many, &budget).is_err()
+        );
     }
 }

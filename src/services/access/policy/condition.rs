@@ -17,7 +17,7 @@ use crate::access::policy::budget::LOOKUP_STEPS;
 use crate::access::policy::document::{Language, PolicyFault};
 use crate::access::policy::facts::{Key, Kind};
 use crate::access::policy::pattern::{Match, Pattern};
-use crate::access::policy::{Access, Action, AskTarget, Requester};
+use crate::access::policy::{Access, AccessTarget, Action, Requester};
 use crate::access::principal::{account_id, parse_account_id};
 
 /// `operator: { key: values }`.
@@ -68,11 +68,11 @@ enum Order {
 impl Condition {
     pub fn parse(operator: &str, key: &str, values: &[String], language: Language) -> Result<Self, PolicyFault> {
         let key = Key::parse(key, language)?;
-        let values = comparable(&key, values, language);
-        Self::on_key(operator, key, &values, language)
+        let values = normalize_values(&key, values, language);
+        Self::parse_for_key(operator, key, &values, language)
     }
 
-    fn on_key(operator: &str, key: Key, values: &[String], language: Language) -> Result<Self, PolicyFault> {
+    fn parse_for_key(operator: &str, key: Key, values: &[String], language: Language) -> Result<Self, PolicyFault> {
         let (quantifier, name) = match operator.split_once(':') {
             Some(("ForAllValues", name)) => (Quantifier::All, name),
             Some(("ForAnyValue", name)) => (Quantifier::Any, name),
@@ -137,7 +137,7 @@ impl Condition {
             };
             return Some(is_met || self.if_exists);
         }
-        let is_met = |value: &str| Some(self.fits(value, asker, ask)? != self.is_negated);
+        let is_met = |value: &str| Some(self.matches_value(value, asker, ask)? != self.is_negated);
         let met = values.iter().map(|value| is_met(value)).collect::<Option<Vec<bool>>>()?;
         match self.quantifier {
             Quantifier::Any => Some(met.contains(&true)),
@@ -148,7 +148,7 @@ impl Condition {
     }
 
     /// Returns whether a value from the request matches one of the policy's values.
-    fn fits(&self, value: &str, asker: Requester<'_>, ask: &Access) -> Option<bool> {
+    fn matches_value(&self, value: &str, asker: Requester<'_>, ask: &Access) -> Option<bool> {
         Some(match &self.test {
             Test::Null(_) => false,
             Test::Bool(wanted) => wanted.iter().any(|wanted| value == if *wanted { "true" } else { "false" }),
@@ -167,7 +167,7 @@ impl Condition {
             }
             Test::Order { order, values } => {
                 asker.spend(values.len())?;
-                value.parse().is_ok_and(|found: f64| values.iter().any(|wanted| order.fits(found, *wanted)))
+                value.parse().is_ok_and(|found: f64| values.iter().any(|wanted| order.is_satisfied(found, *wanted)))
             }
             Test::Networks(networks) => {
                 asker.spend(networks.len())?;
@@ -177,8 +177,8 @@ impl Condition {
     }
 
     /// Returns whether the condition needs a value that is deferred to another decision about the same operation.
-    pub fn is_open(&self, ask: &Access) -> bool {
-        self.keys().any(|key| key.is_open(ask))
+    pub fn is_deferred(&self, ask: &Access) -> bool {
+        self.keys().any(|key| key.is_deferred(ask))
     }
 
     /// Returns the condition's key and the keys of its variables.
@@ -197,19 +197,19 @@ impl Condition {
 
     /// Returns whether the condition can be met by some request of this user.
     pub fn may_hold_for(&self, user: Option<UserId>) -> bool {
-        let any = Access::new(Action::ListBucket, AskTarget::BUCKET);
+        let any = Access::new(Action::ListBucket, AccessTarget::BUCKET);
         self.keys().any(|key| key.name != "aws:principalaccount")
-            || self.holds(Requester::of(user), &any) != Some(false)
+            || self.holds(Requester::for_user(user), &any) != Some(false)
     }
 
     /// Returns whether the condition limits who is admitted, so that the policy is not public.
-    pub fn names_askers(&self) -> bool {
+    pub fn restricts_requesters(&self) -> bool {
         if self.is_negated || self.if_exists || self.quantifier == Quantifier::All {
             return false;
         }
         match &self.test {
             Test::Networks(networks) => networks.iter().all(is_narrow),
-            Test::Text(_, values) if self.key.names_askers() => {
+            Test::Text(_, values) if self.key.restricts_requesters() => {
                 // `anonymous` is nobody's account.
                 let is_account = |text: &str| parse_account_id(text).is_some();
                 let is_name = |text: &str| self.key.name != "aws:principalaccount" || is_account(text);
@@ -240,19 +240,19 @@ impl TrustConditions {
     pub fn add_on_claim(&mut self, operator: &str, claim: &str, values: &[String]) -> Result<(), PolicyFault> {
         let key =
             Key { name: format!("{CLAIM}{}", claim.to_lowercase()), kind: Some(Kind::Text), knows_identities: true };
-        self.0.push(Condition::on_key(operator, key, values, Language::PLAIN)?);
+        self.0.push(Condition::parse_for_key(operator, key, values, Language::PLAIN)?);
         Ok(())
     }
 
     /// Returns whether all conditions are met. A condition whose result is unknown counts as `if_unknown`.
-    pub fn hold(&self, asker: Requester<'_>, ask: &Access, if_unknown: bool) -> bool {
+    pub fn all_hold(&self, asker: Requester<'_>, ask: &Access, if_unknown: bool) -> bool {
         self.0.iter().all(|condition| condition.holds(asker, ask).unwrap_or(if_unknown))
     }
 }
 
 /// Normalizes a policy's values to the form that request values have: a copy source is decoded and loses its leading
 /// slash, a list of grantees is split, and grantees and ETags lose their quotes.
-fn comparable(key: &Key, values: &[String], language: Language) -> Vec<String> {
+fn normalize_values(key: &Key, values: &[String], language: Language) -> Vec<String> {
     let spell = |value: &String| match key.name.as_str() {
         "s3:x-amz-copy-source" => vec![decoded(value.strip_prefix('/').unwrap_or(value), language)],
         "s3:if-match" => vec![value.replace('"', "")],
@@ -286,7 +286,7 @@ fn kind_for(operator: &str) -> Kind {
 }
 
 impl Order {
-    fn fits(self, found: f64, wanted: f64) -> bool {
+    fn is_satisfied(self, found: f64, wanted: f64) -> bool {
         match self {
             Self::Equals => found == wanted,
             Self::LessThan => found < wanted,
@@ -328,7 +328,7 @@ fn parse_binary(base64: &str) -> Result<Pattern, PolicyFault> {
 /// fields may be omitted. From level 4 on, it may have any format that requests can use.
 fn parse_number(text: &str, kind: Kind, language: Language) -> Result<f64, PolicyFault> {
     let mut spellings = vec![text.to_owned()];
-    if language.is_of_level_3() {
+    if language.is_at_least_level_3() {
         spellings.extend(["T00:00:00Z", "-01T00:00:00Z"].map(|end| format!("{text}{end}")));
         let minutes = "2000-01-01T00:00".len();
         spellings.extend(text.split_at_checked(minutes).map(|(minutes, zone)| format!("{minutes}:00{zone}")));

@@ -12,7 +12,7 @@ use crate::access::policy::action::{self, Action, Scope};
 use crate::access::policy::condition::Condition;
 use crate::access::policy::json::Json;
 use crate::access::policy::pattern::Pattern;
-use crate::access::policy::pins::{Pinned, TEAM_ARN};
+use crate::access::policy::pins::{PinnedPolicy, TEAM_ARN};
 use crate::access::policy::spelling::hint;
 use crate::access::policy::{AnyOf, Budget, Effect, NamedUser, Policy, PolicyPrincipal, Resource, Statement};
 use crate::access::principal::parse_account_id;
@@ -35,11 +35,16 @@ const WILDCARD_ACTION_STEPS: usize = 10_000;
 
 /// Parses a policy document. `bucket` is `None` for the policy of an identity. In a policy that was set at an older
 /// `level`, wildcards do not allow newer actions.
-pub(super) fn parse(pinned: &Pinned<'_>, bucket: Option<&BucketName>, level: Level, budget: &Budget) -> Result<Policy> {
+pub(super) fn parse(
+    pinned: &PinnedPolicy<'_>,
+    bucket: Option<&BucketName>,
+    level: Level,
+    budget: &Budget,
+) -> Result<Policy> {
     spend(budget, DOCUMENT_BYTE_STEPS * pinned.document.len())?;
     let json = serde_json::from_str(pinned.document)
         .map_err(|error| PolicyFault::malformed(format!("Policies must be valid JSON: {error}")))?;
-    let mut elements = Elements::of(json)?;
+    let mut elements = Elements::from_json(json)?;
     elements.take("Id");
     let has_variables = match elements.take("Version").map(Json::into_text) {
         None => false,
@@ -47,21 +52,21 @@ pub(super) fn parse(pinned: &Pinned<'_>, bucket: Option<&BucketName>, level: Lev
         Some(Some(version)) if version == "2012-10-17" => true,
         Some(_) => return Err(PolicyFault::malformed("The policy must contain a valid version string")),
     };
-    let statements = elements.required("Statement")?.into_list();
-    elements.end()?;
+    let statements = elements.take_required("Statement")?.into_list();
+    elements.reject_unknown()?;
     if statements.is_empty() {
         return Err(PolicyFault::malformed("Could not parse the policy: Statement is empty!"));
     }
     let language = Language { has_variables, level, takes_any_key: bucket.is_none() };
     let context = Context { bucket, language, pinned, budget };
-    let parse = |statement| parse_statement(Elements::of(statement)?, &context);
+    let parse = |statement| parse_statement(Elements::from_json(statement)?, &context);
     let statements: Vec<Statement> = statements.into_iter().map(parse).collect::<Result<_>>()?;
     let patterns = statements.iter().flat_map(Statement::patterns);
     if patterns.map(Pattern::retried_bytes).sum::<usize>() > RETRIED_BYTES_MAX {
         let what = format!("More than {RETRIED_BYTES_MAX} bytes behind the wildcards of a bucket policy");
         return Err(PolicyFault::not_enforced(what));
     }
-    Ok(Policy { statements, knows_identities: language.is_of_level_3() })
+    Ok(Policy { statements, knows_identities: language.is_at_least_level_3() })
 }
 
 fn spend(budget: &Budget, steps: usize) -> Result<()> {
@@ -72,7 +77,7 @@ fn spend(budget: &Budget, steps: usize) -> Result<()> {
 struct Context<'a> {
     bucket: Option<&'a BucketName>,
     language: Language,
-    pinned: &'a Pinned<'a>,
+    pinned: &'a PinnedPolicy<'a>,
     budget: &'a Budget,
 }
 
@@ -92,21 +97,21 @@ impl Language {
     /// The language for text that has no variables.
     pub const PLAIN: Self = Self { has_variables: false, level: Level::NEWEST, takes_any_key: false };
 
-    pub fn is_of_level_3(self) -> bool {
+    pub fn is_at_least_level_3(self) -> bool {
         self.level >= Level(3)
     }
 }
 
 fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Statement> {
     elements.take("Sid");
-    let effect = match elements.required("Effect")?.into_text().as_deref() {
+    let effect = match elements.take_required("Effect")?.into_text().as_deref() {
         Some("Allow") => Effect::Allow,
         Some("Deny") => Effect::Deny,
         other => return Err(PolicyFault::malformed(format!("Invalid effect{}", hint(other.unwrap_or_default())))),
     };
     let whom = match context.bucket {
         Some(_) => {
-            let (whom, is_except) = elements.either("Principal", "NotPrincipal")?;
+            let (whom, is_except) = elements.take_either("Principal", "NotPrincipal")?;
             if is_except && effect == Effect::Allow {
                 return Err(PolicyFault::malformed("Allow with NotPrincipal is not allowed"));
             }
@@ -114,10 +119,10 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
         }
         None => AnyOf { items: vec![PolicyPrincipal::Everybody], is_except: false },
     };
-    let (resources, is_except) = elements.either_texts("Resource", "NotResource")?;
+    let (resources, is_except) = elements.take_either_texts("Resource", "NotResource")?;
     let resources = resources.iter().map(|arn| parse_resource(arn, context)).collect::<Result<_>>()?;
     let resources = AnyOf { items: resources, is_except };
-    let (actions, is_except) = elements.either_texts("Action", "NotAction")?;
+    let (actions, is_except) = elements.take_either_texts("Action", "NotAction")?;
     let wildcards = actions.iter().filter(|pattern| pattern.contains(['*', '?'])).count();
     spend(context.budget, WILDCARD_ACTION_STEPS * wildcards)?;
     let is_identity = |whom: &PolicyPrincipal| matches!(whom, PolicyPrincipal::Identity { .. });
@@ -127,24 +132,24 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
     let actions = parse_actions(&actions, is_except, (effect, takes_reserved), &resources, context)?;
     let parse = |condition| parse_conditions(condition, context.language);
     let conditions = elements.take("Condition").map_or(Ok(Vec::new()), parse)?;
-    elements.end()?;
+    elements.reject_unknown()?;
     for key in conditions.iter().map(Condition::key) {
         // Earlier releases stored `s3:List*` with such a key.
         let newer = [Action::ListTagsForResource, Action::ListenBucketNotification];
         let is_other = |action: &Action| action.scope() != Scope::Listing && !newer.contains(action);
-        if context.bucket.is_some() && key.is_of_listings() && actions.iter().any(is_other) {
+        if context.bucket.is_some() && key.is_listing_key() && actions.iter().any(is_other) {
             return Err(PolicyFault::malformed(
                 "Conditions do not apply to combination of actions and resources in statement",
             ));
         }
-        let is_of_level_3 = context.language.is_of_level_3();
-        if !is_of_level_3 && key.is_of_new_tags() && actions.iter().any(|action| *action != Action::PutObject) {
+        let is_of_level_3 = context.language.is_at_least_level_3();
+        if !is_of_level_3 && key.is_request_tag_key() && actions.iter().any(|action| *action != Action::PutObject) {
             let what = format!("The condition key {} for other actions than s3:PutObject", key.name);
             return Err(PolicyFault::not_enforced(what));
         }
         // Amazon S3 does not provide the key for these actions either, but IAM accepts it.
         let takes_tags = is_of_level_3 && context.bucket.is_none();
-        if key.is_of_existing_tags() && !takes_tags && actions.iter().any(|action| action.changes_object()) {
+        if key.is_existing_tag_key() && !takes_tags && actions.iter().any(|action| action.changes_object()) {
             let what = format!("The condition key {} for writing, renaming or deleting an object", key.name);
             return Err(PolicyFault::not_enforced(what));
         }
@@ -155,7 +160,7 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
 /// The service that writes access logs on Amazon S3.
 const LOG_DELIVERY: &str = "logging.s3.amazonaws.com";
 
-fn parse_principal(principal: Json, effect: Effect, pinned: &Pinned<'_>) -> Result<Vec<PolicyPrincipal>> {
+fn parse_principal(principal: Json, effect: Effect, pinned: &PinnedPolicy<'_>) -> Result<Vec<PolicyPrincipal>> {
     let invalid = || PolicyFault::malformed("Invalid principal in policy");
     let mut kinds = match principal {
         Json::Text(text) if text == "*" => return Ok(vec![PolicyPrincipal::Everybody]),
@@ -173,12 +178,12 @@ fn parse_principal(principal: Json, effect: Effect, pinned: &Pinned<'_>) -> Resu
         return Err(PolicyFault::not_enforced(format!("A principal of the kind {kind} in a bucket policy")));
     }
     let named = named.and_then(Json::into_texts).filter(|named| !named.is_empty()).ok_or_else(invalid)?;
-    named.iter().map(|text| parse_whom(text, pinned).ok_or_else(invalid)).collect()
+    named.iter().map(|text| parse_aws_principal(text, pinned).ok_or_else(invalid)).collect()
 }
 
 /// Parses one principal: `*`, an account number, `arn:aws:iam::NUMBER:root`, `arn:aws:iam::NUMBER:user/NAME` with the
 /// name of the account's owner, the ARN of a pinned IAM user or role, or the ARN of a team.
-fn parse_whom(text: &str, pinned: &Pinned<'_>) -> Option<PolicyPrincipal> {
+fn parse_aws_principal(text: &str, pinned: &PinnedPolicy<'_>) -> Option<PolicyPrincipal> {
     if text == "*" {
         return Some(PolicyPrincipal::Everybody);
     }
@@ -208,11 +213,11 @@ fn parse_resource(arn: &str, context: &Context<'_>) -> Result<Resource> {
             return Ok(Resource::Everything);
         }
         if arn.starts_with("arn:aws:kms:") {
-            return Ok(Resource::NamedKeys(Pattern::parse(named_key::name_in(arn), Language::PLAIN)?));
+            return Ok(Resource::NamedKeys(Pattern::parse(named_key::name_from_key_id(arn), Language::PLAIN)?));
         }
         return match arn.strip_prefix(BUCKET_ARN) {
             Some(name) => Ok(Resource::Named(Pattern::parse(name, context.language)?)),
-            None if arn.starts_with("arn:") && context.language.is_of_level_3() => {
+            None if arn.starts_with("arn:") && context.language.is_at_least_level_3() => {
                 Ok(Resource::Arn(Pattern::parse(arn, context.language)?))
             }
             None => Err(PolicyFault::malformed(format!("Policy has invalid resource {arn}"))),
@@ -252,7 +257,7 @@ fn parse_actions(
     };
     let mut actions: Vec<Action> = Vec::new();
     for pattern in patterns {
-        let named = named_by(pattern, context)?;
+        let named = actions_named_by(pattern, context)?;
         // Stored policies may name these for anybody and for any resource, and have to stay valid.
         if named.iter().all(|action| action.was_unused()) {
             actions.extend(named.into_iter().filter(|action| is_except || (applies(action) && is_given(action))));
@@ -280,8 +285,8 @@ fn parse_actions(
 
 /// Returns the actions that a pattern names. The list is empty if the pattern names only actions that Onggi never
 /// checks.
-fn named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>> {
-    let (is_of_identity, is_of_level_3) = (context.bucket.is_none(), context.language.is_of_level_3());
+fn actions_named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>> {
+    let (is_of_identity, is_of_level_3) = (context.bucket.is_none(), context.language.is_at_least_level_3());
     let named = Action::matching(pattern);
     let is_known = named.iter().any(|action| is_of_level_3 || action.level() < Level(3));
     let service = pattern.split_once(':').map(|(service, _)| service.to_ascii_lowercase());
@@ -298,8 +303,8 @@ fn named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>> {
 /// Parses `{ operator: { key: values } }`.
 fn parse_conditions(condition: Json, language: Language) -> Result<Vec<Condition>> {
     let mut conditions = Vec::new();
-    for (operator, keys) in Elements::of(condition)?.0 {
-        for (key, values) in Elements::of(keys)?.0 {
+    for (operator, keys) in Elements::from_json(condition)?.0 {
+        for (key, values) in Elements::from_json(keys)?.0 {
             let values = values.into_texts().filter(|values| !values.is_empty());
             let values = values.ok_or_else(|| PolicyFault::malformed(format!("Invalid values of {key}")))?;
             conditions.push(Condition::parse(&operator, &key, &values, language)?);
@@ -313,7 +318,7 @@ fn parse_conditions(condition: Json, language: Language) -> Result<Vec<Condition
 struct Elements(Vec<(String, Json)>);
 
 impl Elements {
-    fn of(json: Json) -> Result<Self> {
+    fn from_json(json: Json) -> Result<Self> {
         match json {
             Json::Object(elements) => Ok(Self(elements)),
             _ => Err(PolicyFault::malformed("A policy has a list or a string where an object is expected")),
@@ -325,11 +330,11 @@ impl Elements {
         Some(self.0.swap_remove(at).1)
     }
 
-    fn required(&mut self, name: &str) -> Result<Json> {
-        self.take(name).ok_or_else(|| self.missing(name))
+    fn take_required(&mut self, name: &str) -> Result<Json> {
+        self.take(name).ok_or_else(|| self.missing_error(name))
     }
 
-    fn missing(&self, name: &str) -> PolicyFault {
+    fn missing_error(&self, name: &str) -> PolicyFault {
         let typed = self.0.iter().find(|(typed, _)| typed.eq_ignore_ascii_case(name));
         let hint = typed.map(|(typed, _)| hint(typed)).unwrap_or_default();
         PolicyFault::malformed(format!("Missing required field {name}{hint}"))
@@ -337,22 +342,22 @@ impl Elements {
 
     /// Takes exactly one of the elements `name` and `except`, such as `Action` and `NotAction`. The flag is true if it
     /// was `except`.
-    fn either(&mut self, name: &str, except: &str) -> Result<(Json, bool)> {
+    fn take_either(&mut self, name: &str, except: &str) -> Result<(Json, bool)> {
         match (self.take(name), self.take(except)) {
             (Some(json), None) => Ok((json, false)),
             (None, Some(json)) => Ok((json, true)),
             (Some(_), Some(_)) => Err(PolicyFault::malformed(format!("{name} and {except} exclude each other"))),
-            (None, None) => Err(self.missing(name)),
+            (None, None) => Err(self.missing_error(name)),
         }
     }
 
-    fn either_texts(&mut self, name: &str, except: &str) -> Result<(Vec<String>, bool)> {
-        let (json, is_except) = self.either(name, except)?;
+    fn take_either_texts(&mut self, name: &str, except: &str) -> Result<(Vec<String>, bool)> {
+        let (json, is_except) = self.take_either(name, except)?;
         let texts = json.into_texts().filter(|texts| !texts.is_empty());
         Ok((texts.ok_or_else(|| PolicyFault::malformed(format!("Invalid value of {name}")))?, is_except))
     }
 
-    fn end(self) -> Result<()> {
+    fn reject_unknown(self) -> Result<()> {
         match self.0.first() {
             None => Ok(()),
             Some((name, _)) => Err(PolicyFault::malformed(format!("Unknown field {name}{}", hint(name)))),

@@ -10,7 +10,7 @@ use onggi_storage_engine::format::Level;
 
 use crate::access::key_limits::PRINCIPAL_TAG;
 use crate::access::policy::document::{Language, PolicyFault};
-use crate::access::policy::{Access, AskTarget, Requester};
+use crate::access::policy::{Access, AccessTarget, Requester};
 use crate::access::principal::{FEDERATED_USER, account_id};
 
 /// The values of condition keys, by lower-case key name. A key may have several values.
@@ -139,7 +139,7 @@ const KEYS: &[(&str, Kind)] = &[
 ];
 
 /// Like `KEYS`, since format level 3.
-const KEYS_OF_LEVEL_3: &[(&str, Kind)] = &[
+const LEVEL_3_KEYS: &[(&str, Kind)] = &[
     ("aws:requesttag/", Text),
     ("aws:resourceaccount", Text),
     ("aws:tagkeys", Text),
@@ -170,11 +170,11 @@ const KEYS_OF_LEVEL_3: &[(&str, Kind)] = &[
 ];
 
 /// Like `KEYS`, since format level 4.
-const KEYS_OF_LEVEL_4: &[(&str, Kind)] =
+const LEVEL_4_KEYS: &[(&str, Kind)] =
     &[("s3:if-match", Text), ("s3:if-none-match", Text), ("s3:objectcreationoperation", Bool)];
 
 /// Prefixes of the condition keys that describe what an operation writes.
-pub const OF_WRITES: &[&str] = &[
+pub const WRITE_KEY_PREFIXES: &[&str] = &[
     "aws:requesttag/",
     "aws:tagkeys",
     "s3:if-",
@@ -210,12 +210,12 @@ impl Key {
             true => folded.len() > known.len() && folded.starts_with(known),
             false => folded == known,
         };
-        let lists = [(Level::FIRST, KEYS), (Level(3), KEYS_OF_LEVEL_3), (Level(4), KEYS_OF_LEVEL_4)];
+        let lists = [(Level::FIRST, KEYS), (Level(3), LEVEL_3_KEYS), (Level(4), LEVEL_4_KEYS)];
         let mut keys = lists.into_iter().filter(|(since, _)| *since <= language.level).flat_map(|(_, keys)| keys);
         let kind = keys.find(|(known, _)| is_of(known)).map(|(_, kind)| *kind);
-        let takes_unknown = language.is_of_level_3() && (language.takes_any_key || folded.starts_with("aws:"));
+        let takes_unknown = language.is_at_least_level_3() && (language.takes_any_key || folded.starts_with("aws:"));
         match kind.is_some() || takes_unknown {
-            true => Ok(Self { name: folded, kind, knows_identities: language.is_of_level_3() }),
+            true => Ok(Self { name: folded, kind, knows_identities: language.is_at_least_level_3() }),
             false => Err(PolicyFault::not_enforced(format!("The condition key {name} in a policy"))),
         }
     }
@@ -224,11 +224,11 @@ impl Key {
     pub fn values<'a>(&self, asker: Requester<'a>, ask: &'a Access) -> Option<Vec<Cow<'a, str>>> {
         self.kind?;
         let of_listing = match &ask.target {
-            AskTarget::Bucket { prefix, delimiter } => (prefix.as_deref(), delimiter.as_deref()),
+            AccessTarget::Bucket { prefix, delimiter } => (prefix.as_deref(), delimiter.as_deref()),
             _ => (None, None),
         };
         let is_role = asker.identity.is_some_and(|identity| identity.session.is_some());
-        let changes_one = ask.action.changes_object() && matches!(ask.target, AskTarget::Object(_));
+        let changes_one = ask.action.changes_object() && matches!(ask.target, AccessTarget::Object(_));
         let one = match self.name.as_str() {
             "s3:prefix" => of_listing.0.map(Cow::Borrowed),
             "s3:delimiter" => of_listing.1.map(Cow::Borrowed),
@@ -249,32 +249,32 @@ impl Key {
             "s3:tlsversion" => asker.origin.tls_version.map(Cow::Borrowed),
             "aws:sourceip" => Some(Cow::Owned(asker.origin.source?.to_string())),
             // As on Amazon S3, writes and deletes do not have the key.
-            _ if self.is_of_existing_tags() && !ask.knows_tags && !changes_one => return None,
+            _ if self.is_existing_tag_key() && !ask.knows_tags && !changes_one => return None,
             name => return Some([ask.facts.get(name)?, asker.facts.get(name)?].concat()),
         };
         Some(one.into_iter().collect())
     }
 
     /// Returns whether the key is deferred to another decision about the same operation.
-    pub fn is_open(&self, ask: &Access) -> bool {
+    pub fn is_deferred(&self, ask: &Access) -> bool {
         ask.open.iter().any(|prefix| self.name.starts_with(prefix))
     }
 
-    pub fn is_of_listings(&self) -> bool {
+    pub fn is_listing_key(&self) -> bool {
         matches!(self.name.as_str(), "s3:prefix" | "s3:delimiter" | "s3:max-keys")
     }
 
-    pub fn is_of_new_tags(&self) -> bool {
+    pub fn is_request_tag_key(&self) -> bool {
         self.name.starts_with("s3:requestobjecttag")
     }
 
-    pub fn is_of_existing_tags(&self) -> bool {
+    pub fn is_existing_tag_key(&self) -> bool {
         self.name.starts_with("s3:existingobjecttag/")
     }
 
     /// Returns whether a fixed value of the key restricts who is admitted ("The meaning of 'public'", Amazon S3 User
     /// Guide).
-    pub fn names_askers(&self) -> bool {
+    pub fn restricts_requesters(&self) -> bool {
         const NAMES: [&str; 10] = [
             "aws:principalaccount",
             "aws:principalarn",

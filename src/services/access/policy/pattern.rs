@@ -51,7 +51,7 @@ pub(super) enum Match {
 
 impl Match {
     /// Returns whether `text` matches `pattern`. The result is meaningless if `steps_left` is 0 afterwards.
-    fn holds(self, pattern: &str, text: &str, steps_left: &mut usize) -> bool {
+    fn matches(self, pattern: &str, text: &str, steps_left: &mut usize) -> bool {
         if matches!(self, Self::Equals | Self::EqualsInAnyCase | Self::SomeWithPrefix) {
             *steps_left = steps_left.saturating_sub(pattern.len() + text.len());
         }
@@ -119,12 +119,12 @@ impl Pattern {
         let holds = |pattern: &str, text: &str| {
             let before = asker.steps_left();
             let mut left = before;
-            let holds = how.holds(pattern, text, &mut left);
+            let holds = how.matches(pattern, text, &mut left);
             asker.spend(before - left).map(|()| holds)
         };
         Some(
             holds(&pattern, text)?
-                || (folds && holds(&fold(&pattern, asker)?, &asker.folded_once(text, || fold(text, asker))?)?),
+                || (folds && holds(&fold(&pattern, asker)?, &asker.fold_cached(text, || fold(text, asker))?)?),
         )
     }
 
@@ -160,7 +160,7 @@ impl Pattern {
             if value.len() > VALUE_BYTES_MAX || value.contains(LITERALS.map(|(_, stand_in)| stand_in)) {
                 return None;
             }
-            expanded.push_str(&without_wildcards(value));
+            expanded.push_str(&escape_wildcards(value));
         }
         Some(Some(Cow::Owned(expanded)))
     }
@@ -196,7 +196,7 @@ impl Piece {
     fn parse(variable: &str, language: Language) -> Result<Self, PolicyFault> {
         let (name, default) = variable.split_once(',').map_or((variable, None), |(name, rest)| (name, Some(rest)));
         if matches!(name, "*" | "?" | "$") && default.is_none() {
-            return Ok(Self::Text(without_wildcards(name)));
+            return Ok(Self::Text(escape_wildcards(name)));
         }
         let unquoted = |text: &str| text.trim().strip_prefix('\'')?.strip_suffix('\'').map(str::to_owned);
         let invalid = || PolicyFault::malformed(format!("Invalid variable in policy: {variable}"));
@@ -205,7 +205,7 @@ impl Piece {
     }
 }
 
-fn without_wildcards(text: &str) -> String {
+fn escape_wildcards(text: &str) -> String {
     LITERALS.iter().fold(text.to_owned(), |text, (literal, stand_in)| text.replace(*literal, &stand_in.to_string()))
 }
 
@@ -278,8 +278,8 @@ mod tests {
         ) {
             let is_matched = matches(&pattern, &format!("{prefix}{rest}"));
             let mut steps_left = usize::MAX;
-            prop_assert!(is_matched || !Match::AllWithPrefix.holds(&pattern, &prefix, &mut steps_left));
-            prop_assert!(!is_matched || Match::SomeWithPrefix.holds(&pattern, &prefix, &mut steps_left));
+            prop_assert!(is_matched || !Match::AllWithPrefix.matches(&pattern, &prefix, &mut steps_left));
+            prop_assert!(!is_matched || Match::SomeWithPrefix.matches(&pattern, &prefix, &mut steps_left));
         }
     }
 

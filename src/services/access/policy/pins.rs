@@ -19,19 +19,19 @@ use crate::accounts::teams;
 /// The prefix of a team's ARN. The team's name follows, and may contain spaces. Teams belong to no account.
 pub const TEAM_ARN: &str = "arn:aws:iam:::team/";
 
-pub struct Pinned<'a> {
+pub struct PinnedPolicy<'a> {
     pub document: &'a str,
     pins: &'a str,
 }
 
-impl<'a> Pinned<'a> {
-    pub fn of_stored(stored: &'a str) -> Self {
+impl<'a> PinnedPolicy<'a> {
+    pub fn from_stored(stored: &'a str) -> Self {
         let (document, pins) = stored.split_once('\0').unwrap_or((stored, ""));
         Self { document, pins }
     }
 
     /// Wraps a document that a client sent, which has no pins.
-    pub fn none(document: &'a str) -> Self {
+    pub fn without_pins(document: &'a str) -> Self {
         Self { document, pins: "" }
     }
 
@@ -48,14 +48,14 @@ impl<'a> Pinned<'a> {
     }
 
     /// Returns the stored form with one more pin, if the document names the ARN and has no pin for it.
-    pub fn with(&self, arn: &str, id: &str) -> Option<String> {
+    pub fn with_pin(&self, arn: &str, id: &str) -> Option<String> {
         let is_wanted = self.id_of(arn).is_none() && principals_of(self.document).iter().any(|named| named == arn);
         is_wanted.then(|| format!("{}\0{}{arn} {id}\n", self.document, self.pins))
     }
 
     /// Returns the document to show to a client. As on AWS, a deleted identity is shown by its id, so that tools notice
     /// that the policy has to be set again.
-    pub fn shown(&self, view: &dyn MetadataView) -> onggi_cluster::Result<String> {
+    pub fn to_client_document(&self, view: &dyn MetadataView) -> onggi_cluster::Result<String> {
         let mut changed = Vec::new();
         for (arn, id) in self.pins() {
             if arn.starts_with(TEAM_ARN) && team::team(view, UserId(id.parse().unwrap_or(0)))?.is_none() {
@@ -76,7 +76,7 @@ impl<'a> Pinned<'a> {
         }
         let policy = serde_json::from_str::<Value>(self.document).ok().filter(|_| !changed.is_empty());
         let Some(mut policy) = policy else { return Ok(self.document.to_owned()) };
-        each_principal(&mut policy, |text| {
+        for_each_principal(&mut policy, |text| {
             if let Some((_, now)) = changed.iter().find(|(arn, _)| arn == text) {
                 text.clone_from(now);
             }
@@ -124,13 +124,13 @@ fn stored_name(arn: &str) -> Option<(UserId, String)> {
 
 fn principals_of(document: &str) -> Vec<String> {
     let mut named = Vec::new();
-    each_principal(&mut serde_json::from_str(document).unwrap_or_default(), |text| named.push(text.clone()));
+    for_each_principal(&mut serde_json::from_str(document).unwrap_or_default(), |text| named.push(text.clone()));
     named.sort_unstable();
     named.dedup();
     named
 }
 
-fn each_principal(policy: &mut Value, mut visit: impl FnMut(&mut String)) {
+fn for_each_principal(policy: &mut Value, mut visit: impl FnMut(&mut String)) {
     for statement in values(policy.get_mut("Statement")) {
         for element in ["Principal", "NotPrincipal"] {
             for named in values(statement.get_mut(element).and_then(|principal| principal.get_mut("AWS"))) {

@@ -18,18 +18,20 @@ const ELEMENTS: [&str; 12] = [
 ];
 const EFFECTS: [&str; 2] = ["Allow", "Deny"];
 
-fn among(words: &[&'static str], typed: &str) -> Option<&'static str> {
+fn find_ignoring_case(words: &[&'static str], typed: &str) -> Option<&'static str> {
     words.iter().copied().find(|word| word.eq_ignore_ascii_case(typed))
 }
 
 /// Returns a hint to append to an error message about an element or effect. The hint is empty unless the case is wrong.
 pub fn hint(typed: &str) -> String {
-    let right = among(&ELEMENTS, typed).or_else(|| among(&EFFECTS, typed)).filter(|right| *right != typed);
+    let right = find_ignoring_case(&ELEMENTS, typed)
+        .or_else(|| find_ignoring_case(&EFFECTS, typed))
+        .filter(|right| *right != typed);
     right.map(|right| format!(": case matters, so write {right} instead of {typed}")).unwrap_or_default()
 }
 
 /// Corrects the case of element names and effects. All other bytes, including those in conditions, stay unchanged.
-pub fn respelled(document: &str) -> String {
+pub fn with_corrected_case(document: &str) -> String {
     let mut mended = document.to_owned();
     let (mut depth, mut start, mut is_escaped, mut element) = (0_usize, None, false, None);
     for (at, byte) in document.bytes().enumerate() {
@@ -40,10 +42,10 @@ pub fn respelled(document: &str) -> String {
             (Some(from), b'"') if !is_escaped => {
                 let typed = &document[from..at];
                 let right = if document[at + 1..].trim_start().starts_with(':') {
-                    element = among(&ELEMENTS, typed).filter(|_| depth <= 2);
+                    element = find_ignoring_case(&ELEMENTS, typed).filter(|_| depth <= 2);
                     element
                 } else {
-                    among(&EFFECTS, typed).filter(|_| element == Some("Effect"))
+                    find_ignoring_case(&EFFECTS, typed).filter(|_| element == Some("Effect"))
                 };
                 mended.replace_range(from..at, right.unwrap_or(typed));
                 start = None;
@@ -63,7 +65,7 @@ mod tests {
     fn only_elements_and_effects_are_respelled() {
         let rest = r#""Sid": "deny", "Resource": "é\"{action", "Condition": {"StringEquals": {"effect": "allow"}}}]}"#;
         let typed = [r#"{"statement" : [{"EFFECT": "allow", "#, rest].concat();
-        assert_eq!(respelled(&typed), [r#"{"Statement" : [{"Effect": "Allow", "#, rest].concat());
+        assert_eq!(with_corrected_case(&typed), [r#"{"Statement" : [{"Effect": "Allow", "#, rest].concat());
         assert_eq!(["Sids", "Sid"].map(hint), ["", ""]);
     }
 }

@@ -32,16 +32,16 @@ pub(super) fn one(changes: &Value) -> Value {
 }
 
 pub(super) fn on_key(action: Action, key: &str) -> Access {
-    Access::new(action, AskTarget::Object(ObjectKey::parse(key).unwrap()))
+    Access::new(action, AccessTarget::Object(ObjectKey::parse(key).unwrap()))
 }
 
 fn listing(action: Action, prefix: Option<&str>, delimiter: Option<&str>) -> Access {
     let (prefix, delimiter) = (prefix.map(str::to_owned), delimiter.map(str::to_owned));
-    Access::new(action, AskTarget::Bucket { prefix, delimiter })
+    Access::new(action, AccessTarget::Bucket { prefix, delimiter })
 }
 
 pub(super) fn who(user: Option<UserId>) -> Requester<'static> {
-    Requester::of(user)
+    Requester::for_user(user)
 }
 
 /// Returns who may do what, with a row for each request.
@@ -51,9 +51,9 @@ fn table(document: &Value, asks: &[Access]) -> String {
     for ask in asks {
         let may = |user| if policy.allows(who(user), ask) { "yes" } else { "no" };
         let target = match &ask.target {
-            AskTarget::Object(key) => key.as_str().to_owned(),
-            AskTarget::NamedKey(name) | AskTarget::Prefix(name) | AskTarget::Role(name) => name.clone(),
-            AskTarget::Bucket { prefix, delimiter } => format!("{prefix:?} {delimiter:?}"),
+            AccessTarget::Object(key) => key.as_str().to_owned(),
+            AccessTarget::NamedKey(name) | AccessTarget::Prefix(name) | AccessTarget::Role(name) => name.clone(),
+            AccessTarget::Bucket { prefix, delimiter } => format!("{prefix:?} {delimiter:?}"),
         };
         let who = format!("nobody {}, ana {}, ben {}", may(None), may(Some(ANA)), may(Some(BEN)));
         table.push_str(&format!("{:?} {target}: {who}\n", ask.action));
@@ -485,8 +485,8 @@ fn allows_by_the_book(document: &Value, user: Option<UserId>, ask: &Access) -> b
     };
     let account = user.map_or("anonymous".to_owned(), |user| format!("{:012}", user.0));
     let (resource, prefix) = match &ask.target {
-        AskTarget::Object(key) => (format!("arn:aws:s3:::jars/{}", key.as_str()), None),
-        AskTarget::Bucket { prefix, .. } => ("arn:aws:s3:::jars".to_owned(), prefix.clone()),
+        AccessTarget::Object(key) => (format!("arn:aws:s3:::jars/{}", key.as_str()), None),
+        AccessTarget::Bucket { prefix, .. } => ("arn:aws:s3:::jars".to_owned(), prefix.clone()),
         other => panic!("not generated: {other:?}"),
     };
     let mut effects = Vec::new();

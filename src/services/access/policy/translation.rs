@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::Policy;
 use super::document::BUCKET_ARN;
-use super::pins::{Pinned, TEAM_ARN};
+use super::pins::{PinnedPolicy, TEAM_ARN};
 use crate::BucketName;
 use crate::access::principal::{account_id, parse_account_id};
 
@@ -23,10 +23,10 @@ const NUMBER_VARIABLES: [&str; 4] =
     ["${aws:principala", "${aws:resourceaccount", "${aws:userid", "${s3:resourceaccount"];
 
 pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy> {
-    let pinned = Pinned::of_stored(&sent.document);
-    let policy: Value = serde_json::from_str(pinned.document).map_err(not_taken)?;
+    let pinned = PinnedPolicy::from_stored(&sent.document);
+    let policy: Value = serde_json::from_str(pinned.document).map_err(untranslatable)?;
     let exact = if pinned.has_pins() {
-        Err(not_taken("it names IAM users, roles or teams, which stay in their region"))
+        Err(untranslatable("it names IAM users, roles or teams, which stay in their region"))
     } else {
         translate_exactly(policy.clone(), sent, here)
     };
@@ -42,7 +42,7 @@ pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> 
 /// Returns a policy of the Deny statements alone. Each of them is widened until it can be translated.
 fn translate_denials(
     mut policy: Value,
-    pinned: &Pinned<'_>,
+    pinned: &PinnedPolicy<'_>,
     sent: &SentPolicy,
     here: LocalUser<'_>,
 ) -> Result<TranslatedPolicy> {
@@ -81,7 +81,11 @@ fn translate_denials(
 
 /// Removes the principals of a Deny that do not exist here, and so send no requests. A team is the exception: its members
 /// may exist, so everybody is denied in its place. Returns `None` if the statement then applies to nobody.
-fn without_foreign_principals(mut statement: Value, pinned: &Pinned<'_>, here: LocalUser<'_>) -> Result<Option<Value>> {
+fn without_foreign_principals(
+    mut statement: Value,
+    pinned: &PinnedPolicy<'_>,
+    here: LocalUser<'_>,
+) -> Result<Option<Value>> {
     let is_except = statement.get("NotPrincipal").is_some();
     let element = if is_except { "NotPrincipal" } else { "Principal" };
     let Some(named) = statement.get_mut(element).and_then(|principal| principal.get_mut("AWS")) else {
@@ -127,7 +131,7 @@ fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) 
     // In a key or a condition, the variable would have the number of another user.
     let folded = policy.to_string().to_ascii_lowercase();
     if NUMBER_VARIABLES.iter().any(|variable| folded.contains(variable)) {
-        return Err(not_taken("it has a variable with the number of a user"));
+        return Err(untranslatable("it has a variable with the number of a user"));
     }
     for statement in values(policy.get_mut("Statement")) {
         for element in ["Principal", "NotPrincipal"] {
@@ -150,12 +154,12 @@ fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) 
         }
     }
     let document = policy.to_string();
-    let bucket = BucketName::parse(&sent.bucket).map_err(not_taken)?;
+    let bucket = BucketName::parse(&sent.bucket).map_err(untranslatable)?;
     // A higher level than that of the original would let wildcards allow more actions, and that level is not known.
     let mut level = Level::FIRST;
     while let Err(fault) = Policy::parse_stored(&document, &bucket, level) {
         if level >= sent.level_max {
-            return Err(not_taken(fault));
+            return Err(untranslatable(fault));
         }
         level = Level(level.0 + 1);
     }
@@ -174,7 +178,7 @@ fn translate_principal(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> R
 /// Translates a principal's ARN. Wildcards are refused, because they would match different users in this region.
 fn translate_arn(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
     match text.contains(['*', '?']) {
-        true => Err(not_taken(format!("{text} is a pattern of users"))),
+        true => Err(untranslatable(format!("{text} is a pattern of users"))),
         false => translate_principal(text, here),
     }
 }
@@ -184,7 +188,7 @@ fn translate_account(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Res
         Some(number) => here(number).map(account_id),
         None if text == "anonymous" => Ok(text.to_owned()),
         // A pattern would match other users here.
-        None => Err(not_taken(format!("{text} is not an account number"))),
+        None => Err(untranslatable(format!("{text} is not an account number"))),
     }
 }
 
@@ -214,7 +218,7 @@ pub(super) fn values(value: Option<&mut Value>) -> &mut [Value] {
     }
 }
 
-fn not_taken(problem: impl std::fmt::Display) -> Error {
+fn untranslatable(problem: impl std::fmt::Display) -> Error {
     Error::new(ErrorKind::Conflict, format!("the policy cannot be applied here: {problem}"))
 }
 
@@ -232,7 +236,7 @@ mod tests {
         let here = |number: UserId| match number.0 {
             2 => Ok(UserId(12)),
             3 => Ok(UserId(2)),
-            other => Err(not_taken(format!("nobody is {other}"))),
+            other => Err(untranslatable(format!("nobody is {other}"))),
         };
         translate(&sent, &here).unwrap()
     }

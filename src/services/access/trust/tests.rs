@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::Principal;
 use crate::access::admission::RequestSender;
 use crate::access::key_limits::{IamIdentity, KeyLimits};
-use crate::access::policy::{Access, Action, AskTarget, CLAIM, PolicyFault, Requester};
+use crate::access::policy::{Access, AccessTarget, Action, CLAIM, PolicyFault, Requester};
 use crate::access::trust::Trust;
 
 const CI: &str = "arn:aws:iam::000000000003:user/ci";
@@ -30,7 +30,7 @@ fn ana(limits: Option<KeyLimits>) -> RequestSender {
     let user =
         UserRecord { id: UserId(3), name: "ana".into(), created_ms: 0, enabled: true, admin: false, quota_bytes: None };
     let principal = Principal { limits: limits.map(Arc::new), ..Principal::new(user, "K".to_owned()) };
-    RequestSender { principal: Some(principal), origin: Requester::of(None).origin, facts: Arc::default() }
+    RequestSender { principal: Some(principal), origin: Requester::for_user(None).origin, facts: Arc::default() }
 }
 
 fn policy(effect: &str, action: &str) -> String {
@@ -40,18 +40,18 @@ fn policy(effect: &str, action: &str) -> String {
 fn ci(id: &str, effect: &str, action: &str) -> RequestSender {
     let identity = IamIdentity { name: "ci".into(), path: "/".into(), id: id.into(), session: None };
     let policies = [IamPolicy { name: "own".into(), document: policy(effect, action) }];
-    ana(Some(KeyLimits::of_identity(&policies, identity).unwrap()))
+    ana(Some(KeyLimits::for_identity(&policies, identity).unwrap()))
 }
 
 fn assume() -> Access {
-    Access::new(Action::AssumeRole, AskTarget::Role("arn:aws:iam::000000000003:role/deploy".to_owned()))
+    Access::new(Action::AssumeRole, AccessTarget::Role("arn:aws:iam::000000000003:role/deploy".to_owned()))
 }
 
 #[test]
 fn who_may_assume_a_role() {
     let senders = [
         ana(None),
-        ana(Some(KeyLimits::of_key(&policy("Allow", "s3:*")).unwrap())),
+        ana(Some(KeyLimits::from_key_policy(&policy("Allow", "s3:*")).unwrap())),
         ci("AIDA1", "Allow", "s3:*"),
         ci("AIDA1", "Allow", "sts:AssumeRole"),
         ci("AIDA1", "Deny", "*"),
@@ -89,7 +89,7 @@ fn conditions_and_a_deny_count() {
     let but_ci = trust(&[json!({}), json!({"Effect": "Deny", "Action": "sts:*", "Principal": {"AWS": CI}})]).unwrap();
     assert!(but_ci.admits(&ana(None), UserId(3), &assume()));
     assert!(!but_ci.admits(&ci("AIDA1", "Allow", "*"), UserId(3), &assume()));
-    assert!(!but_ci.admits(&ana(None), UserId(3), &assume().with(Action::TagSession)));
+    assert!(!but_ci.admits(&ana(None), UserId(3), &assume().with_action(Action::TagSession)));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn which_tokens_may_assume_a_role() {
         ))
     };
     let claims = [("sub", "repo:jars:main"), ("groups", "dev"), ("groups", "ops")];
-    let mut ask = assume().with(Action::AssumeRoleWithWebIdentity);
+    let mut ask = assume().with_action(Action::AssumeRoleWithWebIdentity);
     ask.facts.add_named(CLAIM, &claims.map(|(name, value)| (name.to_owned(), value.to_owned())));
     for (condition, admits) in [
         ("{}", true),
@@ -113,8 +113,12 @@ fn which_tokens_may_assume_a_role() {
         (r#"{"StringLike": {"id.example/a:sub": "x"}, "StringLike": {"id.example/a:sub": "*"}}"#, false),
     ] {
         let trust = trust(condition).unwrap();
-        assert_eq!(trust.admits_bearer("https://id.example/a/", Requester::of(None), &ask), admits, "{condition}");
-        assert!(!trust.admits_bearer("https://id.example/b", Requester::of(None), &ask), "{condition}");
+        assert_eq!(
+            trust.admits_bearer("https://id.example/a/", Requester::for_user(None), &ask),
+            admits,
+            "{condition}"
+        );
+        assert!(!trust.admits_bearer("https://id.example/b", Requester::for_user(None), &ask), "{condition}");
         assert!(!trust.admits(&ana(None), UserId(3), &ask), "{condition}");
     }
     assert!(trust(r#"{"StringNotEquals": {"other.example:sub": "ana"}}"#).is_err());

@@ -17,8 +17,8 @@ use onggi_storage_engine::format::Level;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
-use super::{handle, passkeys_at, plain, recovery_hash, secret_name};
-use crate::accounts::sign_in::shown;
+use super::{normalize_code, passkeys_at, recovery_hash, secret_name, user_handle};
+use crate::accounts::sign_in::sanitize_name;
 use crate::accounts::{AccountError, AccountService, ConsoleSession, Result, SignIn, check_password};
 use crate::{Error, Secret, fresh};
 
@@ -37,7 +37,7 @@ struct Ticket {
 }
 
 /// A ticket, with all that a client needs to add either kind of factor.
-pub struct BegunChange {
+pub struct FactorChangeTicket {
     pub ticket: String,
     /// The secret for a new authenticator app, in Base32.
     pub secret: Secret,
@@ -83,8 +83,8 @@ pub struct ChangedFactors {
 }
 
 impl AccountService {
-    pub async fn begin_factor_change(&self, sign_in: SignIn) -> Result<BegunChange> {
-        let (user, sign_ins) = self.prove_for_factors(&sign_in).await?;
+    pub async fn begin_factor_change(&self, sign_in: SignIn) -> Result<FactorChangeTicket> {
+        let (user, sign_ins) = self.authenticate_for_factor_change(&sign_in).await?;
         // Check the level now. Otherwise a change could replace the password and then fail to add the factor.
         self.metadata.require_level(Level(3)).await?;
         let record = self.factors(user.id).await?.record;
@@ -93,14 +93,15 @@ impl AccountService {
         fresh::fill(&mut secret);
         fresh::fill(&mut challenge);
         let origin = sign_in.second.origin;
-        let options = Site::of(&origin)
-            .map(|site| site.creation_options(&handle(&user), &user.name, &challenge, &passkeys_at(&record, &site)));
+        let options = Site::from_origin(&origin).map(|site| {
+            site.creation_options(&user_handle(&user), &user.name, &challenge, &passkeys_at(&record, &site))
+        });
         // The label includes the host name, because some apps replace an entry of the same name.
         let uri = totp::uri(&secret, &format!("{}@{}", user.name, origin.trim_start_matches("https://")));
         let revision = record.revision;
         let ticket = Ticket { user: user.id.0, sign_ins, revision, origin, secret, challenge, needs_new_password };
         let ticket = serde_json::to_vec(&ticket).map_err(|error| Error::Secret(error.into()))?;
-        Ok(BegunChange {
+        Ok(FactorChangeTicket {
             ticket: self.seals.issue_text(TICKET, &ticket)?,
             secret: Secret::new(totp::base32(&secret)),
             uri: Secret::new(uri),
@@ -119,11 +120,11 @@ impl AccountService {
         if record.revision != ticket.revision {
             return Err(AccountError::Stale);
         }
-        let (edit, what) = self.edit_of(action, &ticket, &user, &record)?;
+        let (edit, what) = self.prepare_edit(action, &ticket, &user, &record)?;
         let is_first = !record.has_factor();
         let mut sign_ins = ticket.sign_ins;
         if ticket.needs_new_password {
-            sign_ins = self.part_password_from_key(&user, new_password, sign_ins).await?;
+            sign_ins = self.replace_key_password(&user, new_password, sign_ins).await?;
         }
         let count = if is_first || edit == FactorEdit::Keep { RECOVERY_CODES } else { 0 };
         let codes: Vec<String> = std::iter::repeat_with(recovery_code).take(count).collect();
@@ -134,7 +135,7 @@ impl AccountService {
         tracing::info!(target: "onggi::audit", user = %user.name, %address, action = what, "account changed");
         // If this fails, the user still needs the recovery codes, and can sign in again.
         let session = match browser.filter(|_| is_first) {
-            Some(browser) => self.open_console_under(user.id, sign_ins + 1, browser, address).await.ok(),
+            Some(browser) => self.open_console_after_enrolment(user.id, sign_ins + 1, browser, address).await.ok(),
             None => None,
         };
         Ok(ChangedFactors { recovery_codes: codes, session })
@@ -142,7 +143,7 @@ impl AccountService {
 
     /// Turns a requested action into an edit of the record, and verifies a new factor. Also returns the action's name
     /// for the audit log.
-    fn edit_of(
+    fn prepare_edit(
         &self,
         action: FactorAction,
         ticket: &Ticket,
@@ -151,7 +152,7 @@ impl AccountService {
     ) -> Result<(FactorEdit, &'static str)> {
         match action {
             FactorAction::AddAuthenticator { otp } => {
-                let used_step = totp::step_of(&ticket.secret, &plain(otp.expose()), fresh::unix_ms())
+                let used_step = totp::matching_step(&ticket.secret, &normalize_code(otp.expose()), fresh::unix_ms())
                     .ok_or(AccountError::Invalid("the code does not match: check the clock of the device"))?;
                 let sealed_secret = self.seals.seal_secret(&secret_name(user.id), &ticket.secret)?;
                 let app = AuthenticatorApp { sealed_secret, used_step, forgiven_ms: 0 };
@@ -176,7 +177,7 @@ impl AccountService {
     }
 
     /// Replaces a password that is also the secret of an access key. Returns the new value of `sign_ins`.
-    async fn part_password_from_key(&self, user: &UserRecord, new: Option<Secret>, sign_ins: u64) -> Result<u64> {
+    async fn replace_key_password(&self, user: &UserRecord, new: Option<Secret>, sign_ins: u64) -> Result<u64> {
         self.require_local_password(user.id).await?;
         let refused =
             || AccountError::PasswordRule("the password is the secret of an access key: choose another one".into());
@@ -206,12 +207,13 @@ impl AccountService {
 }
 
 fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> Result<StoredPasskey> {
-    let name = shown(name);
+    let name = sanitize_name(name);
     if name.is_empty() {
         return Err(AccountError::Invalid("a passkey needs a name, by which you can find it to remove it"));
     }
-    let site = Site::of(&ticket.origin).ok_or(AccountError::Invalid("passkeys need a host name, not an IP address"))?;
-    let made = site.register(&handle(user), &ticket.challenge, answer).map_err(|problem| {
+    let site = Site::from_origin(&ticket.origin)
+        .ok_or(AccountError::Invalid("passkeys need a host name, not an IP address"))?;
+    let made = site.register(&user_handle(user), &ticket.challenge, answer).map_err(|problem| {
         tracing::info!(?problem, "a new passkey was refused");
         AccountError::Invalid("the passkey could not be verified")
     })?;

@@ -11,7 +11,7 @@ use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::secret_box::SecretBox;
 
-use super::CLOCKS_DIFFER_MS;
+use super::CLOCK_SKEW_MAX_MS;
 use crate::accounts::{AccountError, AccountService, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::{Error, Secret};
@@ -67,7 +67,7 @@ impl Seals {
 /// Returns whether carried state is still valid. An expiry time too far in the future is refused, because a clock that
 /// was ahead must have set it.
 fn is_live(expires_ms: u64, now: LatestTime) -> bool {
-    (1..=CARRIED_LIFE_MS + CLOCKS_DIFFER_MS).contains(&expires_ms.saturating_sub(now.unix_ms))
+    (1..=CARRIED_LIFE_MS + CLOCK_SKEW_MAX_MS).contains(&expires_ms.saturating_sub(now.unix_ms))
 }
 
 impl AccountService {

@@ -16,10 +16,10 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::format::Level;
 use serde_json::json;
 
-use crate::access::key_limits::{KeyLimits, Reach};
+use crate::access::key_limits::{AccessKeyScope, KeyLimits};
 use crate::access::policy::Policy;
-use crate::access::policy::pins::{self, Pinned};
-use crate::access::policy::spelling::respelled;
+use crate::access::policy::pins::{self, PinnedPolicy};
+use crate::access::policy::spelling::with_corrected_case;
 use crate::access::principal::{Principal, Secret, identity_arn};
 use crate::access::trust::Trust;
 use crate::accounts::identity::IdentityService;
@@ -96,10 +96,10 @@ impl FoundLimits {
             return Err(Error::Disabled);
         }
         let limits = match (self.rights, self.iam_user) {
-            (KeyRights::Policy(document), _) => KeyLimits::of_key(&document),
-            (KeyRights::IamUser(_), Some(user)) => KeyLimits::of_iam_user(user),
+            (KeyRights::Policy(document), _) => KeyLimits::from_key_policy(&document),
+            (KeyRights::IamUser(_), Some(user)) => KeyLimits::for_iam_user(user),
             (KeyRights::IamUserWithin { policy, .. }, Some(user)) => {
-                KeyLimits::of_iam_user(user).and_then(|limits| limits.and(&policy))
+                KeyLimits::for_iam_user(user).and_then(|limits| limits.restrict_to(&policy))
             }
             (KeyRights::IamUser(_) | KeyRights::IamUserWithin { .. }, None) => return Err(Error::Disabled),
         };
@@ -133,7 +133,7 @@ impl KeyTerms {
     /// Returns the limits for the chosen options, or `None` if the key gets all rights of its user. `policy` and
     /// `reach` exclude each other.
     pub fn choose(
-        reach: &Reach,
+        reach: &AccessKeyScope,
         policy: Option<String>,
         expires_ms: Option<u64>,
     ) -> std::result::Result<Option<Self>, &'static str> {
@@ -144,13 +144,13 @@ impl KeyTerms {
         if !reach.prefix.is_empty() && reach.buckets.is_empty() {
             return Err("name the buckets in which the prefix limits the key");
         }
-        let has_reach = *reach != Reach::default();
+        let has_reach = *reach != AccessKeyScope::default();
         match policy {
             Some(_) if has_reach => Err("choose either a policy, or buckets, a prefix and reading"),
             None if !has_reach && expires_ms.is_none() => Ok(None),
             None if !has_reach => Ok(Some(Self { policy: ALL_RIGHTS.to_owned(), expires_ms })),
             None => Ok(Some(Self { policy: reach.to_policy(), expires_ms })),
-            Some(policy) => Ok(Some(Self { policy: respelled(&straightened(&policy)), expires_ms })),
+            Some(policy) => Ok(Some(Self { policy: with_corrected_case(&straightened(&policy)), expires_ms })),
         }
     }
 }
@@ -183,7 +183,7 @@ impl IdentityService {
         (rights, expires_ms): (Option<KeyRights>, Option<u64>),
         admin: Option<&Principal>,
     ) -> Result<()> {
-        let key = self.sealed(user, pair, description)?;
+        let key = self.seal_key(user, pair, description)?;
         self.check_rights(rights.as_ref()).await?;
         add_audit_details(&pair.access_key, rights.as_ref(), expires_ms);
         let maker = admin.filter(|admin| admin.user != user && self.metadata.level() >= Level(3));
@@ -210,8 +210,8 @@ impl IdentityService {
         self.check_rights(rights.as_ref()).await?;
         if let Some(secret) = secret {
             let pair = KeyPair { access_key: key.access_key.clone(), secret };
-            key.sealed_secret = self.sealed(key.user, &pair, "")?.sealed_secret;
-            self.end_password_of(&key.access_key, None).await?;
+            key.sealed_secret = self.seal_key(key.user, &pair, "")?.sealed_secret;
+            self.invalidate_matching_password(&key.access_key, None).await?;
         }
         self.commit(SystemChange::ReplaceKey { key, rights, expires_ms }).await.map(drop)
     }
@@ -230,7 +230,7 @@ impl IdentityService {
 
     /// Checks the policy of an identity, a key or a session, and that all nodes understand it.
     pub async fn check_policy(&self, document: &str) -> Result<()> {
-        self.require_level(Policy::level_of_identity(document)?).await
+        self.require_level(Policy::identity_policy_level(document)?).await
     }
 
     pub async fn require_level(&self, level: Level) -> Result<()> {
@@ -337,7 +337,7 @@ impl IdentityService {
                     self.check_policy(&policy.document).await?;
                 }
             }
-            IamChange::Delete | IamChange::Update(_) => self.pin_in_trusts(account, name).await?,
+            IamChange::Delete | IamChange::Update(_) => self.pin_in_trust_policies(account, name).await?,
             _ => {}
         }
         self.commit_iam(account, name, change).await
@@ -352,12 +352,16 @@ impl IdentityService {
     async fn stored_trust(&self, document: String) -> Result<String> {
         let stored = self.metadata.read_system(move |view| pins::pin(view, &document)).await??;
         Trust::parse(&stored)?;
-        Ok(if self.metadata.level() < Level(3) { Pinned::of_stored(&stored).document.to_owned() } else { stored })
+        Ok(if self.metadata.level() < Level(3) {
+            PinnedPolicy::from_stored(&stored).document.to_owned()
+        } else {
+            stored
+        })
     }
 
     /// Pins an IAM user in those trust policies of the account that refer to it only by name, as policies from older
     /// releases do. This runs before the user is deleted or renamed.
-    async fn pin_in_trusts(&self, account: UserId, name: &str) -> Result<()> {
+    async fn pin_in_trust_policies(&self, account: UserId, name: &str) -> Result<()> {
         if name.contains('/') || self.metadata.level() < Level(3) {
             return Ok(());
         }
@@ -367,7 +371,7 @@ impl IdentityService {
             // The roles are read one at a time, because together they may have hundreds of megabytes.
             let Some(role) = self.identities_named(account, vec![role]).await?.pop() else { continue };
             if let IamKind::Role { trust } = &role.kind
-                && let Some(trust) = Pinned::of_stored(trust).with(&identity_arn(account, &user), &user.id)
+                && let Some(trust) = PinnedPolicy::from_stored(trust).with_pin(&identity_arn(account, &user), &user.id)
             {
                 self.commit_iam(account, &role.name, IamChange::SetTrust { trust }).await?;
             }
@@ -376,12 +380,15 @@ impl IdentityService {
     }
 
     /// Returns the record with its trust policy, if it has one, as a client sees it.
-    pub async fn shown(&self, mut identity: IamUserRecord) -> Result<IamUserRecord> {
+    pub async fn with_client_trust_policy(&self, mut identity: IamUserRecord) -> Result<IamUserRecord> {
         if let IamKind::Role { trust } = &mut identity.kind
-            && Pinned::of_stored(trust).has_pins()
+            && PinnedPolicy::from_stored(trust).has_pins()
         {
             let stored = trust.clone();
-            *trust = self.metadata.read_system(move |view| Pinned::of_stored(&stored).shown(view)).await?;
+            *trust = self
+                .metadata
+                .read_system(move |view| PinnedPolicy::from_stored(&stored).to_client_document(view))
+                .await?;
         }
         Ok(identity)
     }

@@ -144,11 +144,11 @@ impl IdentityService {
         if !self.metadata.latest_time().is_between(issued_ms, session.expires_ms) {
             return Err(Error::SessionExpired);
         }
-        self.credentials_of(session, access_key, token).await
+        self.credentials_for_session(session, access_key, token).await
     }
 
     /// Returns the access key that requested a session, if a key did.
-    pub fn key_behind_session(&self, access_key: &str, token: &str) -> Option<String> {
+    pub fn parent_access_key(&self, access_key: &str, token: &str) -> Option<String> {
         match self.open_session(access_key, token).ok()?.parent {
             SessionParent::AccessKey(parent) => Some(parent),
             SessionParent::User(_) | SessionParent::Bearer | SessionParent::Password(_) => None,
@@ -157,9 +157,9 @@ impl IdentityService {
 
     /// Returns the principal of an access key with its current rights. A session is accepted even if it has expired
     /// since its request began.
-    pub async fn as_of_now(&self, access_key: &str, token: Option<&Secret>) -> Result<Principal> {
+    pub async fn current_principal(&self, access_key: &str, token: Option<&Secret>) -> Result<Principal> {
         let credentials = match token.map(Secret::expose) {
-            Some(token) => self.credentials_of(self.open_session(access_key, token)?, access_key, token).await,
+            Some(token) => self.credentials_for_session(self.open_session(access_key, token)?, access_key, token).await,
             None => self.credentials(access_key).await,
         };
         match credentials {
@@ -170,12 +170,12 @@ impl IdentityService {
 
     /// Registers a recheck before the commit, so that the request can write only while the sender's access key is
     /// valid.
-    pub fn rest_on(&self, principal: &Principal) {
+    pub fn recheck_before_commit(&self, principal: &Principal) {
         let token = principal.limits.as_ref().and_then(|limits| limits.session_token.clone());
         let admitted = Arc::new((self.clone(), principal.access_key.clone(), token));
-        standing::rests_on(move || {
+        standing::recheck_before_commit(move || {
             let admitted = admitted.clone();
-            async move { admitted.0.as_of_now(&admitted.1, admitted.2.as_ref()).await.map(drop) }
+            async move { admitted.0.current_principal(&admitted.1, admitted.2.as_ref()).await.map(drop) }
         });
     }
 
@@ -184,7 +184,7 @@ impl IdentityService {
         opened.and_then(|text| serde_json::from_slice(&text).ok()).ok_or(Error::UnknownAccessKey)
     }
 
-    async fn credentials_of(&self, session: Session, access_key: &str, token: &str) -> Result<Credentials> {
+    async fn credentials_for_session(&self, session: Session, access_key: &str, token: &str) -> Result<Credentials> {
         let mut facts = Facts::default();
         match session.issued_s {
             Some(issued_s) => facts.add("aws:tokenissuetime", issued_s.to_string()),
@@ -202,7 +202,7 @@ impl IdentityService {
             SessionParent::Password(user) => {
                 let user = UserId(user);
                 let role = session.role.clone();
-                if self.metadata.read_system(move |view| has_ended(view, user, role.as_ref())).await? {
+                if self.metadata.read_system(move |view| has_password_session_ended(view, user, role.as_ref())).await? {
                     return Err(Error::Disabled);
                 }
                 Some(self.principal_of_account(user).await?)
@@ -226,9 +226,9 @@ impl IdentityService {
                 let managed = self.managed_policies(principal.user, links).await?.ok_or(Error::AccessDenied)?;
                 limits.federated_user = Some(name);
                 limits.facts.set_caller(principal.facts());
-                limits.and_any(managed.iter().chain(&policy).map(String::as_str))
+                limits.restrict_to_any(managed.iter().chain(&policy).map(String::as_str))
             }
-            (None, Some(policy)) => limits.and(&policy),
+            (None, Some(policy)) => limits.restrict_to(&policy),
             (None, None) => Ok(limits),
         };
         let mut limits = limits.map_err(|_fault| Error::AccessDenied)?;
@@ -275,10 +275,10 @@ impl IdentityService {
             Some(links) => {
                 let policies = self.metadata.read_system(move |view| group_links::policies(view, account, &links));
                 let identity = IamIdentity { name, path: "/".to_owned(), id, session: Some(session) };
-                KeyLimits::of_identity(&policies.await?, identity)
+                KeyLimits::for_identity(&policies.await?, identity)
             }
             None => match self.iam_identity(account, &stored_name).await {
-                Ok(record) if record.id == id => KeyLimits::of_role(record, session),
+                Ok(record) if record.id == id => KeyLimits::for_role(record, session),
                 Ok(_) | Err(Error::Refused(Refusal::NoSuchIamUser)) => return Err(Error::UnknownAccessKey),
                 Err(error) => return Err(error),
             },
@@ -308,7 +308,11 @@ impl IdentityService {
 }
 
 /// Returns whether a session that was issued for a directory password has ended.
-fn has_ended(view: &dyn MetadataView, user: UserId, role: Option<&SessionRole>) -> onggi_cluster::Result<bool> {
+fn has_password_session_ended(
+    view: &dyn MetadataView,
+    user: UserId,
+    role: Option<&SessionRole>,
+) -> onggi_cluster::Result<bool> {
     if factor::needs_second_factor(view, user)? {
         return Ok(true);
     }

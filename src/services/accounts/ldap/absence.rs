@@ -12,22 +12,22 @@ use onggi_cluster::metadata::account::{UserRecord, team};
 use onggi_ldap::{Connection, Person};
 
 use crate::Result;
-use crate::accounts::ldap::{LdapService, Profile, Verdict, verdict_of};
+use crate::accounts::ldap::{LdapService, Profile, Verdict, verdict_for_groups};
 
 /// The number of people who may plausibly leave a small company at once.
-const FEW: usize = 5;
+const PLAUSIBLE_DEPARTURES: usize = 5;
 /// The most people who are looked up again, to verify that the directory still shows people.
 const WITNESSES_MAX: usize = 3;
 
 /// The result of one round of the check for one person.
-pub(super) struct Answer {
+pub(super) struct CheckResult {
     pub record: PersonRecord,
     pub user: UserRecord,
     /// `None` if the search has not found the person.
     pub profile: Option<Profile>,
 }
 
-impl Answer {
+impl CheckResult {
     /// Returns whether the person was not found or is in no allowed group. A wrong base, filter or permission can cause
     /// both results, but cannot make somebody appear locked.
     pub fn is_absent(&self) -> bool {
@@ -39,17 +39,17 @@ impl Answer {
 
 /// Counts of the enabled users in one round.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Losses {
+pub(super) struct AbsenceCounts {
     pub enabled: usize,
     pub absent: usize,
     /// The number of users who would lose a right because the directory shows no groups at all.
     pub without_groups: usize,
 }
 
-impl Losses {
+impl AbsenceCounts {
     /// Returns whether so many are absent that the search may well be wrong, so that their leaving needs proof.
     pub fn doubts_people(self) -> bool {
-        self.absent > 1 && (self.absent == self.enabled || self.absent > FEW.max(self.enabled / 2))
+        self.absent > 1 && (self.absent == self.enabled || self.absent > PLAUSIBLE_DEPARTURES.max(self.enabled / 2))
     }
 
     pub fn doubts_groups(self) -> bool {
@@ -63,19 +63,19 @@ impl Losses {
 }
 
 impl LdapService {
-    pub(super) async fn count_losses(&self, answers: &[Answer]) -> Result<Losses> {
-        let mut losses = Losses::default();
+    pub(super) async fn count_absences(&self, answers: &[CheckResult]) -> Result<AbsenceCounts> {
+        let mut losses = AbsenceCounts::default();
         for answer in answers.iter().filter(|answer| answer.user.enabled) {
             losses.enabled += 1;
             losses.absent += usize::from(answer.is_absent());
             if answer.profile.as_ref().is_some_and(|profile| profile.are_groups_hidden) {
-                losses.without_groups += usize::from(self.has_rights_of_groups(answer).await?);
+                losses.without_groups += usize::from(self.has_rights_from_groups(answer).await?);
             }
         }
         Ok(losses)
     }
 
-    async fn has_rights_of_groups(&self, answer: &Answer) -> Result<bool> {
+    async fn has_rights_from_groups(&self, answer: &CheckResult) -> Result<bool> {
         let user = answer.user.id;
         let teams = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
         Ok(teams.iter().any(|(_, member)| member.is_from_group)
@@ -84,10 +84,10 @@ impl LdapService {
     }
 
     /// Adds to `proven` the absent users whose absence cannot be explained by a wrong filter, base or permission.
-    pub(super) async fn prove_leaving(
+    pub(super) async fn prove_departures(
         &self,
-        answers: &[Answer],
-        losses: Losses,
+        answers: &[CheckResult],
+        losses: AbsenceCounts,
         proven: &mut BTreeSet<UserId>,
     ) -> onggi_ldap::Result<()> {
         let mut connection = self.directory.connect().await?;
@@ -132,27 +132,27 @@ impl LdapService {
         &self,
         connection: &mut Connection,
         person: &Person,
-        losses: Losses,
+        losses: AbsenceCounts,
     ) -> onggi_ldap::Result<bool> {
-        let groups = connection.groups_by_default(person).await?;
-        if verdict_of(&groups, self.config()) != Verdict::NotAllowed {
+        let groups = connection.groups_with_default_filter(person).await?;
+        if verdict_for_groups(&groups, self.config()) != Verdict::NotAllowed {
             return Ok(false);
         }
-        connection.shows_allowed_groups(losses.absent <= FEW).await
+        connection.shows_allowed_groups(losses.absent <= PLAUSIBLE_DEPARTURES).await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Losses;
+    use super::AbsenceCounts;
 
     #[test]
     fn some_may_leave_at_once_but_not_most() {
         for (absent, enabled) in [(0, 0), (1, 1), (2, 3), (5, 6), (50, 100)] {
-            assert!(!Losses { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
+            assert!(!AbsenceCounts { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
         }
         for (absent, enabled) in [(2, 2), (6, 7), (51, 100)] {
-            assert!(Losses { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
+            assert!(AbsenceCounts { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
         }
     }
 }

@@ -15,8 +15,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::accounts::group_links::{groups_named, lacks_denial};
-use crate::accounts::ldap::absence::Answer;
-use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, is_named};
+use crate::accounts::ldap::absence::CheckResult;
+use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, matches_any_name};
 use crate::accounts::user_name;
 use crate::{Error, Result};
 
@@ -49,7 +49,7 @@ impl LdapService {
         let mut connection = self.directory.connect().await?;
         let mut groups = connection.team_groups().await?;
         // A group may have other names too, which must not become teams.
-        groups.retain(|group| is_named(group, wanted));
+        groups.retain(|group| matches_any_name(group, wanted));
         self.teams.create_for_groups(groups).await?;
         Ok(())
     }
@@ -57,19 +57,19 @@ impl LdapService {
     async fn check_all(&self) -> Result<()> {
         let persons = self.metadata.read_system(person::of_directory).await?;
         let is_nobody_known = persons.is_empty();
-        let mut answers = self.ask_about(persons.clone()).await;
-        let first = self.count_losses(&answers).await?;
+        let mut answers = self.query_people(persons.clone()).await;
+        let first = self.count_absences(&answers).await?;
         let mut proven = BTreeSet::new();
         if first.doubts_people()
-            && let Err(error) = self.prove_leaving(&answers, first, &mut proven).await
+            && let Err(error) = self.prove_departures(&answers, first, &mut proven).await
         {
             tracing::warn!(%error, "cannot find out whether the people who are missing have left");
         }
         // Query again, because a fault that began or ended during the round shows only in some answers.
         let mut second = first;
         if first.has_unproven() || !proven.is_empty() {
-            answers = self.ask_about(persons).await;
-            second = self.count_losses(&answers).await?;
+            answers = self.query_people(persons).await;
+            second = self.count_absences(&answers).await?;
         }
         let needs_proof = first.doubts_people() || second.doubts_people();
         if needs_proof && proven.len() < second.absent {
@@ -98,7 +98,7 @@ impl LdapService {
             if let Some(profile) = &mut answer.profile {
                 profile.are_groups_hidden &= doubts_groups || !answer.user.enabled;
             }
-            match self.obey(&answer).await {
+            match self.apply_check_result(&answer).await {
                 Ok(()) | Err(Error::Refused(Refusal::StalePerson)) => {}
                 Err(error) => return Err(error),
             }
@@ -107,7 +107,7 @@ impl LdapService {
     }
 
     /// Queries the directory about each person. People for whom the query fails are left out of the result.
-    async fn ask_about(&self, mut persons: Vec<(PersonRecord, UserRecord)>) -> Vec<Answer> {
+    async fn query_people(&self, mut persons: Vec<(PersonRecord, UserRecord)>) -> Vec<CheckResult> {
         let (asked, mut answers, mut problem) = (persons.len(), Vec::new(), None);
         for _ in 0..CONNECTIONS_MAX {
             if persons.is_empty() {
@@ -121,8 +121,8 @@ impl LdapService {
                 }
             };
             while let Some((record, user)) = persons.pop() {
-                match self.ask_about_one(&mut connection, &record).await {
-                    Ok(profile) => answers.push(Answer { record, user, profile }),
+                match self.query_person(&mut connection, &record).await {
+                    Ok(profile) => answers.push(CheckResult { record, user, profile }),
                     Err(error @ onggi_ldap::Error::Unusable(_)) => problem = Some(error),
                     Err(error) => {
                         problem = Some(error);
@@ -140,7 +140,7 @@ impl LdapService {
         answers
     }
 
-    async fn ask_about_one(
+    async fn query_person(
         &self,
         connection: &mut Connection,
         record: &PersonRecord,
@@ -149,16 +149,16 @@ impl LdapService {
         self.profile(connection, person).await.map(Some)
     }
 
-    async fn obey(&self, answer: &Answer) -> Result<()> {
-        let Answer { record, user, profile } = answer;
+    async fn apply_check_result(&self, answer: &CheckResult) -> Result<()> {
+        let CheckResult { record, user, profile } = answer;
         if let Some(profile) = profile
             && matches!(profile.verdict, Verdict::In { .. })
         {
             let admin = profile.admin();
             self.end_iam_groups(answer, profile).await?;
-            self.follow(user.id, profile).await;
+            self.sync_user(user.id, profile).await;
             if !is_current(record, user, admin) {
-                self.commit_word(record, Word::In { admin }).await?;
+                self.commit_check(record, Word::In { admin }).await?;
                 tracing::info!(target: "onggi::audit", user = %user.name, ?admin, "the directory vouches for the user");
             }
             return Ok(());
@@ -167,7 +167,7 @@ impl LdapService {
             self.remember_groups(user.id, profile).await;
         }
         if user.enabled {
-            self.commit_word(record, Word::Out).await?;
+            self.commit_check(record, Word::Out).await?;
             tracing::info!(target: "onggi::audit", user = %user.name, "the directory no longer vouches for the user");
         }
         Ok(())
@@ -175,7 +175,7 @@ impl LdapService {
 
     /// Ends the temporary credentials that have a group which the person has left, and all of them if the person has
     /// joined a group with a Deny.
-    async fn end_iam_groups(&self, answer: &Answer, profile: &Profile) -> Result<()> {
+    async fn end_iam_groups(&self, answer: &CheckResult, profile: &Profile) -> Result<()> {
         let held = answer.record.iam_groups.clone();
         if held.is_empty() || profile.are_groups_hidden {
             return Ok(());
@@ -199,7 +199,7 @@ impl LdapService {
         Ok(())
     }
 
-    async fn commit_word(&self, record: &PersonRecord, word: Word) -> Result<()> {
+    async fn commit_check(&self, record: &PersonRecord, word: Word) -> Result<()> {
         let (user, step) = (record.user, record.step);
         self.metadata.commit_system(SystemChange::ChangePerson(PersonChange::BeginCheck { user, step })).await?;
         let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, word };

@@ -14,9 +14,9 @@ use onggi_storage_engine::format::Level;
 
 use crate::Result;
 use crate::accounts::group_links::groups_named;
-use crate::accounts::ldap::absence::Answer;
+use crate::accounts::ldap::absence::CheckResult;
 use crate::accounts::ldap::{
-    LdapService, Profile, Verdict, admits_everybody, groups_give_rights, is_named, verdict_of,
+    LdapService, Profile, Verdict, admits_everybody, groups_give_rights, matches_any_name, verdict_for_groups,
 };
 use crate::accounts::user_name;
 
@@ -32,11 +32,11 @@ pub(super) struct LastSeen {
 
 pub(super) fn verdict(memberships: &Memberships, is_out: bool, config: &LdapConfig) -> Verdict {
     let Memberships { shown, hidden, .. } = memberships;
-    if is_out && verdict_of(shown, config) == Verdict::NotAllowed {
+    if is_out && verdict_for_groups(shown, config) == Verdict::NotAllowed {
         return Verdict::NotAllowed;
     }
-    let is_shown_as_admin = shown.iter().any(|group| is_named(group, &config.admin_groups));
-    match verdict_of(&[shown.as_slice(), hidden].concat(), config) {
+    let is_shown_as_admin = shown.iter().any(|group| matches_any_name(group, &config.admin_groups));
+    match verdict_for_groups(&[shown.as_slice(), hidden].concat(), config) {
         Verdict::In { admin: Some(true) } if !is_shown_as_admin => Verdict::In { admin: None },
         verdict => verdict,
     }
@@ -74,7 +74,7 @@ impl LdapService {
         self.metadata.commit_system(SystemChange::ChangePerson(change)).await.map(drop)
     }
 
-    pub(super) async fn report_hidden_groups(&self, answers: &[Answer]) -> Result<()> {
+    pub(super) async fn report_hidden_groups(&self, answers: &[CheckResult]) -> Result<()> {
         let profiles = answers.iter().filter(|answer| answer.user.enabled).filter_map(|answer| answer.profile.as_ref());
         let hidden: BTreeSet<String> = profiles.flat_map(|profile| profile.hidden_groups.clone()).collect();
         let mut groups = Vec::new();
@@ -96,8 +96,8 @@ impl LdapService {
 
     async fn decides_access(&self, group: &str) -> Result<bool> {
         let config = self.config();
-        let admits = !admits_everybody(config) && is_named(group, &config.allowed_groups);
-        if admits || is_named(group, &config.admin_groups) || is_named(group, &config.team_groups) {
+        let admits = !admits_everybody(config) && matches_any_name(group, &config.allowed_groups);
+        if admits || matches_any_name(group, &config.admin_groups) || matches_any_name(group, &config.team_groups) {
             return Ok(true);
         }
         if config.account.is_empty() {

@@ -26,7 +26,7 @@ impl AccountService {
         }
         let change = PersonChange::LinkSubject { user: user.id, subject: profile.subject() };
         self.commit_system(SystemChange::ChangePerson(change)).await?;
-        self.end_stored_password(user.id).await?;
+        self.invalidate_stored_password(user.id).await?;
         let dn = profile.person.dn.escape_debug();
         tracing::info!(target: "onggi::audit", user = %user.name, %dn, "the user was linked to an entry of the directory");
         // If the person is not admitted, the next check disables the user.

@@ -22,7 +22,7 @@ use crate::{Error, KeyPair};
 
 const NAME_TAKEN: &str = "somebody else has your name here: ask an operator";
 
-pub(in crate::accounts) enum Compared {
+pub(in crate::accounts) enum DirectoryPasswordCheck {
     /// The stored password decides.
     Local,
     Wrong,
@@ -43,13 +43,13 @@ impl AccountService {
 
     /// Returns whether the directory manages the user's password. Once `[ldap]` is removed from the settings, operators
     /// can set a local password.
-    pub async fn is_of_directory(&self, user: UserId) -> Result<bool> {
+    pub async fn is_directory_user(&self, user: UserId) -> Result<bool> {
         let Some(ldap) = &self.ldap else { return Ok(false) };
         Ok(ldap.record_of_user(Some(user)).await?.is_some_and(|record| record.directory_id().is_some()))
     }
 
     pub(in crate::accounts) async fn require_local_password(&self, user: UserId) -> Result<()> {
-        match self.is_of_directory(user).await? {
+        match self.is_directory_user(user).await? {
             true => Err(AccountError::PasswordRule("the directory has this password: change it there".into())),
             false => Ok(()),
         }
@@ -57,22 +57,22 @@ impl AccountService {
 
     /// Checks the password against the directory, unless the stored password decides. `named` is the local user with
     /// the typed name, and `is_right_here` says whether the typed password matches their stored password.
-    pub(in crate::accounts) async fn compare_in_directory(
+    pub(in crate::accounts) async fn check_directory_password(
         &self,
         sign_in: &SignIn,
         named: Option<UserId>,
         is_right_here: bool,
-    ) -> Result<Compared> {
-        let Some(ldap) = &self.ldap else { return Ok(Compared::Local) };
+    ) -> Result<DirectoryPasswordCheck> {
+        let Some(ldap) = &self.ldap else { return Ok(DirectoryPasswordCheck::Local) };
         let record = ldap.record_of_user(named).await?;
         let id = record.as_ref().and_then(PersonRecord::directory_id);
         let is_local = named.is_some() && id.is_none();
         let may_adopt = ldap.config().adopt_users && record.is_none() && named != Some(UserId::ROOT);
         if is_local && (is_right_here || !may_adopt) {
-            return Ok(Compared::Local);
+            return Ok(DirectoryPasswordCheck::Local);
         }
         if !ldap.config().web_sign_in {
-            return Ok(Compared::Wrong);
+            return Ok(DirectoryPasswordCheck::Wrong);
         }
         let profile = match self.bind_as(ldap, sign_in, id).await {
             // Report a wrong password. An error would not count as a failed attempt, although the stored password was
@@ -81,8 +81,8 @@ impl AccountService {
             profile => profile?,
         };
         match profile {
-            Some(profile) => self.admit_person(ldap, &profile).await.map(Compared::Right),
-            None => Ok(Compared::Wrong),
+            Some(profile) => self.admit_person(ldap, &profile).await.map(DirectoryPasswordCheck::Right),
+            None => Ok(DirectoryPasswordCheck::Wrong),
         }
     }
 
@@ -98,7 +98,7 @@ impl AccountService {
 
     async fn prove_ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
         let ldap = self.ldap.as_ref().ok_or(AccountError::Denied("this server has no LDAP directory"))?;
-        let attempt = self.failures.begin(&sign_in.user, sign_in.address, Instant::now()).map_err(too_many)?;
+        let attempt = self.failures.begin(&sign_in.user, sign_in.address, Instant::now()).map_err(too_many_attempts)?;
         let bound = self.bind_as_named(ldap, sign_in).await;
         // An error is not a wrong password.
         if !matches!(bound, Ok(None)) {
@@ -107,7 +107,7 @@ impl AccountService {
         let profile = bound?.ok_or(AccountError::WrongPassword)?;
         let links = match ldap.config().account.as_str() {
             "" => None,
-            account => Some(links_of(ldap, identity, account, &profile).await?),
+            account => Some(iam_group_links(ldap, identity, account, &profile).await?),
         };
         let user = self.admit_person(ldap, &profile).await?;
         // Only now is the user known: they may be new or adopted, or have another name than the typed one.
@@ -146,10 +146,12 @@ impl AccountService {
         // A directory accepts several names and spellings for one person, and they must share one budget of attempts.
         let attempt = match user_name::is_same(&sign_in.user, &person.name) {
             true => None,
-            false => Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many)?),
+            false => {
+                Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many_attempts)?)
+            }
         };
         // A missing answer counts as a wrong password, because a server may delay only the answers to wrong passwords.
-        let answer = connection.is_password(&person, sign_in.password.expose()).await;
+        let answer = connection.check_password(&person, sign_in.password.expose()).await;
         if let Err(error) = &answer {
             tracing::warn!(%error, "the directory has not accepted a password");
         }
@@ -175,15 +177,15 @@ impl AccountService {
                 if is_current(&record, &user, admin) {
                     user.id
                 } else {
-                    self.vouch_for(ldap, profile, record.subject, user.name).await?
+                    self.commit_person(ldap, profile, record.subject, user.name).await?
                 }
             }
             None => {
                 let name = self.prepare_name(ldap, &profile.person.name).await?;
-                self.vouch_for(ldap, profile, profile.subject(), name).await?
+                self.commit_person(ldap, profile, profile.subject(), name).await?
             }
         };
-        ldap.follow(user, profile).await;
+        ldap.sync_user(user, profile).await;
         let user = self.account(user).await?.map(|account| account.user);
         user.filter(|user| user.enabled).ok_or(AccountError::Disabled)
     }
@@ -197,28 +199,34 @@ impl AccountService {
         // Older releases would mistake the person for a user of single sign-on.
         self.metadata.require_level(Level(3)).await?;
         let typed = name.to_owned();
-        let read = self
-            .metadata
-            .read_system(move |view| Ok((user_name::find(view, &typed)?, user_name::is_respelling(view, &typed)?)));
+        let read = self.metadata.read_system(move |view| {
+            Ok((user_name::find(view, &typed)?, user_name::exists_in_other_spelling(view, &typed)?))
+        });
         let user = match read.await? {
             (Some(user), _) => user,
             (None, true) => return Err(AccountError::Denied(NAME_TAKEN)),
             (None, false) => return Ok(name.to_owned()),
         };
         if ldap.config().adopt_users && user.id != UserId::ROOT && ldap.record_of_user(Some(user.id)).await?.is_none() {
-            self.end_stored_password(user.id).await?;
+            self.invalidate_stored_password(user.id).await?;
         }
         Ok(user.name)
     }
 
     /// Replaces a person's stored password by a random one. Other regions get the stored password, and would accept it.
-    pub(super) async fn end_stored_password(&self, user: UserId) -> Result<()> {
+    pub(super) async fn invalidate_stored_password(&self, user: UserId) -> Result<()> {
         let hash = self.hasher.hash(KeyPair::generate().secret).await?;
         let change = SetPassword { user, hash, ends_app_passwords: false, expected: None };
         self.commit_system(SystemChange::SetPassword(change)).await.map(drop)
     }
 
-    async fn vouch_for(&self, ldap: &LdapService, profile: &Profile, subject: String, name: String) -> Result<UserId> {
+    async fn commit_person(
+        &self,
+        ldap: &LdapService,
+        profile: &Profile,
+        subject: String,
+        name: String,
+    ) -> Result<UserId> {
         let change = PersonChange::Vouched {
             subject,
             name,
@@ -237,7 +245,7 @@ impl AccountService {
     }
 }
 
-async fn links_of(
+async fn iam_group_links(
     ldap: &LdapService,
     identity: &IdentityService,
     account: &str,
@@ -256,7 +264,7 @@ async fn links_of(
     }
 }
 
-fn too_many(retry_after: std::time::Duration) -> AccountError {
+fn too_many_attempts(retry_after: std::time::Duration) -> AccountError {
     AccountError::TooManyAttempts { retry_after }
 }
 

@@ -16,12 +16,12 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::Secret;
-use crate::accounts::single_sign_on::Refused;
-use crate::accounts::single_sign_on::token::{Claims, Expected, Token};
+use crate::accounts::single_sign_on::SignOnError;
+use crate::accounts::single_sign_on::token::{Claims, Token, TokenRequirements};
 
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 /// How long the description is cached. A key may be trusted for this long after the provider has withdrawn it.
-const KEPT_FOR: Duration = Duration::from_secs(60 * 60);
+const CACHE_LIFE: Duration = Duration::from_secs(60 * 60);
 /// The most keys that are kept. Each may have to be tried on a token that does not name its key.
 const KEYS_MAX: usize = 32;
 
@@ -30,13 +30,13 @@ pub(super) struct Provider {
     http: JsonClient,
     /// A file with the bearer token for fetching the description and the keys, which Kubernetes requires.
     token_file: Option<PathBuf>,
-    known: parking_lot::Mutex<Option<(Instant, Arc<Description>)>>,
+    known: parking_lot::Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
     /// The lock is held during a fetch. It holds the time at which the last fetch ended, and its error.
     fetching: tokio::sync::Mutex<Option<(Instant, Option<String>)>>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Description {
+pub(super) struct ProviderMetadata {
     issuer: String,
     jwks_uri: String,
     /// Issuers that serve only programs have none of these three endpoints.
@@ -57,7 +57,7 @@ pub(super) struct Client<'a> {
 }
 
 /// The tokens that the provider issues for a code or a refresh token.
-pub(super) struct Issued {
+pub(super) struct IssuedTokens {
     pub id_token: Option<String>,
     pub access: Option<Secret>,
     pub refresh: Option<Secret>,
@@ -68,18 +68,18 @@ impl Provider {
         Self { issuer, http, token_file, known: Default::default(), fetching: Default::default() }
     }
 
-    pub async fn description(&self) -> Result<Arc<Description>, Refused> {
-        match self.kept() {
+    pub async fn description(&self) -> Result<Arc<ProviderMetadata>, SignOnError> {
+        match self.cached() {
             Some(description) => Ok(description),
-            None => self.fetch_seldom().await,
+            None => self.fetch_throttled().await,
         }
     }
 
-    fn kept(&self) -> Option<Arc<Description>> {
-        self.known.lock().clone().filter(|(since, _)| since.elapsed() < KEPT_FOR).map(|(_, description)| description)
+    fn cached(&self) -> Option<Arc<ProviderMetadata>> {
+        self.known.lock().clone().filter(|(since, _)| since.elapsed() < CACHE_LIFE).map(|(_, description)| description)
     }
 
-    async fn fetch_seldom(&self) -> Result<Arc<Description>, Refused> {
+    async fn fetch_throttled(&self) -> Result<Arc<ProviderMetadata>, SignOnError> {
         let mut last = self.fetching.lock().await;
         if last.as_ref().is_none_or(|(ended, _)| ended.elapsed() >= FETCH_PAUSE) {
             let fetched = self.fetch().await.map(|new| *self.known.lock() = Some((Instant::now(), Arc::new(new))));
@@ -89,16 +89,16 @@ impl Provider {
             *last = Some((Instant::now(), fetched.err()));
         }
         let why = || last.as_ref().and_then(|(_, why)| why.clone()).unwrap_or_default();
-        self.kept().ok_or_else(|| Refused::Unreachable(why()))
+        self.cached().ok_or_else(|| SignOnError::Unreachable(why()))
     }
 
-    async fn fetch(&self) -> Result<Description, String> {
+    async fn fetch(&self) -> Result<ProviderMetadata, String> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let token = match &self.token_file {
             Some(path) => Some(Secret::new(read_secret(path).await?)),
             None => None,
         };
-        let mut description: Description = serde_json::from_value(self.get(&url, token.as_ref()).await?)
+        let mut description: ProviderMetadata = serde_json::from_value(self.get(&url, token.as_ref()).await?)
             .map_err(|error| format!("{url} is no description of a provider: {}", quoted(&error.to_string())))?;
         if description.issuer != self.issuer {
             return Err(format!(
@@ -106,7 +106,7 @@ impl Provider {
                 quoted(&description.issuer)
             ));
         }
-        let Description { authorization_endpoint, token_endpoint, userinfo_endpoint, jwks_uri, .. } = &description;
+        let ProviderMetadata { authorization_endpoint, token_endpoint, userinfo_endpoint, jwks_uri, .. } = &description;
         for url in [authorization_endpoint, token_endpoint, userinfo_endpoint].into_iter().flatten().chain([jwks_uri]) {
             SafeUrl::parse(url).map_err(|why| format!("it names `{}`: {why}", quoted(url)))?;
         }
@@ -127,35 +127,42 @@ impl Provider {
     }
 
     /// Returns the claims of a token, and which of the audiences it names.
-    pub async fn verify(&self, token: Token<'_>, audiences: &[&str], now_ms: u64) -> Result<(Claims, String), Refused> {
+    pub async fn verify(
+        &self,
+        token: Token<'_>,
+        audiences: &[&str],
+        now_ms: u64,
+    ) -> Result<(Claims, String), SignOnError> {
         let mut description = self.description().await?;
         if !token.is_signed_by(&description.keys) {
             // The provider may have a new key.
-            description = self.fetch_seldom().await?;
+            description = self.fetch_throttled().await?;
         }
-        token.into_claims(&description.keys, &Expected { issuer: &self.issuer, audiences, now_ms })
+        token.into_claims(&description.keys, &TokenRequirements { issuer: &self.issuer, audiences, now_ms })
     }
 
     /// Returns the person's claims from the user info endpoint, or `None` if there is no such endpoint or no access
     /// token.
-    pub async fn user_info(&self, access: Option<&Secret>, subject: &str) -> Result<Option<Claims>, Refused> {
+    pub async fn user_info(&self, access: Option<&Secret>, subject: &str) -> Result<Option<Claims>, SignOnError> {
         let description = self.description().await?;
         let (Some(url), Some(_)) = (&description.userinfo_endpoint, access) else { return Ok(None) };
-        let claims = Claims(self.get(url, access).await.map_err(Refused::Unreachable)?);
+        let claims = Claims(self.get(url, access).await.map_err(SignOnError::Unreachable)?);
         match claims.subject() == subject {
             true => Ok(Some(claims)),
-            false => Err(Refused::Invalid("the provider describes another person than the token")),
+            false => Err(SignOnError::Invalid("the provider describes another person than the token")),
         }
     }
 
     /// Exchanges a code or a refresh token (RFC 6749 §4.1.3, §6).
-    pub async fn exchange(&self, client: Client<'_>, grant: &[(&str, &str)]) -> Result<Issued, Refused> {
+    pub async fn exchange(&self, client: Client<'_>, grant: &[(&str, &str)]) -> Result<IssuedTokens, SignOnError> {
         let description = self.description().await?;
-        let url =
-            description.token_endpoint.as_ref().ok_or_else(|| Refused::Unreachable("it issues no tokens".into()))?;
+        let url = description
+            .token_endpoint
+            .as_ref()
+            .ok_or_else(|| SignOnError::Unreachable("it issues no tokens".into()))?;
         let mut head = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let secret = match client.secret_file {
-            Some(path) => Some(read_secret(path).await.map_err(Refused::Unreachable)?),
+            Some(path) => Some(read_secret(path).await.map_err(SignOnError::Unreachable)?),
             None => None,
         };
         let methods = description.token_endpoint_auth_methods_supported.as_deref();
@@ -171,17 +178,19 @@ impl Provider {
             None => fields.push(("client_id", client.id)),
         }
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let (status, answer) = self.http.call(head, form).await.map_err(Refused::Unreachable)?;
+        let (status, answer) = self.http.call(head, form).await.map_err(SignOnError::Unreachable)?;
         let text = |name: &str| answer[name].as_str();
         match text("error") {
-            None if status == StatusCode::OK => Ok(Issued {
+            None if status == StatusCode::OK => Ok(IssuedTokens {
                 id_token: text("id_token").map(str::to_owned),
                 access: text("access_token").map(Secret::new),
                 refresh: text("refresh_token").map(Secret::new),
             }),
             // Other errors are about this cluster or the provider, and must not lock everybody out.
-            Some("invalid_grant") => Err(Refused::Ended),
-            error => Err(Refused::Unreachable(format!("it responded with {status} {}", quoted(error.unwrap_or(""))))),
+            Some("invalid_grant") => Err(SignOnError::Ended),
+            error => {
+                Err(SignOnError::Unreachable(format!("it responded with {status} {}", quoted(error.unwrap_or("")))))
+            }
         }
     }
 }

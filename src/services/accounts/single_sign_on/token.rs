@@ -13,7 +13,7 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::Value;
 
 use crate::accounts::identity::SessionClaims;
-use crate::accounts::single_sign_on::Refused;
+use crate::accounts::single_sign_on::SignOnError;
 
 /// The largest token, as in AWS.
 const BYTES_MAX: usize = 20_000;
@@ -37,14 +37,14 @@ pub(super) struct Token<'a> {
 pub struct Claims(pub(super) Value);
 
 /// The values that a token is validated against.
-pub(super) struct Expected<'a> {
+pub(super) struct TokenRequirements<'a> {
     pub issuer: &'a str,
     pub audiences: &'a [&'a str],
     pub now_ms: u64,
 }
 
 impl<'a> Token<'a> {
-    pub fn parse(text: &'a str) -> Result<Self, Refused> {
+    pub fn parse(text: &'a str) -> Result<Self, SignOnError> {
         let object =
             |part: &str| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok().filter(Value::is_object);
         let parse = || {
@@ -53,7 +53,7 @@ impl<'a> Token<'a> {
             let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
             Some(Self { signed, signature, header: object(header)?, claims: Claims(object(claims)?) })
         };
-        parse().ok_or(Refused::Invalid("it is not a signed JSON Web Token"))
+        parse().ok_or(SignOnError::Invalid("it is not a signed JSON Web Token"))
     }
 
     /// Returns the issuer that the token claims, which is not verified yet.
@@ -92,25 +92,29 @@ impl<'a> Token<'a> {
     }
 
     /// Verifies the token, and returns its claims and the accepted audience that they name.
-    pub fn into_claims(self, keys: &[Value], expected: &Expected<'_>) -> Result<(Claims, String), Refused> {
+    pub fn into_claims(
+        self,
+        keys: &[Value],
+        expected: &TokenRequirements<'_>,
+    ) -> Result<(Claims, String), SignOnError> {
         if !self.is_signed_by(keys) {
-            return Err(Refused::Invalid("no RS or ES key of the provider has signed it"));
+            return Err(SignOnError::Invalid("no RS or ES key of the provider has signed it"));
         }
         let claims = self.claims;
         if claims.text("iss") != Some(expected.issuer) || claims.subject().is_empty() {
-            return Err(Refused::Invalid("it has another issuer, or no subject"));
+            return Err(SignOnError::Invalid("it has another issuer, or no subject"));
         }
         let audience = claims.texts("aud").into_iter().find(|audience| expected.audiences.contains(&audience.as_str()));
-        let audience = audience.ok_or(Refused::Invalid("it is for another audience"))?;
+        let audience = audience.ok_or(SignOnError::Invalid("it is for another audience"))?;
         let (Some(issued_ms), Some(expires_ms)) = (claims.time_ms("iat"), claims.time_ms("exp")) else {
-            return Err(Refused::Invalid("it does not say when it was issued and when it expires"));
+            return Err(SignOnError::Invalid("it does not say when it was issued and when it expires"));
         };
         if issued_ms.max(claims.time_ms("nbf").unwrap_or(0)) > expected.now_ms + GRACE_MS {
-            return Err(Refused::Invalid("it is not valid yet: check the clocks"));
+            return Err(SignOnError::Invalid("it is not valid yet: check the clocks"));
         }
         match expected.now_ms < expires_ms.saturating_add(GRACE_MS) {
             true => Ok((claims, audience)),
-            false => Err(Refused::Expired),
+            false => Err(SignOnError::Expired),
         }
     }
 }
@@ -121,7 +125,7 @@ impl Claims {
     }
 
     /// Merges two sets of claims. Where both have a claim, the value in `other` wins.
-    pub(super) fn with(mut self, other: Self) -> Self {
+    pub(super) fn merge(mut self, other: Self) -> Self {
         if let (Some(claims), Value::Object(other)) = (self.0.as_object_mut(), other.0) {
             claims.extend(other);
         }
@@ -149,7 +153,7 @@ impl Claims {
 
     /// Returns whether the provider marks the mail address as unverified, in which case it could be anybody's. Some
     /// providers send the flag as a string.
-    pub(super) fn has_doubtful_email(&self) -> bool {
+    pub(super) fn has_unverified_email(&self) -> bool {
         let verified = self.get("email_verified");
         !(verified.is_null()
             || *verified == true
@@ -170,7 +174,7 @@ impl Claims {
     pub fn for_session(&self) -> SessionClaims {
         const FIRST: [&str; 4] = ["sub", "iss", "preferred_username", "email"];
         let mut by_name: BTreeMap<String, Pairs> = BTreeMap::new();
-        for pair in self.pairs().into_iter().filter(|(name, _)| name != "email" || !self.has_doubtful_email()) {
+        for pair in self.pairs().into_iter().filter(|(name, _)| name != "email" || !self.has_unverified_email()) {
             by_name.entry(pair.0.to_lowercase()).or_default().push(pair);
         }
         let bytes = |pairs: &Pairs| pairs.iter().map(|(name, value)| name.len() + value.len() + 8).sum::<usize>();
@@ -247,8 +251,8 @@ mod tests {
         }
     }
 
-    fn check(token: &str, key: Value) -> Result<Claims, Refused> {
-        let expected = Expected { issuer: "https://id.example", audiences: &["onggi"], now_ms: NOW_S * 1000 };
+    fn check(token: &str, key: Value) -> Result<Claims, SignOnError> {
+        let expected = TokenRequirements { issuer: "https://id.example", audiences: &["onggi"], now_ms: NOW_S * 1000 };
         Ok(Token::parse(token)?.into_claims(&[key], &expected)?.0)
     }
 
@@ -259,7 +263,7 @@ mod tests {
         for good in [json!({}), json!({"aud": ["other", "onggi"]}), json!({"exp": NOW_S - 299, "nbf": NOW_S + 300})] {
             assert!(of(good.clone()).is_ok(), "{good}");
         }
-        assert!(matches!(of(json!({"exp": NOW_S - 300})), Err(Refused::Expired)));
+        assert!(matches!(of(json!({"exp": NOW_S - 300})), Err(SignOnError::Expired)));
         for bad in [
             json!({"iss": "https://id.example/"}),
             json!({"aud": "other"}),
@@ -270,7 +274,7 @@ mod tests {
             json!({"nbf": NOW_S + 301}),
             json!({"iat": NOW_S + 301}),
         ] {
-            assert!(matches!(of(bad.clone()), Err(Refused::Invalid(_))), "{bad}");
+            assert!(matches!(of(bad.clone()), Err(SignOnError::Invalid(_))), "{bad}");
         }
     }
 

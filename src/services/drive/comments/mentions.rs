@@ -90,7 +90,7 @@ impl CommentService {
 
     /// Returns each mentioned name, with its user if there is one.
     async fn mentioned(&self, text: &str) -> Result<Vec<(String, Option<UserRecord>)>> {
-        let typed: Vec<String> = words(text).into_iter().map(str::to_owned).collect();
+        let typed: Vec<String> = mentioned_words(text).into_iter().map(str::to_owned).collect();
         if typed.is_empty() {
             return Ok(Vec::new());
         }
@@ -98,8 +98,8 @@ impl CommentService {
             let users = account::space::people(view)?;
             let mut found = Vec::with_capacity(typed.len());
             for word in &typed {
-                let user = named(&users, word).or_else(|| named(&users, bare(word)));
-                found.push((bare(word).to_owned(), user));
+                let user = find_user(&users, word).or_else(|| find_user(&users, trim_punctuation(word)));
+                found.push((trim_punctuation(word).to_owned(), user));
             }
             Ok(found)
         });
@@ -124,7 +124,7 @@ impl CommentService {
                 Err(error) => return Err(error),
             };
             // The file may have moved meanwhile.
-            if self.drive.read_within(&member, move |view, reach| reach.holds(view, id)).await? {
+            if self.drive.read_within(&member, move |view, reach| reach.contains(view, id)).await? {
                 return Ok(Some(page_address(Some(root), id)));
             }
         }
@@ -142,13 +142,13 @@ fn page_address(root: Option<SharedRoot>, file: EntryId) -> String {
     format!("/{page}?comments&preview={home}id:{:016x}", file.0)
 }
 
-fn named(users: &[UserRecord], name: &str) -> Option<UserRecord> {
-    user_name::choose(users.iter().collect::<Vec<&UserRecord>>(), name, |user| user.name.as_str()).cloned()
+fn find_user(users: &[UserRecord], name: &str) -> Option<UserRecord> {
+    user_name::find_by_name(users.iter().collect::<Vec<&UserRecord>>(), name, |user| user.name.as_str()).cloned()
 }
 
 /// Returns the distinct words that follow an `@` at the start of a word. Like user names, they may contain `@`. The
 /// scan stops at the first word beyond `MENTIONS_MAX`.
-pub(super) fn words(text: &str) -> Vec<&str> {
+pub(super) fn mentioned_words(text: &str) -> Vec<&str> {
     let is_of_name = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
     let (mut found, mut end) = (Vec::<&str>::new(), 0);
     for (at, _) in text.match_indices('@') {
@@ -157,7 +157,9 @@ pub(super) fn words(text: &str) -> Vec<&str> {
         }
         let word = text[at + 1..].split(|c: char| !is_of_name(c)).next().unwrap_or_default();
         end = at + 1 + word.len();
-        if !bare(word).is_empty() && !found.iter().any(|known| user_name::is_same(bare(known), bare(word))) {
+        if !trim_punctuation(word).is_empty()
+            && !found.iter().any(|known| user_name::is_same(trim_punctuation(known), trim_punctuation(word)))
+        {
             found.push(word);
         }
         if found.len() > MENTIONS_MAX {
@@ -168,13 +170,13 @@ pub(super) fn words(text: &str) -> Vec<&str> {
 }
 
 /// Removes trailing punctuation that more likely belongs to the sentence than to the name.
-fn bare(word: &str) -> &str {
+fn trim_punctuation(word: &str) -> &str {
     word.trim_end_matches(['.', '-', '@'])
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{EntryId, SharedRoot, UserId, bare, page_address, words};
+    use super::{EntryId, SharedRoot, UserId, mentioned_words, page_address, trim_punctuation};
 
     #[test]
     fn a_mention_begins_a_word_and_ends_before_punctuation() {
@@ -184,7 +186,11 @@ mod tests {
             ("@ana@example.com's and @j.r-x", "ana@example.com j.r-x"),
             ("write to ana@example.com @ noon @. @@", ""),
         ] {
-            assert_eq!(words(text).into_iter().map(bare).collect::<Vec<_>>().join(" "), expected, "{text}");
+            assert_eq!(
+                mentioned_words(text).into_iter().map(trim_punctuation).collect::<Vec<_>>().join(" "),
+                expected,
+                "{text}"
+            );
         }
     }
 

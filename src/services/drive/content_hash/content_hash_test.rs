@@ -17,7 +17,7 @@ fn bytes(count: usize) -> Vec<u8> {
     (0..count).map(|at| (at * 31 + at / 251) as u8).collect()
 }
 
-fn of(bytes: &[u8]) -> ContentDigests {
+fn digests_of(bytes: &[u8]) -> ContentDigests {
     let mut hash = ContentHash::default();
     hash.update(bytes);
     hash.finish()
@@ -25,10 +25,10 @@ fn of(bytes: &[u8]) -> ContentDigests {
 
 #[test]
 fn nothing_and_known_values() {
-    let nothing = of(b"");
+    let nothing = digests_of(b"");
     assert_eq!(hex::encode(nothing.content_hash), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     assert_eq!(hex::encode(nothing.md5.unwrap()), "d41d8cd98f00b204e9800998ecf8427e");
-    let digits = of(b"123456789");
+    let digits = digests_of(b"123456789");
     assert_eq!(format!("{:08x}", digits.crc32c), "e3069283");
     assert_eq!(digits.content_hash, content_hash_of(b"123456789"));
 }
@@ -42,9 +42,9 @@ fn a_hash_goes_on_elsewhere() {
         let mut hash = ContentHash::from_bytes(&hash.to_bytes()).unwrap();
         assert_eq!(hash.bytes(), cut as u64);
         hash.update(&whole[cut..]);
-        assert_eq!(hash.finish(), of(&whole), "cut at {cut}");
+        assert_eq!(hash.finish(), digests_of(&whole), "cut at {cut}");
     }
-    assert_eq!(of(&whole).content_hash, content_hash_of(&whole));
+    assert_eq!(digests_of(&whole).content_hash, content_hash_of(&whole));
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn pieces_side_by_side_make_the_same_file() {
             PieceDigests::from_bytes(&hash.finish().to_bytes()).unwrap()
         })
         .into();
-    assert_eq!(PieceDigests::combine(&pieces), ContentDigests { md5: None, ..of(&whole) });
+    assert_eq!(PieceDigests::combine(&pieces), ContentDigests { md5: None, ..digests_of(&whole) });
 }
 
 /// These bytes must never change their meaning, because sessions of one release continue in the next.
@@ -69,7 +69,7 @@ fn a_state_in_bytes() {
     expect!["01000000000000000eedb6dc610123456789abcdeffedcba987654321000000000000000000e74686520666972737420666976650000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000067e6096a85ae67bb72f36e3c3af54fa57f520e518c68059babd9831f19cde05b00000000000000000e74686520666972737420666976650000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000067e6096a85ae67bb72f36e3c3af54fa57f520e518c68059babd9831f19cde05b000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"].assert_eq(&state);
     let mut hash = ContentHash::from_bytes(&hex::decode(state).unwrap()).unwrap();
     hash.update(b" and more");
-    assert_eq!(hash.finish(), of(b"the first five and more"));
+    assert_eq!(hash.finish(), digests_of(b"the first five and more"));
 }
 
 #[test]
@@ -92,6 +92,6 @@ proptest! {
         for pair in cuts.windows(2) {
             hash.update(&whole[pair[0]..pair[1]]);
         }
-        prop_assert_eq!(hash.finish(), of(&whole));
+        prop_assert_eq!(hash.finish(), digests_of(&whole));
     }
 }

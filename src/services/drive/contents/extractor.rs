@@ -21,7 +21,7 @@ use quick_cache::sync::Cache;
 use rustix::process::Signal;
 
 use crate::BoxError;
-use crate::drive::contents::blocking;
+use crate::drive::contents::run_blocking;
 use crate::drive::entries::Entry;
 use crate::drive::revisions::{StoredFile, stored_content};
 use crate::drive::{DriveService, sandbox};
@@ -49,7 +49,7 @@ pub(super) enum Format {
 impl Format {
     /// Detects a file's format. The extension takes precedence, because many clients send no media type, or the same
     /// one for all files.
-    fn of(name: &str, media_type: &str) -> Option<Self> {
+    fn detect(name: &str, media_type: &str) -> Option<Self> {
         let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
         let is_in = |list: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(extension));
         if is_in(OFFICE) {
@@ -63,16 +63,20 @@ impl Format {
 }
 
 /// The newest revision of a file that may have text.
-pub(super) struct Source {
+pub(super) struct TextSource {
     pub file: StoredFile,
     pub format: Format,
 }
 
-impl Source {
-    pub(super) fn of(view: &dyn MetadataView, tree: TreeSpace, entry: Entry) -> onggi_cluster::Result<Option<Self>> {
+impl TextSource {
+    pub(super) fn from_entry(
+        view: &dyn MetadataView,
+        tree: TreeSpace,
+        entry: Entry,
+    ) -> onggi_cluster::Result<Option<Self>> {
         let Some(file) = entry.record.file() else { return Ok(None) };
         let media_type = file.head.headers.content_type.as_deref().unwrap_or_default();
-        let Some(format) = Format::of(name_of(&entry), media_type) else { return Ok(None) };
+        let Some(format) = Format::detect(name_of(&entry), media_type) else { return Ok(None) };
         let (revision, content) = (file.head.clone(), stored_content(view, tree.0.owner, &file.head)?);
         Ok(Some(Self { file: StoredFile { entry, revision, tree, content }, format }))
     }
@@ -126,23 +130,23 @@ impl Extractor {
         });
     }
 
-    pub(super) fn cached(&self, source: &Source) -> Option<Arc<str>> {
+    pub(super) fn cached(&self, source: &TextSource) -> Option<Arc<str>> {
         self.extracted.get(&source.key())
     }
 
     /// Returns the text of a file. For a damaged or huge file, it returns what can be read, which may be nothing. An
     /// error may be temporary. Unless the file is plain text, the caller must hold a slot.
-    pub(super) async fn text(&self, drive: &DriveService, source: &Source) -> Result<Arc<str>, BoxError> {
+    pub(super) async fn text(&self, drive: &DriveService, source: &TextSource) -> Result<Arc<str>, BoxError> {
         let bytes = source.file.revision.bytes;
         if source.format == Format::Plain {
             let mut read = Vec::<u8>::new();
             let keep = |piece: &[u8]| read.write_all(piece);
             copy(drive, &source.file, bytes.min(TEXT_BYTES_MAX as u64), keep).await?;
-            return Ok(blocking(move || Arc::<str>::from(plain::text(&read))).await?);
+            return Ok(run_blocking(move || Arc::<str>::from(plain::text(&read))).await?);
         }
         let mut arguments = vec![OsString::from(COMMAND)];
         if source.format == Format::Pdf {
-            let Some(program) = sandbox::installed("pdftotext") else {
+            let Some(program) = sandbox::find_program("pdftotext") else {
                 self.warn_of_pdfs("pdftotext is not in PATH; install poppler-utils and poppler-data");
                 return Ok(Arc::from(""));
             };
@@ -194,7 +198,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
 
 fn run(program: Option<OsString>) -> anyhow::Result<ExitCode> {
     if let Some(program) = program {
-        return sandbox::become_program(Path::new(&program), "-q -enc UTF-8 - -");
+        return sandbox::exec_confined(Path::new(&program), "-q -enc UTF-8 - -");
     }
     let text = office::text(&sandbox::confined_input()?);
     io::stdout().write_all(text.as_bytes())?;

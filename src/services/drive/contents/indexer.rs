@@ -18,11 +18,11 @@ use onggi_search::{TEXT_BYTES_MAX, words};
 use tokio::time::{Instant, timeout};
 
 use crate::drive::DriveService;
-use crate::drive::contents::extractor::{Format, Source, UNREAD};
+use crate::drive::contents::extractor::{Format, TextSource, UNREAD};
 use crate::drive::contents::progress::{DriveState, Progress};
-use crate::drive::contents::{ContentSearch, blocking};
+use crate::drive::contents::{ContentSearch, run_blocking};
 use crate::drive::entries::Entry;
-use crate::drive::feed::version_of;
+use crate::drive::feed::tree_version;
 use crate::{BoxError, Result, Services};
 
 /// A turn starts no further file after this time, or once it has `TURN_BYTES` of terms.
@@ -41,51 +41,51 @@ const PAGE: usize = 200;
 const NEWEST: u64 = 50;
 
 /// When a drive needs its next turn.
-enum Next {
+enum NextTurn {
     AfterChange,
     Now,
     At(Instant),
 }
 
 /// Entries, each with what to index for it. With `None`, its document is removed.
-type Work = Vec<(u64, Option<Source>)>;
+type Work = Vec<(u64, Option<TextSource>)>;
 
 impl ContentSearch {
-    pub(super) async fn work(&self, services: &Services) {
+    pub(super) async fn run_indexer(&self, services: &Services) {
         loop {
             let turn = self.0.schedule.lock().begin_turn();
             let Some((owner, lane)) = turn else {
                 self.0.has_work.notified().await;
                 continue;
             };
-            let next = self.turn(services, owner).await.unwrap_or_else(|error| {
+            let next = self.run_turn(services, owner).await.unwrap_or_else(|error| {
                 tracing::info!(%error, user = owner.0, "the search index of a drive is updated later");
-                Next::At(Instant::now() + RETRY_AFTER)
+                NextTurn::At(Instant::now() + RETRY_AFTER)
             });
             let mut schedule = self.0.schedule.lock();
             schedule.end_turn(owner);
             match next {
-                Next::AfterChange => {}
-                Next::Now => schedule.ask(owner, lane),
-                Next::At(time) => {
+                NextTurn::AfterChange => {}
+                NextTurn::Now => schedule.enqueue(owner, lane),
+                NextTurn::At(time) => {
                     schedule.later.insert(owner, time);
                 }
             }
         }
     }
 
-    async fn turn(&self, services: &Services, owner: UserId) -> Result<Next, BoxError> {
+    async fn run_turn(&self, services: &Services, owner: UserId) -> Result<NextTurn, BoxError> {
         let (drive, index) = (&services.drive, self.index_of(services, owner));
         let (state, of_disk) = (state_of(drive, owner).await?, index.clone());
         let Some(state) = state else {
-            blocking(move || of_disk.remove()).await??;
-            return Ok(Next::AfterChange);
+            run_blocking(move || of_disk.remove()).await??;
+            return Ok(NextTurn::AfterChange);
         };
-        let (before, progress) = blocking(move || resume(&of_disk, &state)).await??;
+        let (before, progress) = run_blocking(move || resume(&of_disk, &state)).await??;
         let disk = self.0.disks.current();
         // Without `drive.json`, the disk is not mounted, or was replaced by an empty one.
-        if !blocking(move || disk.data_dir.join("drive.json").exists() && disk.indexes.has_space(0)).await? {
-            return Ok(Next::At(Instant::now() + RETRY_AFTER));
+        if !run_blocking(move || disk.data_dir.join("drive.json").exists() && disk.indexes.has_space(0)).await? {
+            return Ok(NextTurn::At(Instant::now() + RETRY_AFTER));
         }
         let mut turn = Turn {
             search: self,
@@ -97,12 +97,12 @@ impl ContentSearch {
             bytes: 0,
             end: Instant::now() + TURN_TIME,
         };
-        turn.take_newest(state.seq).await?;
+        turn.index_newest(state.seq).await?;
         // The backlog gets its own time and byte budget, so that files which keep changing do not starve it.
         (turn.bytes, turn.end) = (0, Instant::now() + TURN_TIME);
         // A sweep sees only what is committed.
         let is_settled = turn.follow_feed().await? && turn.changes.is_empty();
-        let next = if is_settled { turn.sweep_if_due(owner, &state).await? } else { Next::Now };
+        let next = if is_settled { turn.sweep_if_due(owner, &state).await? } else { NextTurn::Now };
         if turn.progress == progress && turn.changes.is_empty() {
             return Ok(next);
         }
@@ -112,9 +112,9 @@ impl ContentSearch {
             let _memory = memory;
             index.commit(before.as_deref(), &changes, &cursor)
         };
-        let is_committed = blocking(commit).await??;
+        let is_committed = run_blocking(commit).await??;
         // Do not retry at once, because a damaged index that cannot be removed refuses every commit.
-        Ok(if is_committed { next } else { Next::At(Instant::now() + RETRY_AFTER) })
+        Ok(if is_committed { next } else { NextTurn::At(Instant::now() + RETRY_AFTER) })
     }
 }
 
@@ -129,7 +129,7 @@ async fn state_of(drive: &DriveService, owner: UserId) -> Result<Option<DriveSta
 /// removed.
 fn resume(index: &Index, state: &DriveState) -> std::io::Result<(Option<String>, Progress)> {
     let Some(cursor) = index.cursor() else { return Ok((None, Progress::new(state))) };
-    match Progress::parse(&cursor).filter(|progress| progress.is_of(state)) {
+    match Progress::parse(&cursor).filter(|progress| progress.belongs_to(state)) {
         Some(progress) => Ok((Some(cursor), progress)),
         None => index.remove().map(|()| (None, Progress::new(state))),
     }
@@ -153,7 +153,7 @@ impl Turn<'_> {
 
     /// Indexes the files of the latest changes, newest first. The cursor does not move, and the feed later skips these
     /// files.
-    async fn take_newest(&mut self, last_seq: u64) -> Result<()> {
+    async fn index_newest(&mut self, last_seq: u64) -> Result<()> {
         let (tree, first_seq) = (self.tree, self.progress.seq.max(last_seq.saturating_sub(NEWEST)));
         if first_seq >= last_seq {
             return Ok(());
@@ -167,7 +167,7 @@ impl Turn<'_> {
             Ok(work)
         });
         let work = work.await?;
-        self.take_changed(work).await?;
+        self.index_changed(work).await?;
         Ok(())
     }
 
@@ -179,7 +179,7 @@ impl Turn<'_> {
             let after = ChangesAfter { seq: self.progress.seq, within: self.progress.within.clone() };
             let page = self.drive.metadata.read_owner(tree.0.owner, move |view| feed_page(view, tree, &after, PAGE));
             let (work, next, has_more) = page.await?;
-            if !self.take_changed(work).await? {
+            if !self.index_changed(work).await? {
                 return Ok(false);
             }
             (self.progress.seq, self.progress.within) = (next.seq, next.within);
@@ -191,9 +191,13 @@ impl Turn<'_> {
 
     /// Indexes the files in `work`, except those that the index already has. Returns `false` if the turn ended before
     /// the last file.
-    async fn take_changed(&mut self, work: Work) -> Result<bool> {
+    async fn index_changed(&mut self, work: Work) -> Result<bool> {
         let (index, entries) = (self.index.clone(), Vec::from_iter(work.iter().map(|(entry, _)| *entry)));
-        let known = if entries.is_empty() { Vec::new() } else { blocking(move || index.of_entries(&entries)).await? };
+        let known = if entries.is_empty() {
+            Vec::new()
+        } else {
+            run_blocking(move || index.documents_for_entries(&entries)).await?
+        };
         let known: HashMap<u64, Document> = known.iter().map(|document| (document.entry, *document)).collect();
         for (entry, source) in work {
             let indexed = match self.changes.get(&entry) {
@@ -201,20 +205,20 @@ impl Turn<'_> {
                 None => known.get(&entry).copied(),
             };
             let indexed = indexed.map(|document| Document { stamp: document.stamp & !UNREAD, ..document });
-            if indexed == source.as_ref().map(Source::document) {
+            if indexed == source.as_ref().map(TextSource::document) {
                 continue;
             }
             if self.is_over() && !self.changes.is_empty() {
                 return Ok(false);
             }
-            self.take(entry, source).await?;
+            self.index_file(entry, source).await?;
         }
         Ok(true)
     }
 
     /// Indexes one file. A file that cannot be read gets a document without terms, so that it does not hold up the
     /// others.
-    async fn take(&mut self, entry: u64, source: Option<Source>) -> Result<()> {
+    async fn index_file(&mut self, entry: u64, source: Option<TextSource>) -> Result<()> {
         let Some(source) = source else {
             self.changes.insert(entry, None);
             return Ok(());
@@ -232,7 +236,7 @@ impl Turn<'_> {
         };
         let (mut document, mut terms) = (source.document(), String::new());
         match text.unwrap_or_else(|late| Err(late.into())) {
-            Ok(text) => terms = blocking(move || words::terms(&text)).await?,
+            Ok(text) => terms = run_blocking(move || words::terms(&text)).await?,
             Err(error) => {
                 tracing::debug!(%error, entry, "a file is indexed later");
                 document.stamp |= UNREAD;
@@ -244,26 +248,26 @@ impl Turn<'_> {
         Ok(())
     }
 
-    async fn sweep_if_due(&mut self, owner: UserId, state: &DriveState) -> Result<Next> {
+    async fn sweep_if_due(&mut self, owner: UserId, state: &DriveState) -> Result<NextTurn> {
         if self.progress.sweeping.is_none() {
             if self.progress.swept == Some(state.purged) {
-                return Ok(Next::AfterChange);
+                return Ok(NextTurn::AfterChange);
             }
             let mut schedule = self.search.0.schedule.lock();
             if let Some(until) = schedule.sweep_pauses.get(&owner) {
-                return Ok(Next::At(*until));
+                return Ok(NextTurn::At(*until));
             }
             let pause = SWEEP_PAUSE + Duration::from_millis(state.files.saturating_mul(SWEEP_PAUSE_MS_PER_FILE));
             schedule.sweep_pauses.insert(owner, Instant::now() + pause);
             (self.progress.swept, self.progress.sweeping) = (Some(state.purged), Some(0));
         }
         self.sweep().await?;
-        Ok(Next::Now)
+        Ok(NextTurn::Now)
     }
 
     async fn sweep(&mut self) -> Result<()> {
         let (tree, index, after) = (self.tree, self.index.clone(), self.progress.sweeping.unwrap_or(0));
-        let documents = blocking(move || {
+        let documents = run_blocking(move || {
             let mut documents = index.all();
             documents.retain(|document| document.entry > after);
             documents.sort_unstable_by_key(|document| document.entry);
@@ -272,9 +276,10 @@ impl Turn<'_> {
         let documents = documents.await?;
         for page in documents.chunks(PAGE) {
             let (last, page) = (page.last().map(|document| document.entry), page.to_vec());
-            let work = self.drive.metadata.read_owner(tree.0.owner, move |view| stale(view, tree, &page)).await?;
+            let work =
+                self.drive.metadata.read_owner(tree.0.owner, move |view| stale_documents(view, tree, &page)).await?;
             for (entry, source) in work {
-                self.take(entry, source).await?;
+                self.index_file(entry, source).await?;
                 self.progress.sweeping = Some(entry);
                 if self.is_over() {
                     return Ok(());
@@ -303,22 +308,22 @@ fn feed_page(
         if let TreeEvent::Changed { path, entry } = event
             && !entry.is_folder()
         {
-            work.push((entry.id.0, Source::of(view, tree, Entry { path, record: entry })?));
+            work.push((entry.id.0, TextSource::from_entry(view, tree, Entry { path, record: entry })?));
         }
     }
-    let next = if page.has_more { page.next } else { ChangesAfter { seq: version_of(view, tree)?, within: None } };
+    let next = if page.has_more { page.next } else { ChangesAfter { seq: tree_version(view, tree)?, within: None } };
     Ok((work, next, page.has_more))
 }
 
 /// Returns the work for documents whose file was purged or could not be read. Files in the trash keep their documents,
 /// because they may be restored. The feed then reports them, including unread ones.
-fn stale(view: &dyn MetadataView, tree: TreeSpace, documents: &[Document]) -> onggi_cluster::Result<Work> {
+fn stale_documents(view: &dyn MetadataView, tree: TreeSpace, documents: &[Document]) -> onggi_cluster::Result<Work> {
     let mut work = Work::new();
     for document in documents {
         let entry = EntryId(document.entry);
         if document.stamp & UNREAD != 0 {
             let found = tree::query::find(view, tree, &At::Entry(entry))?;
-            work.push((entry.0, found.map_or(Ok(None), |found| Source::of(view, tree, found.into()))?));
+            work.push((entry.0, found.map_or(Ok(None), |found| TextSource::from_entry(view, tree, found.into()))?));
         } else if tree::query::wherever(view, tree, entry)?.is_none() {
             work.push((entry.0, None));
         }

@@ -22,10 +22,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
-use crate::drive::contents::extractor::{Format, Source, name_of};
+use crate::drive::contents::extractor::{Format, TextSource, name_of};
 use crate::drive::contents::progress::Progress;
 use crate::drive::contents::schedule::Lane;
-use crate::drive::contents::{ContentSearch, Query, blocking};
+use crate::drive::contents::{ContentSearch, Query, run_blocking};
 use crate::drive::entries::Entry;
 use crate::drive::shares::{Result as ShareResult, SharedWithMe};
 use crate::{BoxError, Error, Result, Services};
@@ -48,15 +48,15 @@ const DRIVES_AT_ONCE: usize = 4;
 const SCOPES_AT_ONCE: usize = 8;
 
 /// An additional filter on a file's name and record.
-pub type Fits = Arc<dyn Fn(&str, &EntryRecord) -> bool + Send + Sync>;
+pub type EntryFilter = Arc<dyn Fn(&str, &EntryRecord) -> bool + Send + Sync>;
 
-pub struct Wanted {
+pub struct ContentSearchRequest {
     /// The words to search for. With `None`, nothing is found.
     pub query: Option<Query>,
     /// The folder to search. `None` means everything that the actor can read; in their own drive, that includes what
     /// others share with them.
     pub folder: Option<At>,
-    pub fits: Fits,
+    pub fits: EntryFilter,
     pub after: Option<Rank>,
     pub limit: usize,
     /// Whether to start processes to get the context lines of PDFs and office files whose text is not cached.
@@ -87,7 +87,7 @@ pub struct Rank {
 }
 
 impl Rank {
-    fn of(owner: UserId, document: &Document) -> Self {
+    fn new(owner: UserId, document: &Document) -> Self {
         Self { modified_ms: document.modified_ms, owner: owner.0, entry: document.entry }
     }
 
@@ -109,20 +109,20 @@ struct Scope {
 }
 
 /// The best hits so far: at most one page and one more hit.
-type Best = BTreeMap<Rank, (Actor, Source)>;
+type BestHits = BTreeMap<Rank, (Actor, TextSource)>;
 
 impl ContentSearch {
     pub fn search<'a>(
         &'a self,
         services: &'a Services,
         actor: &'a Actor,
-        wanted: Wanted,
+        wanted: ContentSearchRequest,
     ) -> BoxFuture<'a, ShareResult<Hits>> {
         Box::pin(async move {
             let _searching = self.0.searchers.begin(actor.user())?;
             let drives = Vec::from_iter(scopes(services, actor, wanted.folder.clone()).await?);
             let Some(query) = &wanted.query else { return Ok(Hits::default()) };
-            let (mut best, mut is_indexing) = (Best::new(), false);
+            let (mut best, mut is_indexing) = (BestHits::new(), false);
             for drives in drives.chunks(DRIVES_AT_ONCE) {
                 let mut lookups = Vec::new();
                 for (owner, _) in drives {
@@ -137,7 +137,7 @@ impl ContentSearch {
                     for scope in scopes {
                         if scope.seq() > done_seq {
                             is_indexing = true;
-                            self.ask(*owner, Lane::Searched);
+                            self.enqueue(*owner, Lane::Searched);
                         }
                         searched.push((scope, found.documents.as_slice()));
                     }
@@ -151,7 +151,7 @@ impl ContentSearch {
                 best.pop_first();
                 next = best.keys().next().copied();
             }
-            let page: Vec<(Actor, Source)> = best.into_values().rev().collect();
+            let page: Vec<(Actor, TextSource)> = best.into_values().rev().collect();
             let hits = self.with_context(&services.drive, query, page, wanted.waits_for_context).await?;
             Ok(Hits { hits, next, is_indexing })
         })
@@ -171,11 +171,11 @@ impl ContentSearch {
             let find = move || {
                 let _permit = permit;
                 let mut found = index.find(&query);
-                found.documents.retain(|document| after.is_none_or(|after| Rank::of(owner, document) < after));
-                found.documents.sort_unstable_by_key(|document| Reverse(Rank::of(owner, document)));
+                found.documents.retain(|document| after.is_none_or(|after| Rank::new(owner, document) < after));
+                found.documents.sort_unstable_by_key(|document| Reverse(Rank::new(owner, document)));
                 found
             };
-            blocking(find).await
+            run_blocking(find).await
         };
         let late = || onggi_cluster::Error::new(ErrorKind::Unavailable, "the search index is busy, or its disk hangs");
         timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| late())?
@@ -186,7 +186,7 @@ impl ContentSearch {
         &self,
         drive: &DriveService,
         query: &Query,
-        found: Vec<(Actor, Source)>,
+        found: Vec<(Actor, TextSource)>,
         waits: bool,
     ) -> Result<Vec<Hit>> {
         if found.is_empty() {
@@ -195,7 +195,7 @@ impl ContentSearch {
         let _memory = ticket::reserve(CONTEXT_BYTES).await?;
         let (deadline, mut reading) = (Instant::now() + CONTEXT_TIME_MAX, Vec::new());
         for (_, source) in &found {
-            reading.push(timeout_at(deadline, self.line(drive, query, source, waits)));
+            reading.push(timeout_at(deadline, self.context_line(drive, query, source, waits)));
         }
         let (lines, mut hits) = (join_all(reading).await, Vec::new());
         for ((actor, source), line) in found.into_iter().zip(lines) {
@@ -209,11 +209,11 @@ impl ContentSearch {
         Ok(hits)
     }
 
-    async fn line(
+    async fn context_line(
         &self,
         drive: &DriveService,
         query: &Query,
-        source: &Source,
+        source: &TextSource,
         waits: bool,
     ) -> Result<Option<String>, BoxError> {
         let (shared, query) = (&self.0, query.clone());
@@ -229,7 +229,7 @@ impl ContentSearch {
             Some(text) => text,
             None => shared.extractor.text(drive, source).await?,
         };
-        Ok(blocking(move || query.line_in(&text)).await?)
+        Ok(run_blocking(move || query.line_in(&text)).await?)
     }
 }
 
@@ -238,14 +238,14 @@ impl ContentSearch {
 async fn keep_best(
     drive: &DriveService,
     scopes: &[(&Scope, &[Document])],
-    wanted: &Wanted,
-    best: &mut Best,
+    wanted: &ContentSearchRequest,
+    best: &mut BestHits,
 ) -> Result<()> {
     let last = if best.len() > wanted.limit { best.keys().next().copied() } else { None };
     let mut checks = Vec::new();
     for &(scope, candidates) in scopes {
         let ahead = candidates.partition_point(|document| Some(scope.rank_of(document)) > last);
-        checks.push(scope.first_of(drive, &candidates[..ahead], wanted));
+        checks.push(scope.first_hits(drive, &candidates[..ahead], wanted));
     }
     let checked = join_all(checks).await;
     for (&(scope, _), sources) in scopes.iter().zip(checked) {
@@ -280,7 +280,7 @@ async fn scopes(services: &Services, actor: &Actor, folder: Option<At>) -> Share
 
 impl Scope {
     fn rank_of(&self, document: &Document) -> Rank {
-        Rank::of(self.actor.principal.user, document)
+        Rank::new(self.actor.principal.user, document)
     }
 
     /// Returns the sequence number of the last change in the scope.
@@ -290,7 +290,12 @@ impl Scope {
 
     /// Returns the first candidates that are in the scope, up to one page and one more. Once checking them has cost as
     /// much as listing the scope, a listing filters the rest, so a small folder in a huge drive is cheap to search.
-    async fn first_of(&self, drive: &DriveService, candidates: &[Document], wanted: &Wanted) -> Result<Vec<Source>> {
+    async fn first_hits(
+        &self,
+        drive: &DriveService,
+        candidates: &[Document],
+        wanted: &ContentSearchRequest,
+    ) -> Result<Vec<TextSource>> {
         let totals = self.top.record.totals();
         let listing_cost = (totals.files + totals.folders) as usize / LISTED_PER_CHECK;
         let before_listing = listing_cost / CHECKED_AT_ONCE * CHECKED_AT_ONCE;
@@ -315,8 +320,8 @@ impl Scope {
         &self,
         drive: &DriveService,
         candidates: &[Document],
-        wanted: &Wanted,
-        sources: &mut Vec<Source>,
+        wanted: &ContentSearchRequest,
+        sources: &mut Vec<TextSource>,
     ) -> Result<()> {
         let top = self.top.record.id;
         for some in candidates.chunks(CHECKED_AT_ONCE) {
@@ -332,7 +337,9 @@ impl Scope {
                     let entry = reach.find(view, &At::Entry(EntryId(document.entry)))?;
                     let entry = entry.filter(|entry| entry.path == top.path || entry.path.starts_with(&below));
                     let Some(entry) = entry.filter(|entry| fits(name_of(entry), &entry.record)) else { continue };
-                    checked.extend(Source::of(view, reach.tree, entry)?.filter(|it| it.document() == *document));
+                    checked.extend(
+                        TextSource::from_entry(view, reach.tree, entry)?.filter(|it| it.document() == *document),
+                    );
                     if checked.len() == missing {
                         break;
                     }
@@ -352,7 +359,7 @@ impl Scope {
         }
         loop {
             let walk = Walk { folder, prefix: String::new(), recursive: true, after, unchanged_since: None, limit };
-            let page = drive.read_within(&self.actor, move |view, reach| match reach.holds(view, folder)? {
+            let page = drive.read_within(&self.actor, move |view, reach| match reach.contains(view, folder)? {
                 true => tree::query::walk(view, reach.tree, &walk),
                 false => Ok(WalkPage::default()),
             });

@@ -66,7 +66,7 @@ impl Progress {
 
     /// Returns whether this progress belongs to the drive's current history. It does not if the drive was recreated, or
     /// restored to an earlier state.
-    pub(super) fn is_of(&self, state: &DriveState) -> bool {
+    pub(super) fn belongs_to(&self, state: &DriveState) -> bool {
         self.created_ms == state.created_ms && self.seq <= state.seq
     }
 

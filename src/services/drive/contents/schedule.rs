@@ -28,7 +28,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn ask(&mut self, owner: UserId, lane: Lane) {
+    pub(super) fn enqueue(&mut self, owner: UserId, lane: Lane) {
         match (self.waiting.get(&owner), lane) {
             (None, _) => {}
             (Some(Lane::Background), Lane::Searched) => {
@@ -76,14 +76,14 @@ mod tests {
     fn drives_take_turns_and_searched_ones_get_half() {
         let mut schedule = Schedule::default();
         for owner in [1, 2, 3, 4, 1] {
-            schedule.ask(UserId(owner), Lane::Background);
+            schedule.enqueue(UserId(owner), Lane::Background);
         }
-        schedule.ask(UserId(4), Lane::Searched);
+        schedule.enqueue(UserId(4), Lane::Searched);
         let mut turns = Vec::new();
         for _ in 0..8 {
             let (owner, lane) = schedule.begin_turn().unwrap();
             schedule.end_turn(owner);
-            schedule.ask(owner, lane);
+            schedule.enqueue(owner, lane);
             turns.push(owner.0);
         }
         assert_eq!(turns, [4, 1, 4, 2, 4, 3, 4, 1]);
@@ -92,9 +92,9 @@ mod tests {
     #[test]
     fn a_change_during_a_turn_gets_the_next_one() {
         let (mut schedule, owner) = (Schedule::default(), UserId(1));
-        schedule.ask(owner, Lane::Background);
+        schedule.enqueue(owner, Lane::Background);
         assert!(schedule.begin_turn().is_some());
-        schedule.ask(owner, Lane::Searched);
+        schedule.enqueue(owner, Lane::Searched);
         assert_eq!(schedule.begin_turn(), None);
         schedule.end_turn(owner);
         assert_eq!(schedule.begin_turn(), Some((owner, Lane::Searched)));

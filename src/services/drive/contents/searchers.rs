@@ -10,30 +10,30 @@ use parking_lot::Mutex;
 
 use crate::{Error, Result};
 
-const OF_ONE_MAX: usize = 8;
+const SEARCHES_PER_USER_MAX: usize = 8;
 
 #[derive(Default)]
-pub(super) struct Searchers(Mutex<HashMap<UserId, usize>>);
+pub(super) struct SearchLimiter(Mutex<HashMap<UserId, usize>>);
 
 /// A guard that counts one search until it is dropped.
-pub(super) struct Searching<'a> {
-    searchers: &'a Searchers,
+pub(super) struct SearchGuard<'a> {
+    searchers: &'a SearchLimiter,
     user: UserId,
 }
 
-impl Searchers {
-    pub(super) fn begin(&self, user: UserId) -> Result<Searching<'_>> {
+impl SearchLimiter {
+    pub(super) fn begin(&self, user: UserId) -> Result<SearchGuard<'_>> {
         let mut counts = self.0.lock();
         let count = counts.entry(user).or_default();
-        if *count >= OF_ONE_MAX {
+        if *count >= SEARCHES_PER_USER_MAX {
             return Err(Error::Busy("too many of your searches are in progress: send fewer at once"));
         }
         *count += 1;
-        Ok(Searching { searchers: self, user })
+        Ok(SearchGuard { searchers: self, user })
     }
 }
 
-impl Drop for Searching<'_> {
+impl Drop for SearchGuard<'_> {
     fn drop(&mut self) {
         let mut counts = self.searchers.0.lock();
         if let Some(count) = counts.remove(&self.user).filter(|count| *count > 1) {
@@ -48,8 +48,8 @@ mod tests {
 
     #[test]
     fn only_who_has_many_searches_is_refused() {
-        let (searchers, ann) = (Searchers::default(), UserId(1));
-        let mut running: Vec<_> = (0..OF_ONE_MAX).map(|_| searchers.begin(ann).unwrap()).collect();
+        let (searchers, ann) = (SearchLimiter::default(), UserId(1));
+        let mut running: Vec<_> = (0..SEARCHES_PER_USER_MAX).map(|_| searchers.begin(ann).unwrap()).collect();
         assert!(searchers.begin(ann).is_err() && searchers.begin(UserId(2)).is_ok());
         running.pop();
         assert!(searchers.begin(ann).is_ok());

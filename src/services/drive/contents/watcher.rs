@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::contents::progress::DriveState;
 use crate::drive::contents::schedule::Lane;
-use crate::drive::contents::{ContentSearch, blocking, key};
+use crate::drive::contents::{ContentSearch, key, run_blocking};
 use crate::metadata_access::MetadataAccess;
 use crate::{Result, Services};
 
@@ -26,7 +26,7 @@ const NAMES_PAGE: usize = 1000;
 
 /// What the rounds so far have seen.
 #[derive(Default)]
-struct Seen {
+struct WatcherState {
     key: [u8; 32],
     system: Option<Bytes>,
     /// The drives by owner, with the names of their buckets. `None` until they have been listed.
@@ -37,11 +37,11 @@ struct Seen {
 
 impl ContentSearch {
     pub(super) async fn watch(&self, services: &Services) {
-        let (metadata, mut seen) = (&services.drive.metadata, Seen::default());
+        let (metadata, mut seen) = (&services.drive.metadata, WatcherState::default());
         loop {
             let begun = Instant::now();
             if seen.key != key(services) {
-                seen = Seen { key: key(services), ..Seen::default() };
+                seen = WatcherState { key: key(services), ..WatcherState::default() };
             }
             if let Err(error) = self.list_drives(metadata, &mut seen).await {
                 tracing::debug!(%error, "the drives could not be listed for the search indexes");
@@ -57,13 +57,13 @@ impl ContentSearch {
             }
             let due = self.0.schedule.lock().take_due(Instant::now());
             for owner in due {
-                self.ask(owner, Lane::Background);
+                self.enqueue(owner, Lane::Background);
             }
             sleep((begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
-    async fn list_drives(&self, metadata: &MetadataAccess, seen: &mut Seen) -> Result<()> {
+    async fn list_drives(&self, metadata: &MetadataAccess, seen: &mut WatcherState) -> Result<()> {
         let position = metadata.log_position(Route::System).await?;
         if seen.drives.is_some() && seen.system == position {
             return Ok(());
@@ -80,12 +80,13 @@ impl ContentSearch {
         }
         if seen.drives.as_ref() != Some(&drives) {
             let indexes = self.0.disks.current().indexes.clone();
-            let mut known: Vec<UserId> = blocking(move || indexes.drives()).await?.into_iter().map(UserId).collect();
+            let mut known: Vec<UserId> =
+                run_blocking(move || indexes.drives()).await?.into_iter().map(UserId).collect();
             known.extend(seen.states.keys().copied());
             // The turn of a deleted drive removes its index.
             for owner in known.into_iter().filter(|owner| !drives.contains_key(owner)) {
                 seen.states.remove(&owner);
-                self.ask(owner, Lane::Background);
+                self.enqueue(owner, Lane::Background);
             }
             seen.groups.clear();
         }
@@ -96,7 +97,7 @@ impl ContentSearch {
     async fn check_group(
         &self,
         metadata: &MetadataAccess,
-        seen: &mut Seen,
+        seen: &mut WatcherState,
         group: GroupId,
         drives: Vec<(UserId, String)>,
     ) -> Result<()> {
@@ -110,7 +111,7 @@ impl ContentSearch {
             let (key, names) = (owner.owner_key(), [name]);
             let state = metadata.read_owner(key, move |view| DriveState::read(view, key, &names)).await?;
             if seen.states.insert(owner, state) != Some(state) {
-                self.ask(owner, Lane::Background);
+                self.enqueue(owner, Lane::Background);
             }
         }
         seen.groups.insert(group, position);

@@ -75,7 +75,7 @@ pub(crate) async fn run(metadata: MetadataAccess, stop: CancellationToken) {
 }
 
 async fn finish_all(metadata: &MetadataAccess) -> Result<()> {
-    let departures = metadata.read_system_as_known_here(departure::all).await?;
+    let departures = metadata.read_system_local_copy(departure::all).await?;
     finish(metadata, departures).await
 }
 

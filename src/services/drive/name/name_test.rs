@@ -3,7 +3,7 @@ use icu_normalizer::DecomposingNormalizer;
 use onggi_cluster::metadata::tree::EntryName;
 use proptest::prelude::*;
 
-use crate::drive::name::{entry_name, part, path_text, split, tree_path};
+use crate::drive::name::{entry_name, normalize_part, path_text, split_extension, tree_path};
 
 fn check_names(names: &[&str], expected: Expect) {
     let shown = names.iter().map(|text| match entry_name(text) {
@@ -131,7 +131,7 @@ fn names_that_no_system_takes_or_only_some() {
 #[test]
 fn stems_and_extensions() {
     let parts = |text: &str| {
-        let (stem, extension) = split(&entry_name(text).unwrap(), false);
+        let (stem, extension) = split_extension(&entry_name(text).unwrap(), false);
         format!("{}|{}", stem.name, extension.name)
     };
     assert_eq!(parts("report.PDF"), "report|.PDF");
@@ -140,9 +140,9 @@ fn stems_and_extensions() {
     assert_eq!(parts("Makefile"), "Makefile|");
     assert_eq!(parts("See p. 4 of it"), "See p. 4 of it|");
     let long = format!("{}.txt", "ü".repeat(125));
-    let (stem, extension) = split(&entry_name(&long).unwrap(), false);
+    let (stem, extension) = split_extension(&entry_name(&long).unwrap(), false);
     assert_eq!((stem.name.len(), extension.name.as_str()), (150, ".txt"));
-    assert_eq!(split(&entry_name("Version 1.2").unwrap(), true).0.name, "Version 1.2");
+    assert_eq!(split_extension(&entry_name("Version 1.2").unwrap(), true).0.name, "Version 1.2");
 }
 
 #[test]
@@ -167,11 +167,11 @@ fn paths() {
 proptest! {
     #[test]
     fn composed_or_not_in_any_case_is_one_name(text in "\\PC{1,40}") {
-        let name = part(&text);
+        let name = normalize_part(&text);
         let decomposed = DecomposingNormalizer::new_nfd().normalize(&text).into_owned();
-        prop_assert_eq!(&part(&decomposed).key, &name.key);
-        prop_assert_eq!(&part(&name.name), &name);
-        prop_assert_eq!(&part(&name.key).key, &name.key);
+        prop_assert_eq!(&normalize_part(&decomposed).key, &name.key);
+        prop_assert_eq!(&normalize_part(&name.name), &name);
+        prop_assert_eq!(&normalize_part(&name.key).key, &name.key);
     }
 
     /// An accepted path is accepted again in the form in which it is shown, and has the same meaning.
@@ -186,7 +186,7 @@ proptest! {
     #[test]
     fn a_label_fits(text in "\\PC{1,120}", number in 1..1000u32) {
         if let Ok(name) = entry_name(&text) {
-            let (stem, extension) = split(&name, false);
+            let (stem, extension) = split_extension(&name, false);
             let labelled = entry_name(&format!("{} ({number}){}", stem.name, extension.name)).unwrap();
             prop_assert_eq!(labelled.key, format!("{} ({number}){}", stem.key, extension.key));
         }

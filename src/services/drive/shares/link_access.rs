@@ -54,18 +54,18 @@ impl ShareService {
                 return Err(ShareError::PasswordRequired);
             }
         }
-        let top = stored.entry.ok_or_else(gone)?;
+        let top = stored.entry.ok_or_else(no_such_link)?;
         if link.role != LinkRole::View {
-            self.rest_on(token, &link, actor.principal.user);
+            self.recheck_before_commit(token, &link, actor.principal.user);
         }
         Ok(LinkAccess { link, top, actor })
     }
 
     /// Registers a recheck before the commit, so that the request can write only while the link is valid and has the
     /// same owner, role and password.
-    fn rest_on(&self, token: &str, link: &LinkRecord, owner: UserId) {
+    fn recheck_before_commit(&self, token: &str, link: &LinkRecord, owner: UserId) {
         let admitted = Arc::new((self.clone(), token.to_owned(), link.role, link.password.clone()));
-        standing::rests_on(move || {
+        standing::recheck_before_commit(move || {
             let admitted = admitted.clone();
             async move {
                 let (shares, token, role, password) = &*admitted;
@@ -79,19 +79,19 @@ impl ShareService {
     }
 
     pub(super) async fn open(&self, token: &str) -> Result<OpenedLink> {
-        let token = self.key.parse(token).ok_or_else(gone)?;
+        let token = self.key.parse(token).ok_or_else(no_such_link)?;
         let link = token.link;
         let OpenedLink { actor, stored } = match self.link_in_drive_of(token.user, link).await? {
             Some(opened) => opened,
             // The token names the first owner of the link, who may have given its folder away.
             None => {
                 let holder = self.metadata.read_system(move |view| transfer::link_holder(view, link)).await?;
-                self.link_in_drive_of(holder.ok_or_else(gone)?, link).await?.ok_or_else(gone)?
+                self.link_in_drive_of(holder.ok_or_else(no_such_link)?, link).await?.ok_or_else(no_such_link)?
             }
         };
         let is_the_one: bool = stored.link.secret_hash.ct_eq(&token.hash()).into();
         if !is_the_one {
-            return Err(gone());
+            return Err(no_such_link());
         }
         if stored.link.expires_ms.is_some_and(|expires_ms| self.metadata.latest_time().has_reached(expires_ms)) {
             return Err(Error::Refused(Refusal::LinkExpired).into());
@@ -108,7 +108,7 @@ impl ShareService {
 
     /// Returns the entry at a path below the shared one. The empty path is the shared entry itself.
     pub async fn entry(&self, access: &LinkAccess, path: TreePath) -> Result<Entry> {
-        access.must_see()?;
+        access.require_read_access()?;
         Ok(self.drive.entry_below(&access.actor, access.top.record.id, path).await?)
     }
 
@@ -120,7 +120,7 @@ impl ShareService {
         after: Option<Position>,
         limit: usize,
     ) -> Result<Page> {
-        access.must_see()?;
+        access.require_read_access()?;
         let Some(position) = after else {
             return Ok(self.drive.list(&access.actor, At::Entry(folder.record.id), false, limit).await?);
         };
@@ -129,7 +129,7 @@ impl ShareService {
         if !is_here || !matches!(position.stage, Stage::Listing { .. }) {
             return Err(Error::CursorReset.into());
         }
-        Ok(self.drive.go_on(&access.actor, position, limit).await?)
+        Ok(self.drive.next_page(&access.actor, position, limit).await?)
     }
 
     /// Returns a file to read. `counts` says whether this counts as a download; resuming a download does not.
@@ -164,7 +164,7 @@ impl LinkAccess {
         &self.actor
     }
 
-    fn must_see(&self) -> Result<()> {
+    fn require_read_access(&self) -> Result<()> {
         match self.link.role {
             LinkRole::View | LinkRole::Edit => Ok(()),
             LinkRole::Drop => Err(ShareError::Denied("the link only allows uploads, and does not show files")),
@@ -172,7 +172,7 @@ impl LinkAccess {
     }
 }
 
-fn gone() -> ShareError {
+fn no_such_link() -> ShareError {
     Error::Refused(Refusal::NoSuchLink).into()
 }
 
@@ -190,7 +190,7 @@ pub struct LinkUpload {
 
 impl ShareService {
     pub async fn put_file(&self, access: &LinkAccess, arriving: LinkUpload, pieces: Pieces) -> Result<Entry> {
-        let Rule { mode, autorename } = Rule::of(access)?;
+        let UploadRule { mode, autorename } = UploadRule::for_link(access)?;
         let target = FileTarget {
             path: self.drive.path_below(&access.actor, access.top.record.id, arriving.path).await?,
             revises: None,
@@ -207,7 +207,7 @@ impl ShareService {
     /// Begins the upload of a file in pieces. Does not reserve quota: a visitor who announces much and sends nothing
     /// would use up the owner's space for a week.
     pub async fn begin_upload(&self, access: &LinkAccess, arriving: LinkUpload) -> Result<UploadId> {
-        let Rule { mode, autorename } = Rule::of(access)?;
+        let UploadRule { mode, autorename } = UploadRule::for_link(access)?;
         self.drive.check_space(&access.actor, arriving.bytes).await?;
         let details = SessionDetails {
             mode,
@@ -222,7 +222,7 @@ impl ShareService {
 
     /// Returns an upload that was begun with this link, with the present path of its file.
     pub async fn upload(&self, access: &LinkAccess, session: UploadId) -> Result<Session> {
-        Rule::of(access)?;
+        UploadRule::for_link(access)?;
         let mut session = self.drive.session(&access.actor, session).await?;
         let place = session.details.visitor.as_ref().filter(|place| place.link == access.link.link);
         let place = place.ok_or(Error::Refused(Refusal::NoSuchSession))?;
@@ -234,13 +234,13 @@ impl ShareService {
 }
 
 /// What happens to a visitor's upload whose name is taken. It depends on the link's role.
-struct Rule {
+struct UploadRule {
     mode: SessionMode,
     autorename: bool,
 }
 
-impl Rule {
-    fn of(access: &LinkAccess) -> Result<Self> {
+impl UploadRule {
+    fn for_link(access: &LinkAccess) -> Result<Self> {
         match access.link.role {
             LinkRole::View => Err(ShareError::Denied("the link does not allow uploads")),
             LinkRole::Edit => Ok(Self { mode: SessionMode::Overwrite, autorename: false }),

@@ -29,7 +29,7 @@ pub struct LinkTerms {
 }
 
 /// A link as its owner sees it.
-pub struct Shared {
+pub struct OwnedLink {
     pub link: LinkRecord,
     /// `None` if the entry was deleted or is in the trash.
     pub entry: Option<Entry>,
@@ -37,18 +37,18 @@ pub struct Shared {
     pub token: Option<Secret>,
 }
 
-pub struct SharedPage {
-    pub links: Vec<Shared>,
+pub struct OwnedLinkPage {
+    pub links: Vec<OwnedLink>,
     pub next: Option<LinkId>,
 }
 
 impl ShareService {
-    pub async fn create(&self, actor: &Actor, at: At, role: LinkRole, terms: LinkTerms) -> Result<Shared> {
+    pub async fn create(&self, actor: &Actor, at: At, role: LinkRole, terms: LinkTerms) -> Result<OwnedLink> {
         let entry = self.drive.entry(actor, at).await?;
         if role == LinkRole::Drop && !entry.record.is_folder() {
             return Err(ShareError::Invalid("files can only be uploaded to a folder"));
         }
-        let LinkUpdate { expires_ms, password, downloads_max } = self.checked(terms).await?;
+        let LinkUpdate { expires_ms, password, downloads_max } = self.validate_terms(terms).await?;
         let mut id = LinkId([0; 16]);
         fresh::fill(&mut id.0);
         let token = self.key.token(actor.principal.user, id);
@@ -69,27 +69,33 @@ impl ShareService {
         let owner = Actor { deputy: None, ..actor.clone() };
         self.drive.create_link(&owner, link.clone()).await?;
         audit(actor, "create share link", id);
-        Ok(Shared { link, entry: Some(entry), token: Some(token.into_text()) })
+        Ok(OwnedLink { link, entry: Some(entry), token: Some(token.into_text()) })
     }
 
     /// Returns a page of the actor's links. If `of` is set, lists only the links to that entry.
-    pub async fn list(&self, actor: &Actor, of: Option<At>, after: Option<LinkId>, limit: usize) -> Result<SharedPage> {
+    pub async fn list(
+        &self,
+        actor: &Actor,
+        of: Option<At>,
+        after: Option<LinkId>,
+        limit: usize,
+    ) -> Result<OwnedLinkPage> {
         let entry = match of {
             Some(at) => Some(self.drive.entry(actor, at).await?.record.id),
             None => None,
         };
         let limit = limit.clamp(1, PAGE_MAX);
         let page = self.drive.links(actor, entry, after, limit).await?;
-        let links = page.links.into_iter().map(|stored| self.shared(actor, stored)).collect();
-        Ok(SharedPage { links, next: page.next })
+        let links = page.links.into_iter().map(|stored| self.with_token(actor, stored)).collect();
+        Ok(OwnedLinkPage { links, next: page.next })
     }
 
-    pub async fn update(&self, actor: &Actor, link: LinkId, terms: LinkTerms) -> Result<Shared> {
-        let update = self.checked(terms).await?;
+    pub async fn update(&self, actor: &Actor, link: LinkId, terms: LinkTerms) -> Result<OwnedLink> {
+        let update = self.validate_terms(terms).await?;
         self.drive.update_link(actor, link, update).await?;
         audit(actor, "change share link", link);
         let stored = self.drive.link(actor, link).await?.ok_or(Error::Refused(Refusal::NoSuchLink))?;
-        Ok(self.shared(actor, stored))
+        Ok(self.with_token(actor, stored))
     }
 
     /// Returns the link that the token in a URL belongs to. Does not check whose it is, or whether it is valid.
@@ -103,15 +109,15 @@ impl ShareService {
         Ok(())
     }
 
-    fn shared(&self, actor: &Actor, stored: LinkWithEntry) -> Shared {
+    fn with_token(&self, actor: &Actor, stored: LinkWithEntry) -> OwnedLink {
         // A link that came with a folder keeps the token of its first owner.
         let (owners, link) = ([actor.principal.user, stored.link.created_by.user], stored.link.link);
         let mut tokens = owners.into_iter().flat_map(|owner| self.key.tokens(owner, link));
         let token = tokens.find(|token| token.hash() == stored.link.secret_hash);
-        Shared { token: token.map(|token| token.into_text()), entry: stored.entry, link: stored.link }
+        OwnedLink { token: token.map(|token| token.into_text()), entry: stored.entry, link: stored.link }
     }
 
-    async fn checked(&self, terms: LinkTerms) -> Result<LinkUpdate> {
+    async fn validate_terms(&self, terms: LinkTerms) -> Result<LinkUpdate> {
         let earliest_ms = fresh::unix_ms().saturating_sub(CLOCK_TOLERANCE.as_millis() as u64);
         if terms.expires_ms.flatten().is_some_and(|expires_ms| expires_ms < earliest_ms) {
             return Err(ShareError::Invalid("the link would already have expired"));

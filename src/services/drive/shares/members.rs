@@ -17,7 +17,7 @@ use onggi_cluster::metadata::tree::{MemberRecord, MemberRole};
 use onggi_storage_engine::format::Level;
 
 use super::ShareService;
-use super::teams::Note;
+use super::teams::ShareNote;
 use crate::drive::actor::{Actor, Member};
 use crate::drive::departure::postponed;
 use crate::drive::entries::Entry;
@@ -27,7 +27,7 @@ use crate::{Error, Principal};
 
 /// A note of a share is written shortly before the user becomes a member, at most one request's duration earlier. If
 /// the note is older than this and the user is not a member, it is deleted.
-const ROW_LIFE: Duration = Duration::from_secs(24 * 60 * 60);
+const NOTE_GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 /// The number of owners whose records are read concurrently.
 const LOOKUPS_MAX: usize = 32;
 const SUGGESTIONS_MAX: usize = 10;
@@ -73,7 +73,7 @@ impl ShareService {
         self.check_shareable(actor, folder, role).await?;
         postponed::finish_for_user(&self.metadata, member.id, BTreeSet::from([owner])).await?;
         self.metadata.commit(member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
-        self.set_and_tell(actor, folder, member.id, role).await?;
+        self.set_member_and_notify(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder, Some(role));
         let members = self.drive.members(actor, folder).await?;
         let stored = members.into_iter().find(|(user, _)| *user == member.id);
@@ -124,7 +124,7 @@ impl ShareService {
         if self.drive.members(actor, EntryId::ROOT).await?.iter().all(|(member, _)| *member != user) {
             return Ok(());
         }
-        for ((owner, folder), notes) in self.notes(user).await? {
+        for ((owner, folder), notes) in self.share_notes(user).await? {
             let is_own = notes.iter().any(|note| note.team.is_none());
             if is_own && owner == actor.principal.user && folder != EntryId::ROOT {
                 match self.drive.remove_member(actor, folder, user).await {
@@ -143,9 +143,9 @@ impl ShareService {
         let (actor, ()) = futures::try_join!(self.actor_without_check(who, device, root), departures)?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
         // An owner does not become a guest by being in the team.
-        let teams = if who.user == root.owner { Vec::new() } else { self.teams().of_user(who.user).await? };
+        let teams = if who.user == root.owner { Vec::new() } else { self.teams().teams_of_user(who.user).await? };
         match self.drive.best_membership(&actor, teams).await? {
-            Membership::Stands { team, member, .. } => Ok(through(actor, team, member.role)),
+            Membership::Stands { team, member, .. } => Ok(with_membership(actor, team, member.role)),
             Membership::Away | Membership::Gone => Err(Error::Refused(Refusal::NotAMember).into()),
         }
     }
@@ -176,7 +176,8 @@ impl ShareService {
 
     /// Returns the users who may share something with the actor, in the order of their ids. It does not read their trees.
     pub async fn sharers(&self, actor: &Actor) -> Result<Vec<Principal>> {
-        let users: BTreeSet<UserId> = self.notes(actor.principal.user).await?.into_keys().map(|(by, _)| by).collect();
+        let users: BTreeSet<UserId> =
+            self.share_notes(actor.principal.user).await?.into_keys().map(|(by, _)| by).collect();
         let mut found = Vec::new();
         for users in Vec::from_iter(users).chunks(LOOKUPS_MAX) {
             let principals = try_join_all(users.iter().map(|user| self.accounts.principal(*user))).await?;
@@ -189,7 +190,7 @@ impl ShareService {
     /// owners. Each appears once, with the highest role.
     pub async fn shared_with(&self, actor: &Actor, by: Option<UserId>) -> Result<Vec<SharedWithMe>> {
         let mut rows = Vec::new();
-        for ((owner, folder), notes) in self.notes(actor.principal.user).await? {
+        for ((owner, folder), notes) in self.share_notes(actor.principal.user).await? {
             if by.is_none_or(|by| by == owner) {
                 rows.push((SharedRoot { owner, folder }, notes));
             }
@@ -197,13 +198,18 @@ impl ShareService {
         self.finish_departures(actor.principal.user, rows.iter().map(|row| row.0).collect()).await?;
         let mut found = Vec::new();
         for rows in rows.chunks(LOOKUPS_MAX) {
-            let looked = try_join_all(rows.iter().map(|row| self.look(actor, row.0, &row.1))).await?;
+            let looked = try_join_all(rows.iter().map(|row| self.resolve_share(actor, row.0, &row.1))).await?;
             found.extend(looked.into_iter().flatten());
         }
         Ok(found)
     }
 
-    async fn look(&self, actor: &Actor, root: SharedRoot, notes: &[Note]) -> Result<Option<SharedWithMe>> {
+    async fn resolve_share(
+        &self,
+        actor: &Actor,
+        root: SharedRoot,
+        notes: &[ShareNote],
+    ) -> Result<Option<SharedWithMe>> {
         let is_gone = match self.actor_without_check(&actor.principal, &actor.device, root).await? {
             // A disabled owner may come back.
             None => self.names(BTreeSet::from([root.owner])).await?.is_empty(),
@@ -211,7 +217,8 @@ impl ShareService {
                 let teams: Vec<UserId> = notes.iter().filter_map(|note| note.team).collect();
                 match self.drive.best_membership(&as_member, teams).await? {
                     Membership::Stands { name, member, team, top } => {
-                        let (owner, actor) = (as_member.principal.name.clone(), through(as_member, team, member.role));
+                        let (owner, actor) =
+                            (as_member.principal.name.clone(), with_membership(as_member, team, member.role));
                         let name = if root.folder == EntryId::ROOT { owner.clone() } else { name };
                         return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top }));
                     }
@@ -221,8 +228,8 @@ impl ShareService {
             }
         };
         for note in notes {
-            if is_gone && note.noted_ms + ROW_LIFE.as_millis() as u64 <= self.metadata.earliest_ms() {
-                self.forget(actor.principal.user, root, *note).await?;
+            if is_gone && note.noted_ms + NOTE_GRACE.as_millis() as u64 <= self.metadata.earliest_ms() {
+                self.delete_note(actor.principal.user, root, *note).await?;
             }
         }
         Ok(None)
@@ -234,7 +241,7 @@ impl ShareService {
         let owner = self.accounts.principal(root.owner).await?;
         let member =
             Member { user: who.user, name: who.name.clone(), folder: root.folder, team: None, is_manager: false };
-        Ok(owner.map(|owner| Actor::of_member(owner, member, device)))
+        Ok(owner.map(|owner| Actor::for_member(owner, member, device)))
     }
 
     /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case.
@@ -270,7 +277,7 @@ impl ShareService {
 }
 
 /// Returns the actor with the membership that admits them: that of `team`, or their own if it is `None`.
-fn through(actor: Actor, team: Option<UserId>, role: MemberRole) -> Actor {
+fn with_membership(actor: Actor, team: Option<UserId>, role: MemberRole) -> Actor {
     let is_manager = role == MemberRole::Manager;
     Actor { member: actor.member.map(|member| Member { team, is_manager, ..member }), ..actor }
 }

@@ -12,19 +12,19 @@ use crate::{Error, ErrorKind, Result};
 /// After the store has stayed unavailable for this many people in a row, the remaining people are skipped.
 const UNAVAILABLE_IN_A_ROW_MAX: usize = 3;
 
-fn may_pass(error: &Error) -> bool {
+fn is_transient(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Overloaded | ErrorKind::OutcomeUnknown)
 }
 
 /// Runs `step`, and retries it after each of the pauses as long as it fails with a transient error.
-pub(super) async fn retried<T, F>(pauses: &[Duration], step: impl Fn() -> F) -> Result<T>
+pub(super) async fn with_retries<T, F>(pauses: &[Duration], step: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
     let mut pauses = pauses.iter();
     loop {
         let pause = match (step().await, pauses.next()) {
-            (Err(error), Some(pause)) if may_pass(&error) => *pause,
+            (Err(error), Some(pause)) if is_transient(&error) => *pause,
             (ended, _) => return ended,
         };
         sleep(pause).await;
@@ -38,13 +38,13 @@ where
 {
     let (mut lost, mut in_a_row, mut last_error) = (users.len(), 0, None::<Error>);
     for &user in users {
-        match retried(pauses, || store(user)).await {
+        match with_retries(pauses, || store(user)).await {
             Ok(()) => {
                 lost -= 1;
                 in_a_row = 0;
             }
             Err(error) => {
-                in_a_row = if may_pass(&error) { in_a_row + 1 } else { 0 };
+                in_a_row = if is_transient(&error) { in_a_row + 1 } else { 0 };
                 last_error = Some(error);
             }
         }

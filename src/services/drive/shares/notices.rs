@@ -12,13 +12,13 @@ use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
 use crate::Result;
 use crate::drive::actor::Actor;
 use crate::drive::entries::Entry;
-use crate::drive::shares::notice_retries::{retried, store_for_each};
+use crate::drive::shares::notice_retries::{store_for_each, with_retries};
 use crate::drive::shares::{LinkAccess, ShareService};
 use crate::mail::Notice;
 
 impl ShareService {
     /// Sets a member, and notifies them unless only their role changes.
-    pub(super) async fn set_and_tell(
+    pub(super) async fn set_member_and_notify(
         &self,
         actor: &Actor,
         folder: EntryId,
@@ -29,16 +29,22 @@ impl ShareService {
             && self.drive.members(actor, folder).await?.iter().all(|(member, _)| *member != user);
         self.drive.set_member(actor, folder, user, role).await?;
         if is_news {
-            self.tell_of_share(actor, folder, &[user], &[]).await;
+            self.send_share_notices(actor, folder, &[user], &[]).await;
         }
         Ok(())
     }
 
     /// Notifies these users, except the actor, that the actor has shared the entry with them. `pauses` are the delays
     /// between the retries of one step.
-    pub(super) async fn tell_of_share(&self, actor: &Actor, entry: EntryId, users: &[UserId], pauses: &[Duration]) {
+    pub(super) async fn send_share_notices(
+        &self,
+        actor: &Actor,
+        entry: EntryId,
+        users: &[UserId],
+        pauses: &[Duration],
+    ) {
         if self.mail.has_server() {
-            warn_of(Box::pin(self.notify_all(actor, entry, users, pauses)).await);
+            warn_on_error(Box::pin(self.notify_all(actor, entry, users, pauses)).await);
         }
     }
 
@@ -47,7 +53,7 @@ impl ShareService {
         let notice = match entry == EntryId::ROOT {
             true => Notice::Space { by, space: actor.principal.name.clone() },
             false => {
-                let shared = retried(pauses, || self.drive.entry(actor, At::Entry(entry))).await?;
+                let shared = with_retries(pauses, || self.drive.entry(actor, At::Entry(entry))).await?;
                 Notice::Share { by, file: name_of(&shared) }
             }
         };
@@ -57,9 +63,9 @@ impl ShareService {
     }
 
     /// Notifies the owner of a drop link, or the managers of its space, of an upload.
-    pub async fn tell_of_upload(&self, access: &LinkAccess, stored: &Entry) {
+    pub async fn send_upload_notice(&self, access: &LinkAccess, stored: &Entry) {
         if access.link.role == LinkRole::Drop && self.mail.has_server() {
-            warn_of(Box::pin(self.notify_of_upload(access, stored)).await);
+            warn_on_error(Box::pin(self.notify_of_upload(access, stored)).await);
         }
     }
 
@@ -85,7 +91,7 @@ fn name_of(entry: &Entry) -> String {
     entry.path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or("/").to_owned()
 }
 
-fn warn_of(stored: Result<()>) {
+fn warn_on_error(stored: Result<()>) {
     if let Err(error) = stored {
         tracing::warn!(%error, "cannot store a mail");
     }

@@ -23,7 +23,7 @@ use crate::drive::{bucket_names, name};
 use crate::{Error, Principal};
 
 /// The most managers who get mail about one upload. Each mail costs a command.
-const TOLD_MAX: usize = 20;
+const NOTIFIED_MANAGERS_MAX: usize = 20;
 
 impl ShareService {
     /// Creates a team space. The name must have passed `check_user_name`. The drive is created at its first use.
@@ -33,7 +33,7 @@ impl ShareService {
         }
         self.metadata.require_level(Level(3)).await?;
         let typed = name.to_owned();
-        if self.metadata.read_system(move |view| user_name::is_respelling(view, &typed)).await? {
+        if self.metadata.read_system(move |view| user_name::exists_in_other_spelling(view, &typed)).await? {
             return Err(Error::Refused(Refusal::UserExists).into());
         }
         self.metadata.commit_system(SystemChange::CreateSpace { name: name.to_owned(), quota_bytes }).await?;
@@ -59,7 +59,7 @@ impl ShareService {
         if !self.has_spaces().await? {
             return Ok(Vec::new());
         }
-        let notes = self.notes(who.user).await?;
+        let notes = self.share_notes(who.user).await?;
         let mut buckets = Vec::new();
         for (id, folder) in notes.into_keys() {
             if folder != EntryId::ROOT {
@@ -122,15 +122,15 @@ impl ShareService {
         self.metadata.read_system(move |view| space::is_space(view, user)).await
     }
 
-    /// Returns up to `TOLD_MAX` enabled people who manage the actor's space, directly or through a team.
+    /// Returns up to `NOTIFIED_MANAGERS_MAX` enabled people who manage the actor's space, directly or through a team.
     pub(super) async fn managers(&self, actor: &Actor) -> crate::Result<BTreeSet<UserId>> {
         let mut members = self.drive.members(actor, EntryId::ROOT).await?;
         members.retain(|(_, member)| member.role == MemberRole::Manager);
         let read = self.metadata.read_system(move |view| {
             let mut people: BTreeSet<UserId> = BTreeSet::new();
             for (holder, _) in &members {
-                for user in team::members(view, *holder, TOLD_MAX)?.into_iter().chain([*holder]) {
-                    if people.len() == TOLD_MAX {
+                for user in team::members(view, *holder, NOTIFIED_MANAGERS_MAX)?.into_iter().chain([*holder]) {
+                    if people.len() == NOTIFIED_MANAGERS_MAX {
                         return Ok(people);
                     }
                     people.extend(query::user(view, user)?.filter(|user| user.enabled).map(|user| user.id));

@@ -13,7 +13,7 @@ use onggi_storage_engine::env::spawn;
 use parking_lot::Mutex;
 
 use super::ShareService;
-use super::notice_retries::retried;
+use super::notice_retries::with_retries;
 use crate::drive::actor::Actor;
 
 const TASKS_MAX: usize = 64;
@@ -33,7 +33,7 @@ struct Permit {
 }
 
 impl MailTasks {
-    fn take(&self, user: UserId) -> Option<Permit> {
+    fn try_acquire(&self, user: UserId) -> Option<Permit> {
         let mut users = self.0.lock();
         if users.len() >= TASKS_MAX || users.iter().filter(|other| **other == user).count() >= TASKS_OF_USER_MAX {
             return None;
@@ -55,21 +55,21 @@ impl Drop for Permit {
 impl ShareService {
     /// Notifies a team in a background task. If no permit is free, the request does the work itself, which slows down a
     /// user who shares too fast and drops no mail.
-    pub(super) async fn tell_team(&self, actor: &Actor, entry: EntryId, team: UserId) {
-        let Some(permit) = self.mail_tasks.take(actor.user()) else {
-            return self.tell_members(actor, entry, team).await;
+    pub(super) async fn notify_team(&self, actor: &Actor, entry: EntryId, team: UserId) {
+        let Some(permit) = self.mail_tasks.try_acquire(actor.user()) else {
+            return self.notify_team_members(actor, entry, team).await;
         };
         let (service, actor) = (self.clone(), actor.clone());
         spawn(async move {
-            service.tell_members(&actor, entry, team).await;
+            service.notify_team_members(&actor, entry, team).await;
             drop(permit);
         });
     }
 
-    async fn tell_members(&self, actor: &Actor, entry: EntryId, id: UserId) {
+    async fn notify_team_members(&self, actor: &Actor, entry: EntryId, id: UserId) {
         let members = || self.metadata.read_system(move |view| team::members(view, id, usize::MAX));
-        match Box::pin(retried(PAUSES, members)).await {
-            Ok(users) => self.tell_of_share(actor, entry, &users, PAUSES).await,
+        match Box::pin(with_retries(PAUSES, members)).await {
+            Ok(users) => self.send_share_notices(actor, entry, &users, PAUSES).await,
             Err(error) => tracing::warn!(%error, "cannot tell a team of a share"),
         }
     }
@@ -82,9 +82,9 @@ mod tests {
     #[test]
     fn one_user_never_takes_all_permits() {
         let tasks = MailTasks::default();
-        let mut taken: Vec<Permit> = (0..TASKS_MAX).filter_map(|_| tasks.take(UserId(1))).collect();
+        let mut taken: Vec<Permit> = (0..TASKS_MAX).filter_map(|_| tasks.try_acquire(UserId(1))).collect();
         assert_eq!(taken.len(), TASKS_OF_USER_MAX);
-        taken.extend((2..200).filter_map(|user| tasks.take(UserId(user))));
+        taken.extend((2..200).filter_map(|user| tasks.try_acquire(UserId(user))));
         assert_eq!(taken.len(), TASKS_MAX);
         taken.clear();
         assert!(tasks.0.lock().is_empty());

@@ -27,7 +27,7 @@ type Names = BTreeMap<UserId, String>;
 
 /// A hint that a folder may be shared with a user. It gives no access.
 #[derive(Clone, Copy)]
-pub(super) struct Note {
+pub(super) struct ShareNote {
     /// The team that the note belongs to. `None` if it is the user's own note.
     pub(super) team: Option<UserId>,
     pub(super) noted_ms: u64,
@@ -46,7 +46,7 @@ impl ShareService {
         self.drive.set_member(actor, folder, team.id, role).await?;
         audit(actor, "add a team", &team.name, folder, Some(role));
         if is_news {
-            self.tell_team(actor, folder, team.id).await;
+            self.notify_team(actor, folder, team.id).await;
         }
         let stored = self.drive.members(actor, folder).await?.into_iter().find(|(holder, _)| *holder == team.id);
         let (id, member) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
@@ -106,7 +106,7 @@ impl ShareService {
     }
 
     /// Returns the notes of the user and of their teams, by owner and folder. The user's own folders are left out.
-    pub(super) async fn notes(&self, user: UserId) -> crate::Result<BTreeMap<(UserId, EntryId), Vec<Note>>> {
+    pub(super) async fn share_notes(&self, user: UserId) -> crate::Result<BTreeMap<(UserId, EntryId), Vec<ShareNote>>> {
         let me = user.owner_key();
         let own = self.metadata.read_owner(me, move |view| shared_folder::shared(view, me));
         let of_teams = self.metadata.read_system(move |view| {
@@ -117,17 +117,17 @@ impl ShareService {
             Ok(rows)
         });
         let (own, of_teams) = futures::try_join!(own, of_teams)?;
-        let mut notes = BTreeMap::<(UserId, EntryId), Vec<Note>>::new();
+        let mut notes = BTreeMap::<(UserId, EntryId), Vec<ShareNote>>::new();
         for (team, row) in own.into_iter().map(|row| (None, row)).chain(of_teams) {
             if row.by != user {
-                notes.entry((row.by, row.folder)).or_default().push(Note { team, noted_ms: row.noted_ms });
+                notes.entry((row.by, row.folder)).or_default().push(ShareNote { team, noted_ms: row.noted_ms });
             }
         }
         Ok(notes)
     }
 
     /// Deletes a note of the user, unless it was renewed.
-    pub(super) async fn forget(&self, user: UserId, root: SharedRoot, note: Note) -> Result<()> {
+    pub(super) async fn delete_note(&self, user: UserId, root: SharedRoot, note: ShareNote) -> Result<()> {
         let (by, folder, noted_ms) = (root.owner, root.folder, note.noted_ms);
         let forgotten = match note.team {
             None => self.metadata.commit(user.owner_key(), OwnerChange::ForgetShared { by, folder, noted_ms }),

@@ -20,36 +20,36 @@ pub(super) struct Profile(pub Vec<u8>);
 impl Profile {
     /// Reads the profile of a TIFF. The `image` crate limits a TIFF's profile by the size of its pixels, and so drops
     /// most profiles.
-    pub(super) fn of_tiff(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn from_tiff(bytes: &[u8]) -> Option<Self> {
         tiff::decoder::Decoder::new(Cursor::new(bytes)).ok()?.get_tag_u8_vec(Tag::IccProfile).ok().map(Self)
     }
 
-    fn is_for(&self, space: &[u8]) -> bool {
+    fn has_colour_space(&self, space: &[u8]) -> bool {
         self.0.get(16..20) == Some(space)
     }
 
     /// Returns the shrunk picture in sRGB if the file is in CMYK. The `image` crate would convert CMYK without the
     /// profile.
-    pub(super) fn of_inks(&self, bytes: &[u8], edge: u32) -> Option<DynamicImage> {
-        let inks = match image::guess_format(bytes).ok().filter(|_| self.is_for(b"CMYK"))? {
-            ImageFormat::Jpeg => inks_of_jpeg(bytes)?,
-            ImageFormat::Tiff => inks_of_tiff(bytes)?,
+    pub(super) fn convert_cmyk(&self, bytes: &[u8], edge: u32) -> Option<DynamicImage> {
+        let inks = match image::guess_format(bytes).ok().filter(|_| self.has_colour_space(b"CMYK"))? {
+            ImageFormat::Jpeg => decode_cmyk_jpeg(bytes)?,
+            ImageFormat::Tiff => decode_cmyk_tiff(bytes)?,
             _ => return None,
         };
-        let inks = shrunk(inks.into(), edge);
-        let pixels = self.in_srgb(inks.as_bytes(), Layout::Rgba, Layout::Rgb)?;
+        let inks = shrink_to_fit(inks.into(), edge);
+        let pixels = self.convert_to_srgb(inks.as_bytes(), Layout::Rgba, Layout::Rgb)?;
         RgbImage::from_raw(inks.width(), inks.height(), pixels).map(DynamicImage::from)
     }
 
     /// Returns the picture, and the profile to store with it. A small RGB profile is kept, which preserves colours
     /// outside sRGB; otherwise the pixels are converted where possible.
-    pub(super) fn applied(self, picture: DynamicImage) -> (DynamicImage, Option<Vec<u8>>) {
-        let converted = if self.is_for(b"RGB ") && self.0.len() <= KEPT_BYTES_MAX {
+    pub(super) fn apply_to(self, picture: DynamicImage) -> (DynamicImage, Option<Vec<u8>>) {
+        let converted = if self.has_colour_space(b"RGB ") && self.0.len() <= KEPT_BYTES_MAX {
             return (picture, Some(self.0));
-        } else if self.is_for(b"RGB ") {
-            self.in_srgb(picture.to_rgba8().as_raw(), Layout::Rgba, Layout::Rgba)
-        } else if self.is_for(b"GRAY") && !picture.color().has_color() {
-            self.in_srgb(picture.to_luma_alpha8().as_raw(), Layout::GrayAlpha, Layout::Rgba)
+        } else if self.has_colour_space(b"RGB ") {
+            self.convert_to_srgb(picture.to_rgba8().as_raw(), Layout::Rgba, Layout::Rgba)
+        } else if self.has_colour_space(b"GRAY") && !picture.color().has_color() {
+            self.convert_to_srgb(picture.to_luma_alpha8().as_raw(), Layout::GrayAlpha, Layout::Rgba)
         } else {
             None
         };
@@ -57,7 +57,7 @@ impl Profile {
         (converted.map_or(picture, DynamicImage::from), None)
     }
 
-    fn in_srgb(&self, pixels: &[u8], from: Layout, to: Layout) -> Option<Vec<u8>> {
+    fn convert_to_srgb(&self, pixels: &[u8], from: Layout, to: Layout) -> Option<Vec<u8>> {
         let (own, srgb) = (ColorProfile::new_from_slice(&self.0).ok()?, ColorProfile::new_srgb());
         let transform = own.create_transform_8bit(from, &srgb, to, TransformOptions::default()).ok()?;
         let mut converted = vec![0; pixels.len() / from.channels() * to.channels()];
@@ -66,12 +66,12 @@ impl Profile {
     }
 }
 
-pub(super) fn shrunk(picture: DynamicImage, edge: u32) -> DynamicImage {
+pub(super) fn shrink_to_fit(picture: DynamicImage, edge: u32) -> DynamicImage {
     if picture.width().max(picture.height()) > edge { picture.thumbnail(edge, edge) } else { picture }
 }
 
 /// Decodes a CMYK JPEG. The four channels of the result hold C, M, Y and K.
-fn inks_of_jpeg(bytes: &[u8]) -> Option<RgbaImage> {
+fn decode_cmyk_jpeg(bytes: &[u8]) -> Option<RgbaImage> {
     let options = DecoderOptions::default().set_strict_mode(false).set_max_width(usize::MAX).set_max_height(usize::MAX);
     let options = options.jpeg_set_out_colorspace(ColorSpace::CMYK);
     let mut decoder = zune_jpeg::JpegDecoder::new_with_options(ZCursor::new(bytes), options);
@@ -85,7 +85,7 @@ fn inks_of_jpeg(bytes: &[u8]) -> Option<RgbaImage> {
     RgbaImage::from_raw(info.width.into(), info.height.into(), inks)
 }
 
-fn inks_of_tiff(bytes: &[u8]) -> Option<RgbaImage> {
+fn decode_cmyk_tiff(bytes: &[u8]) -> Option<RgbaImage> {
     let mut decoder = tiff::decoder::Decoder::new(Cursor::new(bytes)).ok()?;
     decoder.colortype().ok().filter(|colours| matches!(colours, tiff::ColorType::CMYK(8 | 16)))?;
     let (width, height) = decoder.dimensions().ok()?;
@@ -117,15 +117,15 @@ mod tests {
     fn a_small_profile_stays_and_the_others_are_applied() {
         let picture = DynamicImage::from(RgbImage::from_pixel(1, 1, Rgb([200, 100, 100])));
         let mut adobe = ColorProfile::new_adobe_rgb().encode().unwrap();
-        assert_eq!(Profile(adobe.clone()).applied(picture.clone()), (picture.clone(), Some(adobe.clone())));
+        assert_eq!(Profile(adobe.clone()).apply_to(picture.clone()), (picture.clone(), Some(adobe.clone())));
         adobe.resize(KEPT_BYTES_MAX + 1, 0);
-        let (converted, kept) = Profile(adobe).applied(picture.clone());
+        let (converted, kept) = Profile(adobe).apply_to(picture.clone());
         assert_eq!(kept, None);
         assert_near(&converted, &[227, 100, 100]);
 
         let linear = Profile(ColorProfile::new_gray_with_gamma(1.0).encode().unwrap());
-        assert_near(&linear.applied(GrayImage::from_pixel(1, 1, Luma([128])).into()).0, &[188; 3]);
-        assert_eq!(Profile(b"damaged".to_vec()).applied(picture.clone()), (picture, None));
+        assert_near(&linear.apply_to(GrayImage::from_pixel(1, 1, Luma([128])).into()).0, &[188; 3]);
+        assert_eq!(Profile(b"damaged".to_vec()).apply_to(picture.clone()), (picture, None));
     }
 
     /// Of a press whose paper is white, and whose inks all print a middle grey.
@@ -150,6 +150,6 @@ mod tests {
     fn inks_look_as_their_profile_says() {
         let mut file = Cursor::new(Vec::new());
         TiffEncoder::new(&mut file).unwrap().write_image::<CMYK8>(2, 1, &[0, 0, 0, 0, 255, 0, 0, 0]).unwrap();
-        assert_near(&press().of_inks(file.get_ref(), 480).unwrap(), &[255, 255, 255, 119, 119, 119]);
+        assert_near(&press().convert_cmyk(file.get_ref(), 480).unwrap(), &[255, 255, 255, 119, 119, 119]);
     }
 }

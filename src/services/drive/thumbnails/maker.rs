@@ -12,7 +12,7 @@ use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageEncoder, ImageReader};
 
 use crate::drive::sandbox;
-use crate::drive::thumbnails::colours::{Profile, shrunk};
+use crate::drive::thumbnails::colours::{Profile, shrink_to_fit};
 
 /// The first argument of the process. The source, the edge and the path of a program follow.
 pub(super) const COMMAND: &str = "make-thumbnail";
@@ -24,15 +24,15 @@ const JPEG_QUALITY: u8 = 80;
 const VIDEO_FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,ogg,flv,asf,tiff_pipe";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Source {
+pub(super) enum ThumbnailSource {
     Picture,
     Heif,
     Pdf,
     Video,
 }
 
-impl Source {
-    pub(super) fn of(media_type: &str) -> Option<Self> {
+impl ThumbnailSource {
+    pub(super) fn from_media_type(media_type: &str) -> Option<Self> {
         match media_type.split(';').next()?.trim().to_ascii_lowercase().split_once('/')? {
             ("image", "jpeg" | "png" | "gif" | "webp" | "tiff" | "bmp") => Some(Self::Picture),
             ("image", "heic" | "heif" | "avif") => Some(Self::Heif),
@@ -64,8 +64,9 @@ pub fn run_if_asked() -> Option<ExitCode> {
         return None;
     }
     let name = arguments.next()?;
-    let source =
-        [Source::Picture, Source::Heif, Source::Pdf, Source::Video].into_iter().find(|source| name == source.name())?;
+    let source = [ThumbnailSource::Picture, ThumbnailSource::Heif, ThumbnailSource::Pdf, ThumbnailSource::Video]
+        .into_iter()
+        .find(|source| name == source.name())?;
     let edge = arguments.next()?.to_str()?.parse().ok()?;
     Some(run(source, edge, arguments.next().map(PathBuf::from)).unwrap_or_else(|error| {
         let _ = writeln!(io::stderr(), "onggi: {error:#}");
@@ -73,44 +74,46 @@ pub fn run_if_asked() -> Option<ExitCode> {
     }))
 }
 
-fn run(source: Source, edge: u32, program: Option<PathBuf>) -> Result<ExitCode> {
+fn run(source: ThumbnailSource, edge: u32, program: Option<PathBuf>) -> Result<ExitCode> {
     if let Some(program) = program {
-        return sandbox::become_program(&program, &arguments(source, edge));
+        return sandbox::exec_confined(&program, &arguments(source, edge));
     }
     let bytes = sandbox::confined_input()?;
-    io::stdout().write_all(&of_picture(&bytes, edge)?)?;
+    io::stdout().write_all(&picture_thumbnail(&bytes, edge)?)?;
     io::stdout().flush()?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn arguments(source: Source, edge: u32) -> String {
+fn arguments(source: ThumbnailSource, edge: u32) -> String {
     match source {
         // The first frames are often black, so the most representative of several frames is taken.
-        Source::Video => format!(
+        ThumbnailSource::Video => format!(
             "-nostdin -loglevel error -threads 1 -filter_threads 1 -max_pixels {PIXELS_MAX} -protocol_whitelist file \
              -format_whitelist {VIDEO_FORMATS} -i /proc/self/fd/0 -an -sn -map_metadata -1 \
              -vf scale=iw*sar:ih,scale='min({edge},iw)':'min({edge},ih)':force_original_aspect_ratio=decrease,thumbnail=15 \
              -frames:v 1 -threads 1 -c:v mjpeg -q:v 5 -pix_fmt yuvj420p -f image2pipe pipe:1"
         ),
-        Source::Heif => format!("-p -s {edge} /proc/self/fd/0 /proc/self/fd/1"),
-        Source::Pdf | Source::Picture => format!("-f 1 -l 1 -singlefile -cropbox -jpeg -scale-to {edge} -"),
+        ThumbnailSource::Heif => format!("-p -s {edge} /proc/self/fd/0 /proc/self/fd/1"),
+        ThumbnailSource::Pdf | ThumbnailSource::Picture => {
+            format!("-f 1 -l 1 -singlefile -cropbox -jpeg -scale-to {edge} -")
+        }
     }
 }
 
 /// Returns the thumbnail of a picture: a PNG if it has transparent parts, and otherwise a JPEG. The thumbnail is
 /// rotated upright, and has none of the original's metadata, such as the location of a photo.
-fn of_picture(bytes: &[u8], edge: u32) -> Result<Vec<u8>> {
+fn picture_thumbnail(bytes: &[u8], edge: u32) -> Result<Vec<u8>> {
     let mut decoder = ImageReader::new(Cursor::new(bytes)).with_guessed_format()?.into_decoder()?;
     let (width, height) = decoder.dimensions();
     ensure!(u64::from(width) * u64::from(height) <= PIXELS_MAX, "the picture has too many pixels");
     let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
-    let profile = decoder.icc_profile().ok().flatten().map(Profile).or_else(|| Profile::of_tiff(bytes));
-    let picture = match profile.as_ref().and_then(|profile| profile.of_inks(bytes, edge)) {
+    let profile = decoder.icc_profile().ok().flatten().map(Profile).or_else(|| Profile::from_tiff(bytes));
+    let picture = match profile.as_ref().and_then(|profile| profile.convert_cmyk(bytes, edge)) {
         Some(picture) => picture,
-        None => shrunk(DynamicImage::from_decoder(decoder)?, edge),
+        None => shrink_to_fit(DynamicImage::from_decoder(decoder)?, edge),
     };
     let (mut picture, profile) = match profile {
-        Some(profile) => profile.applied(picture),
+        Some(profile) => profile.apply_to(picture),
         None => (picture, None),
     };
     picture.apply_orientation(orientation);

@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use crate::BoxError;
 use crate::drive::revisions::StoredFile;
 use crate::drive::thumbnails::EDITION;
-use crate::drive::thumbnails::maker::Source;
+use crate::drive::thumbnails::maker::ThumbnailSource;
 use crate::drive::{DriveService, space};
 
 /// File sizes are rounded up to whole blocks, which also limits the number of files.
@@ -40,7 +40,7 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The disk cache for thumbnails. It is cheap to clone.
 #[derive(Clone)]
-pub struct OnDisk(Arc<Folder>);
+pub struct ThumbnailDiskCache(Arc<Folder>);
 
 pub struct DiskBudget {
     pub bytes_max: u64,
@@ -70,7 +70,7 @@ struct Original {
 }
 
 impl Original {
-    fn of_name(name: &str) -> Option<Self> {
+    fn from_file_name(name: &str) -> Option<Self> {
         let mut numbers = name.split('-').map(|number| u64::from_str_radix(number, 16).ok());
         let mut next = || numbers.next().flatten();
         Some(Self { tree: (OwnerKey(next()?), BucketId(next()?)), entry: EntryId(next()?), rev: next()? })
@@ -87,13 +87,13 @@ impl Original {
 
 /// Returns the name of the cache file, and the text that its encryption is bound to. That text includes the MD5,
 /// because a restored backup may reuse the numbers.
-fn names(file: &StoredFile, source: Source, edge: u32) -> (String, String) {
+fn names(file: &StoredFile, source: ThumbnailSource, edge: u32) -> (String, String) {
     let (tree, entry, revision) = (file.tree.0, file.entry.record.id, &file.revision);
     let name = format!("{:x}-{:x}-{:x}-{:x}-{edge}", tree.owner.0, tree.bucket.0, entry.0, revision.rev);
     (name.clone(), format!("{name} {} {} {EDITION}", source.name(), hex::encode(revision.etag.md5)))
 }
 
-impl OnDisk {
+impl ThumbnailDiskCache {
     /// Creates the cache. Its folder is created when it is first needed, if the parent exists.
     pub fn new(path: PathBuf, budget: DiskBudget) -> Self {
         let threads = Arc::new(Semaphore::new(THREADS_MAX));
@@ -117,7 +117,7 @@ impl OnDisk {
 
     /// Like `blocking`, with a timeout for requests. While the disk is late, the work is started but not awaited; its
     /// completion shows that the disk is back.
-    async fn in_time<T: Send + 'static>(
+    async fn blocking_with_timeout<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,
     ) -> Result<T, BoxError> {
@@ -133,30 +133,31 @@ impl OnDisk {
         &self,
         drive: &DriveService,
         file: &StoredFile,
-        source: Source,
+        source: ThumbnailSource,
         edge: u32,
     ) -> Option<Bytes> {
         let ((name, bound_to), key) = (names(file, source, edge), drive.thumbnail_box.clone());
-        self.in_time(move |folder| Ok(Bytes::from(key.open(&bound_to, &folder.read(&name)?)?))).await.ok()
+        self.blocking_with_timeout(move |folder| Ok(Bytes::from(key.open(&bound_to, &folder.read(&name)?)?))).await.ok()
     }
 
     pub(super) async fn put(
         &self,
         drive: &DriveService,
         file: &StoredFile,
-        source: Source,
+        source: ThumbnailSource,
         edge: u32,
         picture: &Bytes,
     ) {
         let ((name, bound_to), key, picture) =
             (names(file, source, edge), drive.thumbnail_box.clone(), picture.clone());
-        let writing = self.in_time(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?));
+        let writing =
+            self.blocking_with_timeout(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?));
         if let Err(error) = writing.await {
             tracing::info!(%error, "a thumbnail is kept in memory only");
         }
     }
 
-    pub(super) async fn keep_tidy(self, drive: DriveService) {
+    pub(super) async fn run_cleanup(self, drive: DriveService) {
         let (_turn, mut retry) = (self.0.sweeper.lock().await, RETRY_MIN);
         loop {
             match self.sweep(&drive).await {
@@ -177,7 +178,8 @@ impl OnDisk {
     /// unchecked.
     async fn sweep(&self, drive: &DriveService) -> Result<(), BoxError> {
         let names = self.blocking(|folder| Ok(folder.trim(&mut folder.used_bytes.lock(), 0)?)).await?;
-        let mut kept: Vec<_> = names.into_iter().filter_map(|name| Some((Original::of_name(&name)?, name))).collect();
+        let mut kept: Vec<_> =
+            names.into_iter().filter_map(|name| Some((Original::from_file_name(&name)?, name))).collect();
         kept.sort_unstable();
         let mut outcome = Ok(());
         for of_tree in kept.chunk_by(|(one, _), (other, _)| one.tree == other.tree) {
@@ -238,10 +240,10 @@ impl Folder {
     /// remaining files.
     fn trim(&self, used: &mut Option<u64>, wanted_bytes: u64) -> io::Result<Vec<String>> {
         let mut files = Vec::new();
-        for entry in present(fs::read_dir(&self.path))?.into_iter().flatten() {
+        for entry in ignore_not_found(fs::read_dir(&self.path))?.into_iter().flatten() {
             let entry = entry?;
-            let name = entry.file_name().into_string().ok().filter(|name| Original::of_name(name).is_some());
-            if let (Some(name), Some(about)) = (name, present(entry.metadata())?) {
+            let name = entry.file_name().into_string().ok().filter(|name| Original::from_file_name(name).is_some());
+            if let (Some(name), Some(about)) = (name, ignore_not_found(entry.metadata())?) {
                 files.push((about.modified()?, about.len().max(1).next_multiple_of(BLOCK_BYTES), name));
             }
         }
@@ -260,11 +262,11 @@ impl Folder {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        present(fs::remove_file(self.path.join(name))).map(drop)
+        ignore_not_found(fs::remove_file(self.path.join(name))).map(drop)
     }
 }
 
-fn present<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_not_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),

@@ -16,19 +16,19 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::drive::actor::Renaming;
+use crate::drive::actor::RenameReason;
 use crate::drive::transfer::mirror::Mirror;
-use crate::drive::transfer::side::Side;
-use crate::drive::transfer::{KEPT_MS, TransferService, bytes_with_history};
+use crate::drive::transfer::side::TransferSide;
+use crate::drive::transfer::{RETENTION_MS, TransferService, bytes_with_history};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The time between two polls for new transfers, and for changes to a running transfer.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a running attempt renews its claim on the copy. This is far below the time after which the tree job drops
 /// an idle copy.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
 /// The most transfers that copy concurrently, each from a different drive.
-const AT_ONCE_MAX: usize = 4;
+const CONCURRENT_TRANSFERS_MAX: usize = 4;
 /// The number of failed attempts after which a transfer is given up. The pause between attempts grows up to
 /// `PAUSE_MAX`.
 const FAILURES_MAX: u32 = 100;
@@ -44,7 +44,7 @@ type Tasks = HashMap<u64, (UserId, AbortOnDropHandle<()>)>;
 
 /// What has become of the copy that an earlier attempt began.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Earlier {
+enum EarlierCopy {
     Nothing,
     Hidden(EntryId),
     Arrived,
@@ -55,7 +55,7 @@ fn run_of(job: &TransferRecord) -> TransferRun {
 }
 
 /// Returns how an error ends a transfer, or `None` if another attempt may succeed.
-fn end_of(error: &Error) -> Option<TransferEnd> {
+fn end_for_error(error: &Error) -> Option<TransferEnd> {
     match error.kind() {
         ErrorKind::QuotaExceeded => Some(TransferEnd::QuotaExceeded),
         ErrorKind::NotFound if matches!(error, Error::Refused(_)) => Some(TransferEnd::Gone),
@@ -67,10 +67,10 @@ fn end_of(error: &Error) -> Option<TransferEnd> {
 impl TransferService {
     pub async fn run(self, stop: CancellationToken) {
         let mut tasks = Tasks::new();
-        while stop.run_until_cancelled(sleep(LOOK_INTERVAL)).await.is_some() {
+        while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
             if !self.drive.metadata.leads_system() {
                 tasks.clear();
-            } else if let Some(Err(error)) = stop.run_until_cancelled(self.look(&mut tasks)).await {
+            } else if let Some(Err(error)) = stop.run_until_cancelled(self.poll_transfers(&mut tasks)).await {
                 tracing::debug!(%error, "cannot look for transfers");
             }
         }
@@ -80,22 +80,22 @@ impl TransferService {
         }
     }
 
-    async fn look(&self, tasks: &mut Tasks) -> Result<()> {
+    async fn poll_transfers(&self, tasks: &mut Tasks) -> Result<()> {
         tasks.retain(|_, (_, task)| !task.is_finished());
-        let jobs = self.drive.metadata.read_system_as_known_here(transfer::transfers).await?;
+        let jobs = self.drive.metadata.read_system_local_copy(transfer::transfers).await?;
         for job in jobs {
             if !job.state.is_running() {
-                if job.changed_ms.saturating_add(KEPT_MS) <= self.drive.metadata.earliest_ms() {
+                if job.changed_ms.saturating_add(RETENTION_MS) <= self.drive.metadata.earliest_ms() {
                     self.commit(TransferChange::Forget { id: job.id, step: job.step }).await?;
                 }
                 continue;
             }
             // A transfer that may have sealed its source never waits.
             let has_turn = !job.state.is_copying()
-                || tasks.len() < AT_ONCE_MAX && tasks.values().all(|(from, _)| *from != job.from);
+                || tasks.len() < CONCURRENT_TRANSFERS_MAX && tasks.values().all(|(from, _)| *from != job.from);
             if has_turn {
                 let start = || {
-                    let work = count_panic("folder transfers", self.clone().finish(job.id));
+                    let work = count_panic("folder transfers", self.clone().run_transfer(job.id));
                     (job.from, AbortOnDropHandle::new(tokio::spawn(work)))
                 };
                 tasks.entry(job.id).or_insert_with(start);
@@ -104,7 +104,7 @@ impl TransferService {
         Ok(())
     }
 
-    async fn finish(self, id: u64) {
+    async fn run_transfer(self, id: u64) {
         let mut failures = 0;
         loop {
             match Box::pin(self.attempt(id, failures >= FAILURES_MAX)).await {
@@ -113,7 +113,7 @@ impl TransferService {
                 Err(error) => {
                     tracing::warn!(%error, transfer = id, "an attempt at a transfer has failed; it is repeated");
                     failures += 1;
-                    sleep(PAUSE_MAX.min(LOOK_INTERVAL * failures)).await;
+                    sleep(PAUSE_MAX.min(POLL_INTERVAL * failures)).await;
                 }
             }
         }
@@ -126,12 +126,12 @@ impl TransferService {
         let state = if job.state.is_copying() { TransferState::Copying } else { job.state };
         let mut job = self.replace(TransferRecord { run: job.run + 1, state, ..job }).await?;
         let (begun, owners) = (job.clone(), self.owners(&job).await?);
-        let side = |user: UserId| Side::open(&self.drive, owners.get(&user).cloned(), run_of(&begun));
+        let side = |user: UserId| TransferSide::open(&self.drive, owners.get(&user).cloned(), run_of(&begun));
         let (from, to) = (side(job.from).await?, side(job.to).await?);
         let interrupted = async {
             let mut claimed = Instant::now();
             loop {
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
                 let now = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await;
                 let Ok(Some(now)) = now else { continue };
                 let is_cancelled = matches!(now.state, TransferState::Stopping(_)) && now.state != begun.state;
@@ -157,7 +157,7 @@ impl TransferService {
         let Err(error) = advanced else { return Ok(true) };
         let lacks_space = error.kind() == ErrorKind::Full && self.drive.metadata.level() >= Level(4);
         let last_end = if lacks_space { TransferEnd::NoSpace } else { TransferEnd::Failed };
-        let end = end_of(&error).or(is_last.then_some(last_end));
+        let end = end_for_error(&error).or(is_last.then_some(last_end));
         match end.filter(|_| !matches!(job.state, TransferState::Stopping(_))) {
             Some(end) => {
                 tracing::warn!(%error, transfer = id, "a transfer is given up");
@@ -179,19 +179,24 @@ impl TransferService {
         Ok(())
     }
 
-    async fn advance(&self, job: &mut TransferRecord, from: Option<Side>, to: Option<Side>) -> Result<()> {
+    async fn advance(
+        &self,
+        job: &mut TransferRecord,
+        from: Option<TransferSide>,
+        to: Option<TransferSide>,
+    ) -> Result<()> {
         // A drive that was deleted and created again repeats its entry ids, so it counts as deleted.
         let from = from.filter(|from| from.created_ms <= job.created_ms);
         let to = to.filter(|to| job.copy.is_none() || to.created_ms <= job.created_ms);
         let earlier = match (&to, job.copy) {
             (Some(to), Some(copy)) => claim(to, copy).await?,
-            _ => Earlier::Nothing,
+            _ => EarlierCopy::Nothing,
         };
-        if earlier == Earlier::Arrived {
+        if earlier == EarlierCopy::Arrived {
             if let (None, Some(to)) = (&from, &to) {
                 to.inherit_links(job.from).await?;
             }
-            return self.leave(job, from.as_ref()).await;
+            return self.release_source(job, from.as_ref()).await;
         }
         if let TransferState::Stopping(end) = job.state {
             if let Some(from) = &from {
@@ -212,26 +217,26 @@ impl TransferService {
         let copy = match earlier {
             // The copy's members and comments may be out of date once the seal is gone, and no step removes them, so
             // start again.
-            Earlier::Hidden(copy) if job.state == TransferState::Switching => {
+            EarlierCopy::Hidden(copy) if job.state == TransferState::Switching => {
                 from.step(TransferStep::Stay).await?;
                 to.drop_copy(copy).await?;
-                self.begin(job, &from, &to).await?
+                self.begin_copy(job, &from, &to).await?
             }
-            Earlier::Hidden(copy) => copy,
-            Earlier::Nothing | Earlier::Arrived => self.begin(job, &from, &to).await?,
+            EarlierCopy::Hidden(copy) => copy,
+            EarlierCopy::Nothing | EarlierCopy::Arrived => self.begin_copy(job, &from, &to).await?,
         };
         let mirror = Mirror { from, to, folder: job.folder, copy };
-        match Box::pin(self.arrive(job, &mirror)).await? {
-            true => self.leave(job, Some(&mirror.from)).await,
+        match Box::pin(self.copy_and_link(job, &mirror)).await? {
+            true => self.release_source(job, Some(&mirror.from)).await,
             false => self.set_state(job, TransferState::Stopping(TransferEnd::Grown)).await,
         }
     }
 
-    async fn begin(&self, job: &mut TransferRecord, from: &Side, to: &Side) -> Result<EntryId> {
+    async fn begin_copy(&self, job: &mut TransferRecord, from: &TransferSide, to: &TransferSide) -> Result<EntryId> {
         // If an earlier copy has expired, the source must not stay sealed while everything is copied again.
         from.step(TransferStep::Stay).await?;
         let path = vec![job.name.clone()];
-        let rename = to.actor.auto_rename(&path, Renaming::Numbered, true);
+        let rename = to.actor.auto_rename(&path, RenameReason::Numbered, true);
         let copy = to.begin(TransferStep::BeginArrival { to: path, rename }).await?;
         // The target's drive may be younger than the offer.
         let (state, created_ms) = (TransferState::Copying, job.created_ms.max(to.created_ms));
@@ -240,7 +245,7 @@ impl TransferService {
     }
 
     /// Copies the folder, seals it, and links the copy. Returns false if the folder is larger than the offer covers.
-    async fn arrive(&self, job: &mut TransferRecord, mirror: &Mirror) -> Result<bool> {
+    async fn copy_and_link(&self, job: &mut TransferRecord, mirror: &Mirror) -> Result<bool> {
         let bytes_max = job.bytes_max.unwrap_or(u64::MAX);
         mirror.from.step(TransferStep::Depart { folder: job.folder }).await?;
         let mut since = None;
@@ -267,23 +272,23 @@ impl TransferService {
         mirror.from.step(TransferStep::Seal).await?;
         let sealed = Instant::now();
         let arrival = loop {
-            match Box::pin(self.complete(mirror, since, bytes_max, keeps_shares)).await {
+            match Box::pin(self.complete_sealed_copy(mirror, since, bytes_max, keeps_shares)).await {
                 Ok(Some(arrival)) => break arrival,
                 Ok(None) => return Ok(false),
-                Err(error) if end_of(&error).is_none() && sealed.elapsed() < SEALED_RETRY_TIME => {
+                Err(error) if end_for_error(&error).is_none() && sealed.elapsed() < SEALED_RETRY_TIME => {
                     tracing::debug!(%error, transfer = job.id, "cannot complete the copy of a sealed folder yet");
                 }
                 // No attempt has linked the copy, so this is safe even while the target does not answer.
                 Err(error) => return mirror.from.step(TransferStep::Stay).await.and(Err(error)),
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         };
         mirror.to.step(arrival).await?;
         Ok(true)
     }
 
     /// Copies the rest of the sealed folder. Returns the step that links the copy, or `None` if the folder is too large.
-    async fn complete(
+    async fn complete_sealed_copy(
         &self,
         mirror: &Mirror,
         since: Option<u64>,
@@ -296,7 +301,7 @@ impl TransferService {
         }
         self.check_arrivals(&mirror.from).await?;
         mirror.pass(since).await?;
-        mirror.attach(keeps_shares).await?;
+        mirror.copy_attachments(keeps_shares).await?;
         // The links are read even if they are not kept, to enforce the limit: the source cannot delete more links than
         // could be transferred.
         let links = mirror.links().await?;
@@ -306,7 +311,7 @@ impl TransferService {
 
     /// Fails while a transfer into this drive has linked its copy but not ended, because that transfer has yet to
     /// forward links that may be in the folder. Such a transfer never waits for another.
-    async fn check_arrivals(&self, source: &Side) -> Result<()> {
+    async fn check_arrivals(&self, source: &TransferSide) -> Result<()> {
         let jobs = self.drive.metadata.read_system(transfer::transfers).await?;
         for job in jobs {
             if job.to == source.user()
@@ -322,7 +327,7 @@ impl TransferService {
 
     /// Finishes a transfer after the copy was linked: forwards the links and trashes the source. A link leads to the
     /// source until the source deletes it, so it is forwarded first.
-    async fn leave(&self, job: &mut TransferRecord, from: Option<&Side>) -> Result<()> {
+    async fn release_source(&self, job: &mut TransferRecord, from: Option<&TransferSide>) -> Result<()> {
         if let Some(from) = from
             && from.is_sealed().await?
         {
@@ -336,11 +341,11 @@ impl TransferService {
     }
 }
 
-async fn claim(to: &Side, copy: EntryId) -> Result<Earlier> {
+async fn claim(to: &TransferSide, copy: EntryId) -> Result<EarlierCopy> {
     match to.step(TransferStep::Claim { copy }).await {
-        Ok(_) => Ok(Earlier::Hidden(copy)),
+        Ok(_) => Ok(EarlierCopy::Hidden(copy)),
         Err(Error::Refused(Refusal::NoSuchCopy)) => {
-            Ok(if to.has_linked(copy).await? { Earlier::Arrived } else { Earlier::Nothing })
+            Ok(if to.has_linked(copy).await? { EarlierCopy::Arrived } else { EarlierCopy::Nothing })
         }
         Err(error) => Err(error),
     }

@@ -22,11 +22,11 @@ use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::name;
 use crate::drive::revisions::stored_content;
-use crate::drive::transfer::side::Side;
+use crate::drive::transfer::side::TransferSide;
 use crate::error::{Error, Result};
 
 /// The number of entries that are copied concurrently, so that small files share a disk sync.
-const AT_ONCE: usize = 8;
+const CONCURRENT_COPIES: usize = 8;
 const PAGE: usize = 500;
 /// The most attachments in one command. Each has up to 8 KiB.
 const ATTACHMENTS: usize = 100;
@@ -36,8 +36,8 @@ const REVISIONS_MAX: u64 = 50_000;
 const READS_MAX: u32 = 3;
 
 pub(super) struct Mirror {
-    pub from: Side,
-    pub to: Side,
+    pub from: TransferSide,
+    pub to: TransferSide,
     pub folder: EntryId,
     pub copy: EntryId,
 }
@@ -73,8 +73,8 @@ impl Mirror {
                     .read(move |view, tree| tree::query::list_folder(view, tree, pair.source, after.as_deref(), PAGE));
                 let mut page = page.await?;
                 page.entries.retain(|(_, record)| pair.since.is_none_or(|since| last_change(record) > since));
-                let copies = stream::iter(page.entries).map(|(name, record)| self.entry(pair, name, record));
-                let below: Vec<Option<Pair>> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+                let copies = stream::iter(page.entries).map(|(name, record)| self.copy_entry(pair, name, record));
+                let below: Vec<Option<Pair>> = copies.buffer_unordered(CONCURRENT_COPIES).try_collect().await?;
                 open.extend(below.into_iter().flatten());
                 after = page.next;
                 if after.is_none() {
@@ -117,23 +117,24 @@ impl Mirror {
 
     /// Copies one entry. For a folder, it creates only the folder itself, and returns the pair whose contents are still
     /// to be copied.
-    async fn entry(&self, pair: Pair, spelled: String, record: EntryRecord) -> Result<Option<Pair>> {
-        let place = ArrivingEntry { parent: pair.copy, name: name::part(&spelled), created_ms: record.created_ms };
+    async fn copy_entry(&self, pair: Pair, spelled: String, record: EntryRecord) -> Result<Option<Pair>> {
+        let place =
+            ArrivingEntry { parent: pair.copy, name: name::normalize_part(&spelled), created_ms: record.created_ms };
         if record.is_folder() {
             // A folder that was moved here may have taken the name of another one.
             let since = pair.since.filter(|since| record.changed_seq <= *since);
-            return Box::pin(self.subfolder(place, record.id, since)).await.map(Some);
+            return Box::pin(self.copy_subfolder(place, record.id, since)).await.map(Some);
         }
         let mut reads = 1;
         loop {
-            match Box::pin(self.file(&place, record.id)).await {
+            match Box::pin(self.copy_file(&place, record.id)).await {
                 Err(Error::Vanished) if reads < READS_MAX => reads += 1,
                 copied => return copied.map(|()| None),
             }
         }
     }
 
-    async fn subfolder(&self, place: ArrivingEntry, source: EntryId, since: Option<u64>) -> Result<Pair> {
+    async fn copy_subfolder(&self, place: ArrivingEntry, source: EntryId, since: Option<u64>) -> Result<Pair> {
         if let Some(there) = self.occupant(&place).await? {
             if there.record.is_folder() && there.name == place.name.name {
                 return Ok(Pair { source, copy: there.record.id, since });
@@ -147,21 +148,23 @@ impl Mirror {
     }
 
     /// Adds the revisions that the copy lacks. If an earlier revision has changed, the file is copied again.
-    async fn file(&self, place: &ArrivingEntry, entry: EntryId) -> Result<()> {
-        let Some(source) = self.from.read(move |view, tree| stored(view, tree, entry)).await? else { return Ok(()) };
+    async fn copy_file(&self, place: &ArrivingEntry, entry: EntryId) -> Result<()> {
+        let Some(source) = self.from.read(move |view, tree| read_stored_entry(view, tree, entry)).await? else {
+            return Ok(());
+        };
         if source.record.totals().revisions > REVISIONS_MAX {
             return Err(Error::Refused(Refusal::TooManyEntries { limit: REVISIONS_MAX }));
         }
         let mut copied = 0;
         if let Some(there) = self.occupant(place).await? {
-            if there.name == place.name.name && continues(&source.revisions, &there.revisions) {
+            if there.name == place.name.name && starts_with_revisions(&source.revisions, &there.revisions) {
                 copied = there.revisions.len();
             } else {
                 self.discard(there.record.id).await?;
             }
         }
         for revision in source.revisions.into_iter().skip(copied) {
-            let content = self.store_again(entry, revision.rev).await?;
+            let content = self.copy_content(entry, revision.rev).await?;
             let (copy, place, revision) = (self.copy, place.clone(), portable(&revision));
             self.to.step(TransferStep::AddRevision { copy, place, content, revision }).await?;
         }
@@ -169,7 +172,7 @@ impl Mirror {
     }
 
     /// Copies the bytes of a revision to the target. Fails with `Vanished` if the revision was removed.
-    async fn store_again(&self, entry: EntryId, rev: u64) -> Result<NewContent> {
+    async fn copy_content(&self, entry: EntryId, rev: u64) -> Result<NewContent> {
         let found = self.from.read(move |view, tree| {
             let Some((record, _)) = tree::query::wherever(view, tree, entry)? else { return Ok(None) };
             let revision = tree::query::revision(view, tree, &record, rev)?;
@@ -180,7 +183,7 @@ impl Mirror {
         let mut writer = drive.metadata.blob_writer(&drive.data, self.to.tree.0.owner, is_encrypted, None).await?;
         let mut pieces = drive.content.read(&source, 0..source.bytes).await?.into_pieces();
         while let Some(piece) = pieces.next().await {
-            let piece = piece.map_err(|error| Error::Body(error).of_source())?;
+            let piece = piece.map_err(|error| Error::Body(error).into_source_error())?;
             writer.push(piece).await?;
         }
         Ok(writer.finish().await?)
@@ -189,7 +192,7 @@ impl Mirror {
     async fn occupant(&self, place: &ArrivingEntry) -> Result<Option<Stored>> {
         let (parent, key) = (place.parent, place.name.key.clone());
         let found = self.to.read(move |view, tree| match tree::query::occupant(view, tree, parent, &key)? {
-            Some(entry) => stored(view, tree, entry),
+            Some(entry) => read_stored_entry(view, tree, entry),
             None => Ok(None),
         });
         found.await
@@ -201,7 +204,7 @@ impl Mirror {
     }
 
     /// Copies the attachments of all entries. The source must be sealed, and the copy equal to it.
-    pub async fn attach(&self, with_members: bool) -> Result<()> {
+    pub async fn copy_attachments(&self, with_members: bool) -> Result<()> {
         let (folder, mut from) = (self.folder, Vec::<u8>::new());
         loop {
             let page = self.from.read(move |view, tree| {
@@ -222,7 +225,7 @@ impl Mirror {
             let mut notes = Vec::new();
             for (entry, attached) in &attachments {
                 if let Attachment::Member { user, .. } = attached {
-                    notes.push(self.note(*user, *entry));
+                    notes.push(self.write_share_note(*user, *entry));
                 }
             }
             try_join_all(notes).await?;
@@ -236,7 +239,7 @@ impl Mirror {
 
     /// Stores the note by which a member, a user or a team, will find the entry in the target. A deleted member gets no
     /// note.
-    async fn note(&self, member: UserId, folder: EntryId) -> Result<()> {
+    async fn write_share_note(&self, member: UserId, folder: EntryId) -> Result<()> {
         let (metadata, by) = (&self.to.drive.metadata, self.to.user());
         let user = metadata.read_system(move |view| account::query::user(view, member)).await?;
         let noted = if user.is_some() {
@@ -284,7 +287,11 @@ fn last_change(record: &EntryRecord) -> u64 {
     record.folder().map_or(record.changed_seq, |folder| folder.subtree_seq)
 }
 
-fn stored(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> onggi_cluster::Result<Option<Stored>> {
+fn read_stored_entry(
+    view: &dyn MetadataView,
+    tree: TreeSpace,
+    entry: EntryId,
+) -> onggi_cluster::Result<Option<Stored>> {
     let Some((record, PlaceRecord::Live { name, .. })) = tree::query::wherever(view, tree, entry)? else {
         return Ok(None);
     };
@@ -307,7 +314,7 @@ fn portable(revision: &RevisionRecord) -> RevisionRecord {
 
 /// Returns whether `history` starts with the revisions of `beginning`. It is false for a folder, which has no
 /// revisions.
-fn continues(history: &[RevisionRecord], beginning: &[RevisionRecord]) -> bool {
+fn starts_with_revisions(history: &[RevisionRecord], beginning: &[RevisionRecord]) -> bool {
     (1..=history.len()).contains(&beginning.len())
         && history.iter().zip(beginning).all(|(one, other)| portable(one) == portable(other))
 }

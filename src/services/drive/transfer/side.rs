@@ -16,7 +16,7 @@ use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
-use crate::drive::feed::version_of;
+use crate::drive::feed::tree_version;
 use crate::drive::transfer::actor_of;
 use crate::error::{Error, Result};
 
@@ -25,7 +25,7 @@ const PAGE: u32 = 1_000;
 /// The most links that a folder may have, because they are all transferred in one command.
 const LINKS_MAX: usize = 5_000;
 
-pub(super) struct Side {
+pub(super) struct TransferSide {
     pub drive: DriveService,
     pub actor: Actor,
     pub is_enabled: bool,
@@ -35,7 +35,7 @@ pub(super) struct Side {
     run: TransferRun,
 }
 
-impl Side {
+impl TransferSide {
     /// Opens a user's tree. Returns `None` if the user or the drive was deleted.
     pub async fn open(drive: &DriveService, user: Option<UserRecord>, run: TransferRun) -> Result<Option<Self>> {
         let Some(user) = user else { return Ok(None) };
@@ -96,7 +96,7 @@ impl Side {
     pub async fn contents(&self, folder: EntryId) -> Result<(u64, Totals)> {
         let found = self.read(move |view, tree| {
             let found = tree::query::find(view, tree, &At::Entry(folder))?;
-            Ok((version_of(view, tree)?, found.and_then(|found| found.record.folder().map(|folder| folder.totals))))
+            Ok((tree_version(view, tree)?, found.and_then(|found| found.record.folder().map(|folder| folder.totals))))
         });
         let (seq, totals) = found.await?;
         Ok((seq, totals.ok_or(Error::Refused(Refusal::NoSuchEntry))?))

@@ -63,15 +63,15 @@ impl MemoryDatabase {
         let sync_time = state.sync_time;
         drop(state);
         // Replayed changes are flushed when the database is opened.
-        Self::opened(left, sync_time)
+        Self::from_families(left, sync_time)
     }
 
     /// Like `after_crash`, but as if the database had flushed everything by itself right before.
     pub fn after_flush(&self) -> Self {
-        Self::opened(self.families(), self.sync_time())
+        Self::from_families(self.families(), self.sync_time())
     }
 
-    fn opened(left: Families, sync_time: Duration) -> Self {
+    fn from_families(left: Families, sync_time: Duration) -> Self {
         let state = State { current: left.clone(), durable: left, unsynced: Vec::new(), sync_time };
         Self { state: Arc::new(Mutex::new(state)), witness: StepListener::default() }
     }
@@ -95,7 +95,7 @@ impl MemoryDatabase {
     pub(super) fn write(&self, changes: Vec<Change>) {
         // All changes of a batch are logged, or none is (`WriteBatch`).
         let is_logged = changes.first().is_some_and(|change| change.family().is_logged());
-        self.witness.tell(if is_logged { "write to the log" } else { "write beside the log" });
+        self.witness.notify(if is_logged { "write to the log" } else { "write beside the log" });
         let mut state = self.state.lock();
         changes.iter().for_each(|change| state.current.apply(change));
         if is_logged {
@@ -104,13 +104,13 @@ impl MemoryDatabase {
     }
 
     pub(super) fn sync(&self) {
-        self.witness.tell("sync the log");
+        self.witness.notify("sync the log");
         let state = &mut *self.state.lock();
         state.unsynced.drain(..).flatten().for_each(|change| state.durable.apply(&change));
     }
 
     pub(super) fn flush(&self) {
-        self.witness.tell("flush");
+        self.witness.notify("flush");
         let mut state = self.state.lock();
         state.unsynced.clear();
         state.durable = state.current.clone();

@@ -87,7 +87,7 @@ pub fn find(
     limit: usize,
 ) -> Result<Vec<String>> {
     let wanted = term.text();
-    if index_of(view, account)?.is_some() {
+    if complete_index(view, account)?.is_some() {
         let range = SystemSpace.iam_names_under(account, &wanted).after(SystemSpace.iam_term(account, &wanted, after));
         return rows(view, &range, limit, |key, _| match key {
             Key::System(SystemKey::IamTerm { name, .. }) => Ok(name),
@@ -102,7 +102,7 @@ pub fn find(
 /// Returns how many identities have each of these managed policies.
 pub fn attachments(view: &dyn MetadataView, account: UserId, policies: &[String]) -> Result<Vec<usize>> {
     let wanted = policies.iter().map(|policy| Term::LinkedTo(policy).text());
-    if policies.is_empty() || index_of(view, account)?.is_some() {
+    if policies.is_empty() || complete_index(view, account)?.is_some() {
         let count =
             |term: String| Ok(first_keys(view, &SystemSpace.iam_names_under(account, &term), usize::MAX)?.len());
         return wanted.map(count).collect();
@@ -113,7 +113,7 @@ pub fn attachments(view: &dyn MetadataView, account: UserId, policies: &[String]
 }
 
 pub(super) fn count_identities(view: &dyn MetadataView, account: UserId) -> Result<u64> {
-    match index_of(view, account)? {
+    match complete_index(view, account)? {
         Some(index) => Ok(index.identities),
         None => Ok(first_keys(view, &SystemSpace.iam_users(account), usize::MAX)?.len() as u64),
     }
@@ -121,11 +121,11 @@ pub(super) fn count_identities(view: &dyn MetadataView, account: UserId) -> Resu
 
 /// Returns the number of limited keys, or zero for an account without an index.
 pub(super) fn count_keys(view: &dyn MetadataView, account: UserId) -> Result<u64> {
-    Ok(index_of(view, account)?.map_or(0, |index| index.keys))
+    Ok(complete_index(view, account)?.map_or(0, |index| index.keys))
 }
 
 /// Returns the account's index record, or `None` until the index is complete.
-fn index_of(view: &dyn MetadataView, account: UserId) -> Result<Option<IamIndexRecord>> {
+fn complete_index(view: &dyn MetadataView, account: UserId) -> Result<Option<IamIndexRecord>> {
     let index: Option<IamIndexRecord> = record(view, &SystemSpace.iam_index(account))?;
     Ok(index.filter(|index| index.unindexed_from.is_none()))
 }
@@ -198,13 +198,13 @@ fn unindexed(view: &dyn MetadataView, account: UserId, from: &[u8]) -> Result<Ve
 /// Deletes the index record and one batch of its rows. Returns true if no row is left.
 pub(super) fn delete(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
     draft.delete_if_present(SystemSpace.iam_index(account))?;
-    draft.delete_step(&SystemSpace.iam_terms(account))
+    draft.delete_batch(&SystemSpace.iam_terms(account))
 }
 
 /// Writes the identity with this stored name, or deletes it.
 pub(super) fn store(draft: &mut Draft<'_>, account: UserId, name: &str, next: Option<&IamUserRecord>) -> Result<()> {
     let place = SystemSpace.iam_user(account, name);
-    if let Some(index) = index_of(draft.view(), account)? {
+    if let Some(index) = complete_index(draft.view(), account)? {
         let before: Option<IamUserRecord> = draft.get(&place)?;
         let (old, new) = (before.as_ref().map(terms).unwrap_or_default(), next.map(terms).unwrap_or_default());
         for term in old.iter().filter(|term| !new.contains(term)) {

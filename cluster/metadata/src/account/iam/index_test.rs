@@ -117,12 +117,12 @@ fn in_steps(group: &mut TestGroup, change: &SystemChange, mut between: impl FnMu
     }
 }
 
-fn of_identity(name: &str, change: IamChange) -> SystemChange {
+fn identity_change(name: &str, change: IamChange) -> SystemChange {
     SystemChange::ChangeIamUser { account: ANN, name: name.to_owned(), change }
 }
 
 fn renaming(from: &str, to: &str) -> SystemChange {
-    of_identity(from, IamChange::Update(IamUpdate { name: Some(to.to_owned()), ..IamUpdate::default() }))
+    identity_change(from, IamChange::Update(IamUpdate { name: Some(to.to_owned()), ..IamUpdate::default() }))
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_group_of_large_members_is_renamed_in_steps() {
     let member = |number: usize| {
         let (name, document) = (format!("m{number}"), " ".repeat(20_000));
         let policy = IamChange::PutPolicy(IamPolicy { name: "p".to_owned(), document });
-        [create(), policy, IamChange::Link { to: "group/all".to_owned() }].map(|change| of_identity(&name, change))
+        [create(), policy, IamChange::Link { to: "group/all".to_owned() }].map(|change| identity_change(&name, change))
     };
     commit_all(&mut group, (0..250).flat_map(member));
     assert_eq!(in_steps(&mut group, &renaming("group/all", "group/we"), |_| {}), Outcome::Done);

@@ -78,7 +78,7 @@ pub fn list_identities(view: &dyn MetadataView, account: UserId, list: &ListIden
 /// Returns the key ranges of one kind of identity. Users have no prefix, so they lie around the ranges of the other
 /// kinds.
 fn ranges_of(account: UserId, kind: &str) -> Vec<KeyRange> {
-    let of = |kind| KeyRange::of_prefix(SystemSpace.iam_user(account, kind));
+    let of = |kind| KeyRange::from_prefix(SystemSpace.iam_user(account, kind));
     if !kind.is_empty() {
         return vec![of(kind)];
     }

@@ -1,5 +1,5 @@
 //! Renaming an IAM identity: its keys and members follow the new name.
-//! Cost: linear in the keys and members, up to a step of each (`Draft::step`) and `MEMBER_BYTES_MAX`.
+//! Cost: linear in the keys and members, up to a step of each (`Draft::batch_size`) and `MEMBER_BYTES_MAX`.
 //! Invariant: between two steps the identity exists under both names, so every key and member keeps its rights.
 //! Repeating an interrupted rename finishes it.
 
@@ -39,7 +39,7 @@ pub(super) fn rename(draft: &mut Draft<'_>, account: UserId, user: IamUserRecord
 /// Moves one batch of access keys to the new name. Returns true if none is left.
 fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
     let mut moved = 0;
-    for access_key in find(draft.view(), account, Term::KeyOf(Some(former)), "", draft.step())? {
+    for access_key in find(draft.view(), account, Term::KeyOf(Some(former)), "", draft.batch_size())? {
         let Some(key) = limited_key(draft.view(), &access_key)? else { continue };
         index::remove_key(draft, &key)?;
         let rights = match key.rights {
@@ -51,13 +51,13 @@ fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -
         draft.put(SystemSpace.limited_key(&access_key), &key);
         moved += 1;
     }
-    Ok(moved < draft.step())
+    Ok(moved < draft.batch_size())
 }
 
 /// Points one batch of members to the new name. Returns true if none is left.
 fn move_members(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
     let (mut moved, mut bytes) = (0, 0);
-    for linked in find(draft.view(), account, Term::LinkedTo(former), "", draft.step())? {
+    for linked in find(draft.view(), account, Term::LinkedTo(former), "", draft.batch_size())? {
         if bytes >= MEMBER_BYTES_MAX {
             return Ok(false);
         }
@@ -66,5 +66,5 @@ fn move_members(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str
         index::store(draft, account, &linked, Some(&member))?;
         (moved, bytes) = (moved + 1, bytes + member.to_bytes_at(draft.level).len());
     }
-    Ok(moved < draft.step())
+    Ok(moved < draft.batch_size())
 }

@@ -58,14 +58,14 @@ pub(super) fn key(access_key: &str, rights: KeyRights) -> SystemChange {
     SystemChange::CreateLimitedKey { key: LimitedKeyRecord { key, rights, expires_ms: None } }
 }
 
-fn of_ci() -> KeyRights {
+fn rights_of_ci() -> KeyRights {
     KeyRights::IamUser("ci".to_owned())
 }
 
 #[test]
 fn an_iam_user_is_deleted_when_it_has_nothing_left() {
     let mut group = group();
-    assert_eq!(group.commit_system(key("K", of_ci())), Outcome::Refused(Refusal::NoSuchIamUser));
+    assert_eq!(group.commit_system(key("K", rights_of_ci())), Outcome::Refused(Refusal::NoSuchIamUser));
     assert_eq!(change(&mut group, "ci", IamChange::Delete), Outcome::Refused(Refusal::NoSuchIamUser));
     assert_eq!(change(&mut group, "ci", create()), Outcome::Done);
     assert_eq!(change(&mut group, "ci", create()), Outcome::Refused(Refusal::IamUserExists));
@@ -79,7 +79,7 @@ fn an_iam_user_is_deleted_when_it_has_nothing_left() {
         Outcome::Refused(Refusal::IamLimit { max: IAM_POLICY_BYTES as u64 })
     });
 
-    assert_eq!(group.commit_system(key("K", of_ci())), Outcome::Done);
+    assert_eq!(group.commit_system(key("K", rights_of_ci())), Outcome::Done);
     let delete_policy = || IamChange::DeletePolicy { policy: "read".to_owned() };
     assert_eq!(change(&mut group, "ci", IamChange::Delete), Outcome::Refused(Refusal::IamUserInUse));
     assert_eq!(change(&mut group, "ci", delete_policy()), Outcome::Done);
@@ -160,7 +160,7 @@ fn limited_keys_are_hidden_from_those_who_do_not_know_limits() {
 fn a_deleted_account_leaves_nothing() {
     let mut group = group();
     change(&mut group, "ci", create());
-    group.commit_system(key("K", of_ci()));
+    group.commit_system(key("K", rights_of_ci()));
     assert_eq!(group.commit_system(SystemChange::DeleteUser { user: ANN }), Outcome::Done);
     assert_eq!(limited_key(&group.records, "K").unwrap(), None);
     assert!(iam_users(&group.records, ANN).unwrap().is_empty());
@@ -175,20 +175,20 @@ fn keys_and_members_follow_a_new_name() {
         change(&mut group, name, create());
     }
     change(&mut group, "ci", IamChange::Link { to: "group/all".to_owned() });
-    group.commit_system(key("K", of_ci()));
+    group.commit_system(key("K", rights_of_ci()));
     assert_eq!(change(&mut group, "ci", rename("taken")), Outcome::Refused(Refusal::IamUserExists));
     assert_eq!(change(&mut group, "ci", rename("build")), Outcome::Done);
     assert_eq!(change(&mut group, "group/all", rename("group/we")), Outcome::Done);
     assert_eq!(iam_user(&group.records, ANN, "ci").unwrap(), None);
     assert_eq!(iam_user(&group.records, ANN, "build").unwrap().unwrap().links, ["group/we"]);
-    assert!(limited_key(&group.records, "K").unwrap().unwrap().is_of("build"));
+    assert!(limited_key(&group.records, "K").unwrap().unwrap().belongs_to("build"));
 }
 
 #[test]
 fn the_maker_of_a_key_is_known_as_long_as_the_key() {
     let mut group = group();
     for rights in [None, Some(KeyRights::Policy("{}".to_owned()))] {
-        let SystemChange::CreateLimitedKey { key: made } = key("K", of_ci()) else { unreachable!() };
+        let SystemChange::CreateLimitedKey { key: made } = key("K", rights_of_ci()) else { unreachable!() };
         let create = SystemChange::CreateKeyAsAdmin { key: made.key, rights, expires_ms: None, maker: "root".into() };
         assert_eq!(group.commit_system(create), Outcome::Done);
         assert_eq!(query::key_maker(&group.records, "K").unwrap().as_deref(), Some("root"));
@@ -201,12 +201,12 @@ fn the_maker_of_a_key_is_known_as_long_as_the_key() {
 fn a_key_is_replaced_whole_or_not_at_all_and_keeps_its_policy_through_a_rename() {
     let mut group = group();
     assert_eq!(change(&mut group, "ci", create()), Outcome::Done);
-    let SystemChange::CreateLimitedKey { key: made } = key("K", of_ci()) else { unreachable!() };
+    let SystemChange::CreateLimitedKey { key: made } = key("K", rights_of_ci()) else { unreachable!() };
     let within = |name: &str| KeyRights::IamUserWithin { name: name.to_owned(), policy: "{}".to_owned() };
     let replace =
         |name| SystemChange::ReplaceKey { key: made.key.clone(), rights: Some(within(name)), expires_ms: None };
     assert_eq!(group.commit_system(replace("ci")), Outcome::Refused(Refusal::NoSuchAccessKey));
-    assert_eq!(group.commit_system(key("K", of_ci())), Outcome::Done);
+    assert_eq!(group.commit_system(key("K", rights_of_ci())), Outcome::Done);
     assert_eq!(group.commit_system(replace("nobody")), Outcome::Refused(Refusal::NoSuchIamUser));
     assert_eq!(limited_key(&group.records, "K").unwrap().unwrap(), made);
     assert_eq!(group.commit_system(replace("ci")), Outcome::Done);

@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::id::{BucketId, OwnerKey};
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::Outcome;
-use crate::replication::apply::outbox::Row;
+use crate::replication::apply::outbox::NewOutboxRow;
 use crate::replication::marks::{Backfill, ClockRange, Mark, MarkChange, MarksRecord, SentMarks};
 use crate::replication::{
     Destination, DestinationId, ReplicaTags, ReplicationRecord, ReplicationState, ResyncRecord, query,
@@ -82,7 +82,7 @@ fn replace<K: Clone + PartialEq, V>(entries: &mut Vec<(K, V)>, key: &K, value: V
 }
 
 /// Returns the IDs under which the rules send to the destination. A refill runs under the first one.
-fn numbers_of(bucket: &BucketDraft<'_, '_>, destination: &Destination) -> Vec<DestinationId> {
+fn destination_ids(bucket: &BucketDraft<'_, '_>, destination: &Destination) -> Vec<DestinationId> {
     let all = bucket.rules.iter().flat_map(|rules| &rules.destinations);
     all.filter(|known| known.destination == *destination).map(|known| known.id).collect()
 }
@@ -96,7 +96,7 @@ fn next_mark(
     let delivered: BTreeSet<u64> = delivered.iter().copied().collect();
     let clock = bucket.draft.next_clock();
     let mut oldest_row = clock;
-    for number in numbers_of(bucket, destination) {
+    for number in destination_ids(bucket, destination) {
         let rows = query::outbox(bucket.draft.view(), bucket.space, number, None, delivered.len() + 1)?;
         if let Some((first, _)) = rows.iter().find(|(clock, _)| !delivered.contains(clock)) {
             oldest_row = oldest_row.min(*first);
@@ -149,7 +149,7 @@ fn adopt(
 /// Begins a repair of the versions in `range`. A refill that is in progress begins again and covers both. Does nothing
 /// if no rule names the destination.
 fn begin_repair(bucket: &mut BucketDraft<'_, '_>, destination: &Destination, range: ClockRange) -> Result<()> {
-    let Some(number) = numbers_of(bucket, destination).first().copied() else {
+    let Some(number) = destination_ids(bucket, destination).first().copied() else {
         return Ok(());
     };
     let place = bucket.space.resync(number);
@@ -171,7 +171,7 @@ pub(super) fn repair_row(
     key: &str,
     record: &VersionRecord,
     range: ClockRange,
-) -> Option<Row> {
+) -> Option<NewOutboxRow> {
     let state = record.replication.state;
     let since = match state {
         ReplicationState::None => return None,
@@ -179,7 +179,7 @@ pub(super) fn repair_row(
         ReplicationState::Replica { .. } => range.replicas_since,
     };
     if record.version.clock() >= since {
-        return Some(Row::of_version(bucket.draft.next_clock()));
+        return Some(NewOutboxRow::for_version(bucket.draft.next_clock()));
     }
     // The version is older than the rollback. If it is missing there, it was deleted on purpose, and tags alone do not
     // restore it.
@@ -187,10 +187,13 @@ pub(super) fn repair_row(
         return None;
     };
     let clock = record.replication.tags_clock;
-    let are_sent = !rules.tags_wanted_at(key, &object.tags, &object.tags, state).is_empty();
+    let are_sent = !rules.destinations_for_tags(key, &object.tags, &object.tags, state).is_empty();
     let are_lost = clock >= range.replicas_since || (are_sent && clock >= range.own_since);
     if clock == 0 || !are_lost {
         return None;
     }
-    Some(Row { clock: bucket.draft.next_clock(), tags: Some(ReplicaTags { clock, tags: object.tags.clone() }) })
+    Some(NewOutboxRow {
+        clock: bucket.draft.next_clock(),
+        tags: Some(ReplicaTags { clock, tags: object.tags.clone() }),
+    })
 }

@@ -7,39 +7,45 @@ use crate::object::{Pairs, VersionKind, VersionRecord};
 use crate::replication::{DestinationId, OutboxCounts, OutboxRecord, ReplicaTags, ReplicationState, Settlement};
 
 /// A new row of the outbox. No other change of the group has the same `clock`.
-pub(crate) struct Row {
+pub(crate) struct NewOutboxRow {
     pub clock: u64,
     pub tags: Option<ReplicaTags>,
 }
 
-impl Row {
-    pub fn of_version(clock: u64) -> Self {
+impl NewOutboxRow {
+    pub fn for_version(clock: u64) -> Self {
         Self { clock, tags: None }
     }
 }
 
 impl BucketDraft<'_, '_> {
     /// Enqueues a version that was just written here for all destinations that the rules name.
-    pub(crate) fn send_new(&mut self, key: &str, record: &mut VersionRecord) -> Result<()> {
+    pub(crate) fn enqueue_new_version(&mut self, key: &str, record: &mut VersionRecord) -> Result<()> {
         let Some(rules) = &self.rules else {
             return Ok(());
         };
-        let wanted = rules.wanted_at(key, &record.kind);
+        let wanted = rules.destinations_for(key, &record.kind);
         // Use the version's own clock, so that a bucket's rows are in the order of its writes.
-        self.enqueue(key, record, &wanted, Row::of_version(record.version.clock()))
+        self.enqueue(key, record, &wanted, NewOutboxRow::for_version(record.version.clock()))
     }
 
     /// Enqueues tags that changed here. Of two changes, the later one wins in all regions.
-    pub(crate) fn send_tags(&mut self, key: &str, record: &mut VersionRecord, old: &Pairs, new: &Pairs) -> Result<()> {
+    pub(crate) fn enqueue_tags(
+        &mut self,
+        key: &str,
+        record: &mut VersionRecord,
+        old: &Pairs,
+        new: &Pairs,
+    ) -> Result<()> {
         let clock = self.draft.next_clock();
         record.replication.tags_clock = clock;
         let rules = self.rules.as_ref();
-        let wanted = rules.map(|rules| rules.tags_wanted_at(key, old, new, record.replication.state));
+        let wanted = rules.map(|rules| rules.destinations_for_tags(key, old, new, record.replication.state));
         self.enqueue(
             key,
             record,
             &wanted.unwrap_or_default(),
-            Row { clock, tags: Some(ReplicaTags { clock, tags: new.clone() }) },
+            NewOutboxRow { clock, tags: Some(ReplicaTags { clock, tags: new.clone() }) },
         )
     }
 
@@ -49,7 +55,7 @@ impl BucketDraft<'_, '_> {
         key: &str,
         record: &mut VersionRecord,
         destinations: &[DestinationId],
-        Row { clock, tags }: Row,
+        NewOutboxRow { clock, tags }: NewOutboxRow,
     ) -> Result<()> {
         // The bytes of this version cannot be read without the client's key.
         if record.options.customer_key.is_some() {
@@ -63,17 +69,17 @@ impl BucketDraft<'_, '_> {
         let row = OutboxRecord { key, version, tags, bytes, since_ms };
         for destination in destinations {
             self.draft.put(self.space.outbox_row(*destination, clock), &row);
-            self.count_rows(*destination, |counts| {
+            self.update_outbox_counts(*destination, |counts| {
                 counts.rows += 1;
                 counts.bytes += bytes;
             })?;
         }
-        record.replication.state.expect(destinations.len());
+        record.replication.state.add_rows(destinations.len());
         Ok(())
     }
 
     /// Returns whether the stored rules have this destination.
-    pub(crate) fn names(&self, destination: DestinationId) -> bool {
+    pub(crate) fn has_destination(&self, destination: DestinationId) -> bool {
         self.rules.iter().any(|rules| rules.destinations.iter().any(|known| known.id == destination))
     }
 
@@ -84,14 +90,14 @@ impl BucketDraft<'_, '_> {
             return Ok(None);
         };
         self.draft.delete(place);
-        self.count_rows(destination, |counts| {
+        self.update_outbox_counts(destination, |counts| {
             counts.rows = counts.rows.saturating_sub(1);
             counts.bytes = counts.bytes.saturating_sub(row.bytes);
         })?;
         Ok(Some(row))
     }
 
-    pub(crate) fn count_rows(
+    pub(crate) fn update_outbox_counts(
         &mut self,
         destination: DestinationId,
         change: impl FnOnce(&mut OutboxCounts),
@@ -115,7 +121,7 @@ impl BucketDraft<'_, '_> {
 
 impl ReplicationState {
     /// Counts rows that were added for the version. A replica stays a replica, whatever is sent of it.
-    fn expect(&mut self, more: usize) {
+    fn add_rows(&mut self, more: usize) {
         let more = u32::try_from(more).unwrap_or(u32::MAX);
         match self {
             Self::Sent { rows, .. } => *rows = rows.saturating_add(more),
@@ -134,18 +140,18 @@ impl ReplicationState {
                 Settlement::Dropped => {}
             }
         }
-        self.forget_if_nowhere();
+        self.reset_if_unsent();
     }
 
     /// Decrements the count of dead letters.
-    pub(crate) fn take_letter(&mut self) {
+    pub(crate) fn remove_dead_letter(&mut self) {
         if let Self::Sent { dead_letters, .. } = self {
             *dead_letters = dead_letters.saturating_sub(1);
         }
-        self.forget_if_nowhere();
+        self.reset_if_unsent();
     }
 
-    fn forget_if_nowhere(&mut self) {
+    fn reset_if_unsent(&mut self) {
         if matches!(self, Self::Sent { rows: 0, dead_letters: 0, has_arrived: false }) {
             *self = Self::None;
         }

@@ -19,7 +19,7 @@ use crate::replication::{
     Absence, PutReplica, Replica, ReplicaContent, ReplicaObject, ReplicaTags, Replication, ReplicationState,
     SetReplicaTags,
 };
-use crate::upload::apply::{At, PARTS_MAX};
+use crate::upload::apply::{PARTS_MAX, UploadLocator};
 use crate::upload::complete::etag_of_parts;
 use crate::upload::{self, PartRecord, PartReference, UploadRecord};
 
@@ -32,7 +32,7 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
     let replica = &put.replica;
     let clock = replica.version.clock().max(replica.tags_clock);
     check(&bucket, clock)?;
-    bucket.draft.has_seen(clock);
+    bucket.draft.observe_clock(clock);
 
     let selector = VersionSelector::Id(replica.version);
     let standing = object::query::version(bucket.draft.view(), owner, put.bucket, &replica.key, selector)?;
@@ -118,17 +118,17 @@ fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaO
         ReplicaContent::Sealed { content, sealed_key } => (content, Some(sealed_key.clone())),
         ReplicaContent::SameAs { bucket: source } => {
             let stored = content_of_source(bucket, *source, &put.replica)?;
-            object::references::name_again(bucket.draft, owner, &stored.0)?;
+            object::references::add_reference(bucket.draft, owner, &stored.0)?;
             return Ok(Some(stored));
         }
         ReplicaContent::Upload { upload, parts } => {
-            return joined(bucket, &put.replica.key, *upload, parts, object).map(Some);
+            return join_uploaded_pieces(bucket, &put.replica.key, *upload, parts, object).map(Some);
         }
     };
     if new.bytes != object.bytes {
         return Err(Refusal::SizeMismatch.into());
     }
-    object::references::name_new(bucket.draft, owner, new)?;
+    object::references::add_first_reference(bucket.draft, owner, new)?;
     Ok(Some((new.content.clone(), sealed_key)))
 }
 
@@ -143,7 +143,7 @@ fn content_of_source(bucket: &BucketDraft<'_, '_>, source: BucketId, replica: &R
 
 /// Turns the uploaded pieces into the object's content. They equal the source's bytes: each piece was checked on
 /// arrival, and the ETag of a multipart upload follows from its parts.
-fn joined(
+fn join_uploaded_pieces(
     bucket: &mut BucketDraft<'_, '_>,
     key: &str,
     id: UploadId,
@@ -151,7 +151,7 @@ fn joined(
     object: &ReplicaObject,
 ) -> Decision<Stored> {
     let space = bucket.space;
-    let record = upload::apply::standing(bucket, At { key, upload: id })?;
+    let record = upload::apply::existing_upload(bucket, UploadLocator { key, upload: id })?;
     let stored = upload::query::parts(bucket.draft.view(), space.owner, space.bucket, id, 0, PARTS_MAX)?;
     let mut unselected: BTreeMap<u16, PartRecord> = stored.into_iter().map(|part| (part.number, part)).collect();
     let selected = upload::complete::select(listed, &mut unselected)?;
@@ -183,7 +183,7 @@ fn with_content(object: &ReplicaObject, content: Content) -> ObjectRecord {
 pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplicaTags) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open_objects(draft, owner, set.bucket)?;
     check(&bucket, set.tags.clock)?;
-    bucket.draft.has_seen(set.tags.clock);
+    bucket.draft.observe_clock(set.tags.clock);
     let selector = VersionSelector::Id(set.version);
     match object::query::version(bucket.draft.view(), owner, set.bucket, &set.key, selector)? {
         Some((mut version, _)) => {

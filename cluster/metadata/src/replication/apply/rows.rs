@@ -14,7 +14,7 @@ use crate::object::query::{ListVersions, VersionsAfter};
 use crate::object::{self, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::apply::marks::repair_row;
-use crate::replication::apply::outbox::Row;
+use crate::replication::apply::outbox::NewOutboxRow;
 use crate::replication::{
     Absence, AbsentVersionRecord, DeadLetterRecord, DestinationId, OutboxRecord, RefillOutbox, ReplicaTags,
     ReplicationRecord, ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
@@ -99,8 +99,8 @@ pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationI
     let letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, limit + 1)?;
     let more = letters.len() > limit;
     for (clock, letter) in letters.into_iter().take(limit) {
-        if let Some(mut version) = take(bucket, destination, clock, &letter.row)? {
-            let row = Row { clock: bucket.draft.next_clock(), tags: letter.row.tags };
+        if let Some(mut version) = take_dead_letter(bucket, destination, clock, &letter.row)? {
+            let row = NewOutboxRow { clock: bucket.draft.next_clock(), tags: letter.row.tags };
             bucket.enqueue(&letter.row.key, &mut version, &[destination], row)?;
             bucket.replace_in_place(&letter.row.key, &version)?;
         }
@@ -109,16 +109,16 @@ pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationI
 }
 
 /// Deletes the dead letters of destinations that no rule names.
-pub(crate) fn drop_unnamed(bucket: &mut BucketDraft<'_, '_>) -> Result<()> {
+pub(crate) fn drop_orphaned_dead_letters(bucket: &mut BucketDraft<'_, '_>) -> Result<()> {
     let mut left = DROPPED_MAX;
     for (destination, _) in query::outbox_counts(bucket.draft.view(), bucket.space)? {
-        if bucket.names(destination) {
+        if bucket.has_destination(destination) {
             continue;
         }
         let letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, left)?;
         left -= letters.len();
         for (clock, letter) in letters {
-            if let Some(version) = take(bucket, destination, clock, &letter.row)? {
+            if let Some(version) = take_dead_letter(bucket, destination, clock, &letter.row)? {
                 bucket.replace_in_place(&letter.row.key, &version)?;
             }
         }
@@ -128,19 +128,19 @@ pub(crate) fn drop_unnamed(bucket: &mut BucketDraft<'_, '_>) -> Result<()> {
 
 /// Deletes a dead letter and returns its version with its count lowered, or `None` if the version was permanently
 /// deleted.
-fn take(
+fn take_dead_letter(
     bucket: &mut BucketDraft<'_, '_>,
     destination: DestinationId,
     clock: u64,
     row: &OutboxRecord,
 ) -> Result<Option<VersionRecord>> {
     bucket.draft.delete(bucket.space.dead_letter(destination, clock));
-    bucket.count_rows(destination, |counts| counts.dead_letters = counts.dead_letters.saturating_sub(1))?;
+    bucket.update_outbox_counts(destination, |counts| counts.dead_letters = counts.dead_letters.saturating_sub(1))?;
     let selector = VersionSelector::Id(row.version);
     let found =
         object::query::version(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &row.key, selector)?;
     Ok(found.map(|(mut version, _)| {
-        version.replication.state.take_letter();
+        version.replication.state.remove_dead_letter();
         version
     }))
 }
@@ -154,7 +154,7 @@ pub fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleOutbox) -> 
         settle_row(&mut bucket, settled)?;
     }
     if let Some((destination, refusal)) = &settle.refusal {
-        bucket.count_rows(*destination, |counts| counts.refusal.clone_from(refusal))?;
+        bucket.update_outbox_counts(*destination, |counts| counts.refusal.clone_from(refusal))?;
     }
     Ok(Outcome::Done)
 }
@@ -163,7 +163,7 @@ fn settle_row(bucket: &mut BucketDraft<'_, '_>, settled: &Settled) -> Decision<(
     let Settled { destination, clock, result } = settled;
     let result = match result {
         // The destination is gone, so nobody could have a dead letter tried again.
-        Settlement::GivenUp { .. } if !bucket.names(*destination) => &Settlement::Dropped,
+        Settlement::GivenUp { .. } if !bucket.has_destination(*destination) => &Settlement::Dropped,
         result => result,
     };
     let Some(row) = bucket.take_row(*destination, *clock)? else {
@@ -181,7 +181,7 @@ fn settle_row(bucket: &mut BucketDraft<'_, '_>, settled: &Settled) -> Decision<(
     if let Settlement::GivenUp { reason } = result {
         let letter = DeadLetterRecord { row, reason: reason.clone(), given_up_ms: bucket.draft.time_ms };
         bucket.draft.put(bucket.space.dead_letter(*destination, *clock), &letter);
-        bucket.count_rows(*destination, |counts| counts.dead_letters += 1)?;
+        bucket.update_outbox_counts(*destination, |counts| counts.dead_letters += 1)?;
     }
     Ok(())
 }
@@ -204,7 +204,7 @@ pub(crate) fn begin(
     destination: DestinationId,
     with_replicas: bool,
 ) -> Decision<Outcome> {
-    let filled = bucket.rules.as_ref().and_then(|rules| rules.filled_under(destination));
+    let filled = bucket.rules.as_ref().and_then(|rules| rules.refill_id(destination));
     let destination = filled.ok_or(Refusal::NoSuchDestination)?;
     // The versions of a repair that is replaced are still needed.
     let running: Option<ResyncRecord> = bucket.draft.get(&bucket.space.resync(destination))?;
@@ -231,11 +231,11 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
     for mut listed in page.versions {
         resync.versions += 1;
         let row = match &repair {
-            Some((range, rules)) if rules.want_at(destination, &listed.key, &listed.record.kind) => {
+            Some((range, rules)) if rules.sends_to(destination, &listed.key, &listed.record.kind) => {
                 repair_row(bucket, rules, &listed.key, &listed.record, *range)
             }
             None if is_wanted(bucket, destination, &listed.key, &listed.record, resync.with_replicas) => {
-                Some(Row::of_version(bucket.draft.next_clock()))
+                Some(NewOutboxRow::for_version(bucket.draft.next_clock()))
             }
             Some(_) | None => None,
         };
@@ -265,5 +265,5 @@ fn is_wanted(
 ) -> bool {
     let came_from_elsewhere = matches!(record.replication.state, ReplicationState::Replica { .. });
     let rules = bucket.rules.as_ref();
-    (with_replicas || !came_from_elsewhere) && rules.is_some_and(|rules| rules.want_at(destination, key, &record.kind))
+    (with_replicas || !came_from_elsewhere) && rules.is_some_and(|rules| rules.sends_to(destination, key, &record.kind))
 }

@@ -39,7 +39,7 @@ pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -
     let to_fill = record.newly_filled(&before);
     bucket.draft.put(bucket.space.replication(), &record);
     bucket.rules = Some(record);
-    rows::drop_unnamed(&mut bucket)?;
+    rows::drop_orphaned_dead_letters(&mut bucket)?;
     for destination in to_fill {
         rows::begin(&mut bucket, destination, false)?;
     }
@@ -50,10 +50,10 @@ pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -
 /// says whether something is still to be sent under an ID.
 fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(DestinationId) -> bool) {
     let ReplicationRecord { rules, destinations, last_destination, .. } = record;
-    let has_rule = |known: &RuleDestination| rules.iter().any(|rule| known.is_of(rule));
+    let has_rule = |known: &RuleDestination| rules.iter().any(|rule| known.belongs_to(rule));
     destinations.retain(|known| rules.iter().any(|rule| rule.destination == known.destination));
     for rule in rules.iter() {
-        if destinations.iter().any(|known| known.is_of(rule)) {
+        if destinations.iter().any(|known| known.belongs_to(rule)) {
             continue;
         }
         // A renamed rule keeps its number and rows.
@@ -70,7 +70,7 @@ fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(Destin
 }
 
 impl RuleDestination {
-    fn is_of(&self, rule: &ReplicationRule) -> bool {
+    fn belongs_to(&self, rule: &ReplicationRule) -> bool {
         self.rule == rule.id && self.destination == rule.destination
     }
 }
@@ -82,18 +82,18 @@ impl ReplicationRecord {
     }
 
     fn number_of(&self, rule: &ReplicationRule) -> Option<DestinationId> {
-        self.destinations.iter().find(|known| known.is_of(rule)).map(|known| known.id)
+        self.destinations.iter().find(|known| known.belongs_to(rule)).map(|known| known.id)
     }
 
     /// Returns whether the destination's rule still exists. If not, the entry is only kept for what that rule has left
     /// to send.
     pub fn has_rule(&self, known: &RuleDestination) -> bool {
-        self.rules.iter().any(|rule| known.is_of(rule))
+        self.rules.iter().any(|rule| known.belongs_to(rule))
     }
 
     /// Returns the one ID of this destination under which a refill runs, so that each version is checked once,
     /// whichever rules send it.
-    pub(crate) fn filled_under(&self, id: DestinationId) -> Option<DestinationId> {
+    pub(crate) fn refill_id(&self, id: DestinationId) -> Option<DestinationId> {
         let sought = self.destination(id)?;
         self.destinations.iter().find(|known| known.destination == *sought).map(|known| known.id)
     }
@@ -101,13 +101,13 @@ impl ReplicationRecord {
     /// Returns the destinations that get existing versions under these rules, but did not under the rules `before`.
     fn newly_filled(&self, before: &ReplicationRecord) -> Vec<DestinationId> {
         let is_new = |known: &&RuleDestination| {
-            let is_first = self.filled_under(known.id) == Some(known.id);
-            is_first && self.fills(&known.destination) && !before.fills(&known.destination)
+            let is_first = self.refill_id(known.id) == Some(known.id);
+            is_first && self.sends_existing_to(&known.destination) && !before.sends_existing_to(&known.destination)
         };
         self.destinations.iter().filter(is_new).map(|known| known.id).collect()
     }
 
-    fn fills(&self, destination: &Destination) -> bool {
+    fn sends_existing_to(&self, destination: &Destination) -> bool {
         let fills = |rule: &ReplicationRule| rule.enabled && rule.existing_objects == Some(true);
         self.rules.iter().any(|rule| rule.destination == *destination && fills(rule))
     }
@@ -123,35 +123,41 @@ impl ReplicationRecord {
     }
 
     /// Returns whether any rule sends the version to the destination of `id`.
-    pub fn want_at(&self, id: DestinationId, key: &str, kind: &VersionKind) -> bool {
+    pub fn sends_to(&self, id: DestinationId, key: &str, kind: &VersionKind) -> bool {
         let sought = self.destination(id);
-        self.wanted_at(key, kind).into_iter().any(|wanted| self.destination(wanted) == sought)
+        self.destinations_for(key, kind).into_iter().any(|wanted| self.destination(wanted) == sought)
     }
 
     /// Returns the destinations of a version that was just written.
-    pub fn wanted_at(&self, key: &str, kind: &VersionKind) -> Vec<DestinationId> {
+    pub fn destinations_for(&self, key: &str, kind: &VersionKind) -> Vec<DestinationId> {
         match kind {
-            VersionKind::Object(object) => self.deciding(key, Some(&object.tags), |_| true),
-            VersionKind::DeleteMarker => self.deciding(key, None, ReplicationRule::sends_delete_markers),
+            VersionKind::Object(object) => self.select_destinations(key, Some(&object.tags), |_| true),
+            VersionKind::DeleteMarker => self.select_destinations(key, None, ReplicationRule::sends_delete_markers),
         }
     }
 
     /// Returns the destinations of changed tags: all that the old or the new tags select. A destination that lacks the
     /// version does not get it this way. As in Amazon S3, the tags at the time of the write decide that.
-    pub fn tags_wanted_at(&self, key: &str, old: &Pairs, new: &Pairs, state: ReplicationState) -> Vec<DestinationId> {
+    pub fn destinations_for_tags(
+        &self,
+        key: &str,
+        old: &Pairs,
+        new: &Pairs,
+        state: ReplicationState,
+    ) -> Vec<DestinationId> {
         let sends = |rule: &ReplicationRule| match state {
             ReplicationState::Replica { .. } => rule.replica_modifications == Some(true),
             _ => true,
         };
-        let mut wanted = self.deciding(key, Some(old), sends);
-        wanted.extend(self.deciding(key, Some(new), sends));
+        let mut wanted = self.select_destinations(key, Some(old), sends);
+        wanted.extend(self.select_destinations(key, Some(new), sends));
         wanted.sort_unstable();
         wanted.dedup();
         wanted
     }
 
     /// Returns the destinations for which `sends` is true of the matching rule with the greatest priority.
-    fn deciding(
+    fn select_destinations(
         &self,
         key: &str,
         tags: Option<&Pairs>,
@@ -215,11 +221,11 @@ mod tests {
 
     fn objects(record: &ReplicationRecord, key: &str, tags: &[(&str, &str)]) -> Vec<u32> {
         let tags = tags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        record.deciding(key, Some(&tags), |_| true).iter().map(|number| number.0).collect()
+        record.select_destinations(key, Some(&tags), |_| true).iter().map(|number| number.0).collect()
     }
 
     fn markers(record: &ReplicationRecord, key: &str) -> Vec<u32> {
-        record.wanted_at(key, &VersionKind::DeleteMarker).iter().map(|number| number.0).collect()
+        record.destinations_for(key, &VersionKind::DeleteMarker).iter().map(|number| number.0).collect()
     }
 
     #[test]
@@ -257,7 +263,7 @@ mod tests {
         let pair = |value: &str| vec![("to".to_owned(), value.to_owned())];
         let two_way = ReplicationRule { replica_modifications: Some(true), ..rule("c", 3, "", &[("to", "a")]) };
         let record = record(vec![rule("a", 1, "", &[("to", "a")]), rule("b", 2, "", &[("to", "b")]), two_way]);
-        let at = |state| record.tags_wanted_at("k", &pair("a"), &pair("b"), state);
+        let at = |state| record.destinations_for_tags("k", &pair("a"), &pair("b"), state);
         assert_eq!(at(ReplicationState::None), [1, 2, 3].map(DestinationId));
         assert_eq!(at(ReplicationState::Replica { arrived_ms: 1 }), [3].map(DestinationId));
     }

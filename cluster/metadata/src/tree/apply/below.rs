@@ -15,13 +15,13 @@ pub(crate) fn check(tree: &TreeDraft<'_, '_>, below: &Below) -> Decision<()> {
     if head == seen.changed_seq { Ok(()) } else { Err(Refusal::StaleRevision { head }.into()) }
 }
 
-pub(crate) fn copy_of(kept: &KeptRevision) -> TreeChange {
+pub(crate) fn kept_revision_copy(kept: &KeptRevision) -> TreeChange {
     let (from, rename) = (At::Entry(kept.entry), kept.rename.clone());
     TreeChange::Copy { from, rev: Some(kept.rev), to: vec![rename.name(1)], rename: Some(rename) }
 }
 
 /// Returns the same change with paths from the root.
-pub(crate) fn placed(tree: &TreeDraft<'_, '_>, folder: EntryId, change: &TreeChange) -> Decision<TreeChange> {
+pub(crate) fn with_root_paths(tree: &TreeDraft<'_, '_>, folder: EntryId, change: &TreeChange) -> Decision<TreeChange> {
     let above = query::path_to(tree.bucket.draft.view(), tree.space, folder)?.ok_or(Refusal::NoSuchEntry)?;
     let mut placed = change.clone();
     let path = match &mut placed {

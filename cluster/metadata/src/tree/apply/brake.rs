@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
-use crate::tree::apply::litter::throw_away;
+use crate::tree::apply::litter::trash_or_delete;
 use crate::tree::apply::trash::deletable;
 use crate::tree::command::{At, Brake};
 use crate::tree::{DeviceDeletes, query};
@@ -24,35 +24,35 @@ pub(crate) fn delete(
     brake: Brake,
 ) -> Decision<Outcome> {
     let found = deletable(tree, at, expected_rev)?;
-    let mut deletes = standing(tree)?;
+    let mut deletes = current_window(tree)?;
     if deletes.held_ms.is_some() {
         return Err(Refusal::DeviceHeld.into());
     }
     let time_ms = tree.time_ms();
     if deletes.allowed_until_ms > time_ms {
-        return throw_away(tree, found);
+        return trash_or_delete(tree, found);
     }
-    deletes.count(query::entries_of(&found.record));
-    if deletes.is_too_much(brake) {
+    deletes.count(query::entry_count(&found.record));
+    if deletes.exceeds(brake) {
         deletes.held_ms = Some(time_ms);
         remember(tree, deletes)?;
         return Ok(Outcome::DeviceHeld);
     }
     remember(tree, deletes)?;
-    throw_away(tree, found)
+    trash_or_delete(tree, found)
 }
 
 pub(crate) fn release(tree: &mut TreeDraft<'_, '_>, device: &str, allowed_until_ms: u64) -> Decision<Outcome> {
     let mut brake = query::brake(tree.bucket.draft.view(), tree.space)?;
     let known = brake.devices.iter_mut().find(|known| known.device == device).ok_or(Refusal::NoSuchDevice)?;
-    *known = DeviceDeletes { allowed_until_ms, ..beginning(tree, device)? };
+    *known = DeviceDeletes { allowed_until_ms, ..new_window(tree, device)? };
     tree.bucket.draft.put(tree.space.brake(), &brake);
     Ok(Outcome::Done)
 }
 
 /// Returns the deletes of the author's device in its current window, or an empty count if a new window begins.
-fn standing(tree: &TreeDraft<'_, '_>) -> Result<DeviceDeletes> {
-    let beginning = beginning(tree, &tree.author.device)?;
+fn current_window(tree: &TreeDraft<'_, '_>) -> Result<DeviceDeletes> {
+    let beginning = new_window(tree, &tree.author.device)?;
     let known = query::brake(tree.bucket.draft.view(), tree.space)?.devices;
     let known = known.into_iter().find(|known| known.device == tree.author.device);
     Ok(match known {
@@ -62,7 +62,7 @@ fn standing(tree: &TreeDraft<'_, '_>) -> Result<DeviceDeletes> {
     })
 }
 
-fn beginning(tree: &TreeDraft<'_, '_>, device: &str) -> Result<DeviceDeletes> {
+fn new_window(tree: &TreeDraft<'_, '_>, device: &str) -> Result<DeviceDeletes> {
     let root = query::find(tree.bucket.draft.view(), tree.space, &At::Entry(EntryId::ROOT))?;
     let totals = root.and_then(|root| root.record.folder().map(|folder| folder.totals)).unwrap_or_default();
     Ok(DeviceDeletes {
@@ -99,7 +99,7 @@ impl DeviceDeletes {
 
     /// Returns whether the deletes exceed the brake's limits. The largest delete does not count, because a person may
     /// have deleted one folder on purpose, and it is one item of the trash.
-    fn is_too_much(&self, brake: Brake) -> bool {
+    fn exceeds(&self, brake: Brake) -> bool {
         let counted = self.entries - self.largest;
         counted > brake.entries && counted.saturating_mul(100) > self.of_entries.saturating_mul(brake.percent)
     }

@@ -8,10 +8,10 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::object;
 use crate::outcome::{Outcome, Refusal};
-use crate::tree::apply::draft::{Found, Route, TotalsChange, TreeDraft, changed};
+use crate::tree::apply::draft::{LocatedEntry, Route, TotalsChange, TreeDraft, changed};
 use crate::tree::apply::purge::Removal;
 use crate::tree::apply::save;
-use crate::tree::apply::trash::{free_name, free_place, root_exists, whole};
+use crate::tree::apply::trash::{free_name, free_place, mark_arrived_whole, root_exists};
 use crate::tree::command::{At, AutoRename, CopiedEntry};
 use crate::tree::dav;
 use crate::tree::query::{self, DEPTH_MAX};
@@ -41,11 +41,11 @@ pub(crate) fn copy(
             let revision = revision.ok_or(Refusal::NoSuchRevision)?;
             let (route, name) = free_place(tree, to, rename)?;
             if rev.is_none()
-                && let Some(saved) = save::to_vacated(tree, &from, &route, &name, false)?
+                && let Some(saved) = save::save_to_vacated_name(tree, &from, &route, &name, false)?
             {
                 return Ok(changed(saved));
             }
-            let revision = name_again(tree, revision)?;
+            let revision = copy_revision(tree, revision)?;
             Ok(changed(tree.new_file(&route, &name, revision)?))
         }
         EntryKind::Folder(_) if rev.is_some() => Err(Refusal::NotAFile.into()),
@@ -55,7 +55,7 @@ pub(crate) fn copy(
 
 fn copy_folder(
     tree: &mut TreeDraft<'_, '_>,
-    from: &Found,
+    from: &LocatedEntry,
     to: &[EntryName],
     rename: Option<&AutoRename>,
 ) -> Decision<Outcome> {
@@ -73,7 +73,12 @@ fn copy_folder(
     let totals = copy_below(tree, seq, from.record.id, id, route.depth() + 1)?;
     tree.bucket.change.objects += signed(totals.files);
     let folder = FolderRecord { subtree_seq: seq, arrived_whole: true, totals };
-    Ok(changed(tree.arrive(&route, &name, whole(new_folder(tree, id, folder)), Some(PathSize::default()))?))
+    Ok(changed(tree.attach_entry(
+        &route,
+        &name,
+        mark_arrived_whole(new_folder(tree, id, folder)),
+        Some(PathSize::default()),
+    )?))
 }
 
 /// Copies the contents of folder `from` into folder `to`. The caller then writes the record of `to` with the returned
@@ -92,7 +97,7 @@ fn copy_below(tree: &mut TreeDraft<'_, '_>, seq: u64, from: EntryId, to: EntryId
                 EntryRecord { changed_seq: seq, ..new_folder(tree, id, folder) }
             }
             EntryKind::File(file) => {
-                let head = RevisionRecord { rev: seq, ..name_again(tree, file.head)? };
+                let head = RevisionRecord { rev: seq, ..copy_revision(tree, file.head)? };
                 EntryRecord {
                     id,
                     created_ms: tree.time_ms(),
@@ -105,7 +110,7 @@ fn copy_below(tree: &mut TreeDraft<'_, '_>, seq: u64, from: EntryId, to: EntryId
         below.files += totals.files;
         below.folders += totals.folders;
         below.bytes += totals.bytes;
-        tree.stand(to, &name, &copy);
+        tree.write_entry_rows(to, &name, &copy);
     }
     Ok(below)
 }
@@ -115,8 +120,8 @@ pub(crate) fn new_folder(tree: &TreeDraft<'_, '_>, id: EntryId, folder: FolderRe
 }
 
 /// Returns the revision for a copy, and adds a reference to the same bytes.
-pub(crate) fn name_again(tree: &mut TreeDraft<'_, '_>, revision: RevisionRecord) -> Result<RevisionRecord> {
-    object::references::name_again(tree.bucket.draft, tree.space.0.owner, &revision.content)?;
+pub(crate) fn copy_revision(tree: &mut TreeDraft<'_, '_>, revision: RevisionRecord) -> Result<RevisionRecord> {
+    object::references::add_reference(tree.bucket.draft, tree.space.0.owner, &revision.content)?;
     tree.bucket.change.versions += 1;
     tree.bucket.change.bytes += signed(revision.bytes);
     Ok(RevisionRecord {
@@ -198,12 +203,12 @@ fn check_target(
 }
 
 pub(crate) fn fill_copy(tree: &mut TreeDraft<'_, '_>, id: EntryId, entries: &[CopiedEntry]) -> Decision<Outcome> {
-    let mut copy = tree.copy_under_way(id)?;
+    let mut copy = tree.copy_in_progress(id)?;
     if entries.len() as u64 > ENTRIES_MAX {
         return Err(Refusal::TooManyEntries { limit: ENTRIES_MAX }.into());
     }
     for entry in entries {
-        take_in(tree, &mut copy, entry)?;
+        add_to_copy(tree, &mut copy, entry)?;
     }
     store_folders(tree, &copy, 0);
     copy.changed_ms = tree.time_ms();
@@ -211,7 +216,7 @@ pub(crate) fn fill_copy(tree: &mut TreeDraft<'_, '_>, id: EntryId, entries: &[Co
     Ok(Outcome::Done)
 }
 
-fn take_in(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, entry: &CopiedEntry) -> Decision<()> {
+fn add_to_copy(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, entry: &CopiedEntry) -> Decision<()> {
     let depth = entry.depth as usize;
     if depth > copy.open.len() {
         return Err(Refusal::ParentGone.into());
@@ -230,13 +235,13 @@ fn take_in(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, entry: &CopiedEn
         copy.open.push(OpenFolder { name: entry.name.clone(), entry: record });
         return Ok(());
     };
-    let Some(revision) = revision_then(tree, entry.original, rev)? else {
+    let Some(revision) = revision_to_copy(tree, entry.original, rev)? else {
         return Ok(());
     };
     let settled = copy.reserved.min(revision.bytes);
     copy.reserved -= settled;
     tree.record.reserved_bytes = tree.record.reserved_bytes.saturating_sub(settled);
-    let head = RevisionRecord { rev: seq, ..name_again(tree, revision)? };
+    let head = RevisionRecord { rev: seq, ..copy_revision(tree, revision)? };
     let record = EntryRecord {
         id: tree.next_entry(),
         created_ms: tree.time_ms(),
@@ -245,13 +250,13 @@ fn take_in(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, entry: &CopiedEn
     };
     count(copy, record.totals())?;
     let parent = copy.open.last().map_or(copy.folder.id, |folder| folder.entry.id);
-    tree.stand(parent, &entry.name, &record);
+    tree.write_entry_rows(parent, &entry.name, &record);
     Ok(())
 }
 
 /// Returns the revision to copy, wherever the file is by now. If that revision was removed since, it returns the newest
 /// one, and `None` if the file was permanently deleted.
-fn revision_then(tree: &TreeDraft<'_, '_>, original: EntryId, rev: u64) -> Result<Option<RevisionRecord>> {
+fn revision_to_copy(tree: &TreeDraft<'_, '_>, original: EntryId, rev: u64) -> Result<Option<RevisionRecord>> {
     let Some((record, _)) = query::wherever(tree.bucket.draft.view(), tree.space, original)? else {
         return Ok(None);
     };
@@ -264,7 +269,7 @@ fn count(copy: &mut CopyRecord, coming: Totals) -> Result<()> {
     let below = copy.open.iter_mut().map(|folder| &mut folder.entry);
     for entry in std::iter::once(&mut copy.folder).chain(below) {
         if let EntryKind::Folder(folder) = &mut entry.kind {
-            folder.totals = TotalsChange::coming(coming).added_to(folder.totals)?;
+            folder.totals = TotalsChange::adding(coming).added_to(folder.totals)?;
         }
     }
     Ok(())
@@ -274,19 +279,19 @@ fn count(copy: &mut CopyRecord, coming: Totals) -> Result<()> {
 fn store_folders(tree: &mut TreeDraft<'_, '_>, copy: &CopyRecord, depth: usize) {
     let parents = std::iter::once(copy.folder.id).chain(copy.open.iter().map(|folder| folder.entry.id));
     for (parent, folder) in parents.zip(&copy.open).skip(depth) {
-        tree.stand(parent, &folder.name, &folder.entry);
+        tree.write_entry_rows(parent, &folder.name, &folder.entry);
     }
 }
 
 pub(crate) fn link_copy(tree: &mut TreeDraft<'_, '_>, id: EntryId) -> Decision<Outcome> {
-    let copy = tree.copy_under_way(id)?;
+    let copy = tree.copy_in_progress(id)?;
     let (route, name) = free_place(tree, &copy.to, copy.rename.as_ref())?;
     tree.bucket.draft.delete(tree.space.copy(id));
     tree.free_reserve(&copy);
     tree.count_files(copy.folder.totals(), 1);
     // A rewind to a time when the copy was in progress must find it in no folder, as if it had been in the trash.
-    tree.note_stood(id, FormerPlace::Trash, tree.record.seq + 1)?;
-    Ok(changed(tree.arrive(&route, &name, whole(copy.folder), Some(PathSize::default()))?))
+    tree.record_former_place(id, FormerPlace::Trash, tree.record.seq + 1)?;
+    Ok(changed(tree.attach_entry(&route, &name, mark_arrived_whole(copy.folder), Some(PathSize::default()))?))
 }
 
 pub(crate) fn drop_copy(tree: &mut TreeDraft<'_, '_>, id: EntryId, limit: u32) -> Decision<Outcome> {
@@ -313,7 +318,7 @@ impl TreeDraft<'_, '_> {
         self.bucket.draft.get(&self.space.copy(id))
     }
 
-    pub(super) fn copy_under_way(&self, id: EntryId) -> Decision<CopyRecord> {
+    pub(super) fn copy_in_progress(&self, id: EntryId) -> Decision<CopyRecord> {
         Ok(self.copy(id)?.filter(|copy| !copy.purging).ok_or(Refusal::NoSuchCopy)?)
     }
 

@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::id::{EntryId, LinkId};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
-use crate::tree::apply::trash::{into_trash, movable};
+use crate::tree::apply::trash::{movable, move_to_trash};
 use crate::tree::command::{At, TreeChange};
 use crate::tree::transfer::{Departure, TransferRun, attachment, names_below};
 use crate::tree::{EntryRecord, query};
@@ -19,7 +19,7 @@ pub(super) fn depart(tree: &mut TreeDraft<'_, '_>, run: TransferRun, folder: Ent
         return Err(Refusal::NotAFolder.into());
     }
     let is_sealed = tree.record.departure.is_some_and(|departure| departure.is_sealed);
-    if own(tree, run)?.is_none() && is_sealed {
+    if own_departure(tree, run)?.is_none() && is_sealed {
         return Err(Refusal::FolderSealed.into());
     }
     tree.record.departure = Some(Departure { run, folder, is_sealed });
@@ -33,25 +33,31 @@ pub(super) fn seal(tree: &mut TreeDraft<'_, '_>, run: TransferRun) -> Decision<O
     Ok(Outcome::Done)
 }
 
-pub(super) fn stay(tree: &mut TreeDraft<'_, '_>, run: TransferRun) -> Decision<Outcome> {
-    if own(tree, run)?.is_some() {
+pub(super) fn cancel_departure(tree: &mut TreeDraft<'_, '_>, run: TransferRun) -> Decision<Outcome> {
+    if own_departure(tree, run)?.is_some() {
         tree.record.departure = None;
     }
     Ok(Outcome::Done)
 }
 
-pub(super) fn leave(tree: &mut TreeDraft<'_, '_>, run: TransferRun, links: &[LinkId]) -> Decision<Outcome> {
-    let Some(departure) = own(tree, run)?.filter(|departure| departure.is_sealed) else { return Ok(Outcome::Done) };
+pub(super) fn complete_departure(
+    tree: &mut TreeDraft<'_, '_>,
+    run: TransferRun,
+    links: &[LinkId],
+) -> Decision<Outcome> {
+    let Some(departure) = own_departure(tree, run)?.filter(|departure| departure.is_sealed) else {
+        return Ok(Outcome::Done);
+    };
     for link in links {
         tree.bucket.draft.delete(tree.space.link(*link));
     }
     tree.record.departure = None;
     let folder = movable(tree, &At::Entry(departure.folder))?;
-    into_trash(tree, folder)
+    move_to_trash(tree, folder)
 }
 
 /// Returns the departure if it belongs to this transfer. Refused if a later attempt has taken it over.
-fn own(tree: &TreeDraft<'_, '_>, run: TransferRun) -> Decision<Option<Departure>> {
+fn own_departure(tree: &TreeDraft<'_, '_>, run: TransferRun) -> Decision<Option<Departure>> {
     match tree.record.departure.filter(|departure| departure.run.transfer == run.transfer) {
         Some(departure) if departure.run.number > run.number => Err(Refusal::StaleTransfer.into()),
         own => Ok(own),
@@ -69,7 +75,7 @@ pub(super) enum Guard {
 
 /// Checks a change against a departing folder, and returns what to do once it is decided. Called before every change of
 /// a tree.
-pub(super) fn before(tree: &TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Guard> {
+pub(super) fn check_before_change(tree: &TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Guard> {
     let Some(departure) = tree.record.departure else { return Ok(Guard::Nothing) };
     let view = tree.bucket.draft.view();
     // Find the entry of a change that leaves no trace in the folders above it, and whether the change concerns the
@@ -97,7 +103,7 @@ pub(super) fn before(tree: &TreeDraft<'_, '_>, change: &TreeChange) -> Decision<
     })
 }
 
-pub(super) fn after(tree: &mut TreeDraft<'_, '_>, guard: Guard) -> Decision<()> {
+pub(super) fn check_after_change(tree: &mut TreeDraft<'_, '_>, guard: Guard) -> Decision<()> {
     match guard {
         Guard::Nothing => Ok(()),
         Guard::Unchanged(before) => {

@@ -21,7 +21,7 @@ use crate::tree::{
     PlaceRecord, Totals, TreeRecord,
 };
 
-pub(crate) use crate::tree::query::{Found, Route, Spot};
+pub(crate) use crate::tree::query::{LocatedEntry, Route, RouteFolder};
 
 pub(crate) struct TreeDraft<'d, 'a> {
     pub(crate) bucket: BucketDraft<'d, 'a>,
@@ -40,7 +40,7 @@ pub(crate) struct TreeDraft<'d, 'a> {
 }
 
 /// Creates the tree of a new bucket with an empty root. Repeating it changes nothing.
-pub(crate) fn found(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<()> {
+pub(crate) fn create_tree(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<()> {
     let space = TreeSpace(BucketSpace::new(owner, bucket));
     if draft.exists(&space.tree())? {
         return Ok(());
@@ -112,12 +112,12 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     }
 
     /// Returns a live entry. Refused if there is none.
-    pub(crate) fn find(&self, at: &At) -> Decision<Found> {
+    pub(crate) fn find(&self, at: &At) -> Decision<LocatedEntry> {
         Ok(query::find(self.bucket.draft.view(), self.space, at)?.ok_or(Refusal::NoSuchEntry)?)
     }
 
     /// Returns the entry with this name in a folder.
-    pub(crate) fn child(&self, route: &Route, name: &EntryName) -> Result<Option<Found>> {
+    pub(crate) fn child(&self, route: &Route, name: &EntryName) -> Result<Option<LocatedEntry>> {
         query::child(self.bucket.draft.view(), self.space, route, &name.key)
     }
 
@@ -125,8 +125,8 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     pub(crate) fn ensure_folders(&mut self, path: &[EntryName]) -> Decision<Route> {
         let mut route = Route::root();
         for name in path {
-            let folder = match query::named(self.bucket.draft.view(), self.space, route.folder(), &name.key)? {
-                Some((name, record)) => Found { route, name, record },
+            let folder = match query::child_by_name(self.bucket.draft.view(), self.space, route.folder(), &name.key)? {
+                Some((name, record)) => LocatedEntry { route, name, record },
                 None => self.add_folder(&route, name)?,
             };
             route = folder.into_route()?;
@@ -134,7 +134,7 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         Ok(route)
     }
 
-    pub(crate) fn add_folder(&mut self, route: &Route, name: &EntryName) -> Decision<Found> {
+    pub(crate) fn add_folder(&mut self, route: &Route, name: &EntryName) -> Decision<LocatedEntry> {
         let record = EntryRecord {
             id: self.next_entry(),
             created_ms: self.time_ms(),
@@ -142,7 +142,7 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
             kind: EntryKind::Folder(FolderRecord::default()),
         };
         self.begin_path_bound(record.id);
-        self.arrive(route, name, record, None)
+        self.attach_entry(route, name, record, None)
     }
 
     pub(crate) fn next_entry(&mut self) -> EntryId {
@@ -152,13 +152,13 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
 
     /// Adds an entry to a folder in which its name is free, with a row in the feed. `former` is the path that it had,
     /// empty for a copy. It is `None` for a new entry.
-    pub(crate) fn arrive(
+    pub(crate) fn attach_entry(
         &mut self,
         route: &Route,
         name: &EntryName,
         mut record: EntryRecord,
         former: Option<PathSize>,
-    ) -> Decision<Found> {
+    ) -> Decision<LocatedEntry> {
         if self.bucket.draft.level >= Level(3) {
             self.check_paths(&record, former.unwrap_or_default(), PathSize::at(route, name))?;
         } else if route.depth() > DEPTH_MAX {
@@ -166,13 +166,13 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         }
         self.raise_path_bounds(route, name, &record)?;
         self.note_change(&mut record)?;
-        self.stand(route.folder(), name, &record);
-        self.touch(route, TotalsChange::coming(record.totals()))?;
-        Ok(Found { route: route.clone(), name: name.clone(), record })
+        self.write_entry_rows(route.folder(), name, &record);
+        self.update_ancestors(route, TotalsChange::adding(record.totals()))?;
+        Ok(LocatedEntry { route: route.clone(), name: name.clone(), record })
     }
 
     /// Writes the three rows of an entry in a folder.
-    pub(crate) fn stand(&mut self, parent: EntryId, name: &EntryName, record: &EntryRecord) {
+    pub(crate) fn write_entry_rows(&mut self, parent: EntryId, name: &EntryName, record: &EntryRecord) {
         let is_folder = record.is_folder();
         let draft = &mut *self.bucket.draft;
         draft.put(self.space.entry(parent, &name.name, is_folder), record);
@@ -181,9 +181,9 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     }
 
     /// Takes an entry out of its folder. The caller writes its new `place`.
-    pub(crate) fn leave(&mut self, found: &Found) -> Result<()> {
+    pub(crate) fn detach_entry(&mut self, found: &LocatedEntry) -> Result<()> {
         self.unlink(found.route.folder(), &found.name, found.record.is_folder());
-        self.touch(&found.route, TotalsChange::going(found.record.totals()))
+        self.update_ancestors(&found.route, TotalsChange::removing(found.record.totals()))
     }
 
     pub(crate) fn unlink(&mut self, parent: EntryId, name: &EntryName, is_folder: bool) {
@@ -192,29 +192,29 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     }
 
     /// Updates an entry where it is, with a row in the feed.
-    pub(crate) fn update(&mut self, found: &mut Found, before: Totals) -> Result<()> {
+    pub(crate) fn update(&mut self, found: &mut LocatedEntry, before: Totals) -> Result<()> {
         self.note_change(&mut found.record)?;
         self.put_in_place(found);
-        self.touch(&found.route, TotalsChange::between(before, found.record.totals()))
+        self.update_ancestors(&found.route, TotalsChange::between(before, found.record.totals()))
     }
 
-    pub(crate) fn put_in_place(&mut self, found: &Found) {
+    pub(crate) fn put_in_place(&mut self, found: &LocatedEntry) {
         let key = self.space.entry(found.route.folder(), &found.name.name, found.record.is_folder());
         self.bucket.draft.put(key, &found.record);
     }
 
     /// Records the change in every folder from the root down to here.
-    pub(crate) fn touch(&mut self, route: &Route, change: TotalsChange) -> Result<()> {
-        route.spots().iter().try_for_each(|spot| self.touch_folder(spot, change))
+    pub(crate) fn update_ancestors(&mut self, route: &Route, change: TotalsChange) -> Result<()> {
+        route.folders().iter().try_for_each(|spot| self.touch_folder(spot, change))
     }
 
-    pub(crate) fn touch_folder(&mut self, spot: &Spot, change: TotalsChange) -> Result<()> {
+    pub(crate) fn touch_folder(&mut self, spot: &RouteFolder, change: TotalsChange) -> Result<()> {
         let key = self.space.entry(spot.parent, &spot.name, true);
         let missing = || Error::new(ErrorKind::Corrupt, format!("folder {:?} has no record", spot.id));
         let mut record: EntryRecord = self.bucket.draft.get(&key)?.ok_or_else(missing)?;
         if let EntryKind::Folder(folder) = &mut record.kind {
             folder.subtree_seq = folder.subtree_seq.max(self.record.seq);
-            if !change.is_nothing() {
+            if !change.is_zero() {
                 folder.totals = change.added_to(folder.totals)?;
             }
         }
@@ -229,12 +229,12 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
 }
 
 /// Returns the outcome for a changed entry.
-pub(crate) fn changed(found: Found) -> Outcome {
+pub(crate) fn changed(found: LocatedEntry) -> Outcome {
     Outcome::EntryChanged(EntryChanged { path: found.path(), entry: found.record, unchanged: false, trashed: None })
 }
 
 /// Returns the outcome for an entry that was already as requested.
-pub(crate) fn unchanged(found: Found) -> Outcome {
+pub(crate) fn unchanged(found: LocatedEntry) -> Outcome {
     Outcome::EntryChanged(EntryChanged { path: found.path(), entry: found.record, unchanged: true, trashed: None })
 }
 
@@ -247,11 +247,11 @@ pub(crate) struct TotalsChange {
 }
 
 impl TotalsChange {
-    pub(crate) fn coming(totals: Totals) -> Self {
+    pub(crate) fn adding(totals: Totals) -> Self {
         Self { before: Totals::default(), after: totals }
     }
 
-    pub(crate) fn going(totals: Totals) -> Self {
+    pub(crate) fn removing(totals: Totals) -> Self {
         Self { before: totals, after: Totals::default() }
     }
 
@@ -259,18 +259,18 @@ impl TotalsChange {
         Self { before, after }
     }
 
-    pub(crate) fn is_nothing(&self) -> bool {
+    pub(crate) fn is_zero(&self) -> bool {
         self.before == self.after
     }
 
     pub(crate) fn added_to(&self, totals: Totals) -> Result<Totals> {
         let (before, after) = (&self.before, &self.after);
         Ok(Totals {
-            files: moved("files", totals.files, before.files, after.files)?,
-            folders: moved("folders", totals.folders, before.folders, after.folders)?,
-            bytes: moved("bytes", totals.bytes, before.bytes, after.bytes)?,
-            revisions: moved("revisions", totals.revisions, before.revisions, after.revisions)?,
-            revision_bytes: moved(
+            files: adjusted_total("files", totals.files, before.files, after.files)?,
+            folders: adjusted_total("folders", totals.folders, before.folders, after.folders)?,
+            bytes: adjusted_total("bytes", totals.bytes, before.bytes, after.bytes)?,
+            revisions: adjusted_total("revisions", totals.revisions, before.revisions, after.revisions)?,
+            revision_bytes: adjusted_total(
                 "revision bytes",
                 totals.revision_bytes,
                 before.revision_bytes,
@@ -280,7 +280,7 @@ impl TotalsChange {
     }
 }
 
-fn moved(what: &str, count: u64, before: u64, after: u64) -> Result<u64> {
+fn adjusted_total(what: &str, count: u64, before: u64, after: u64) -> Result<u64> {
     count
         .checked_add(after)
         .and_then(|count| count.checked_sub(before))

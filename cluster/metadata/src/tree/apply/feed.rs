@@ -9,7 +9,7 @@ use crate::apply::Decision;
 use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::Outcome;
-use crate::tree::apply::draft::{Found, TreeDraft};
+use crate::tree::apply::draft::{LocatedEntry, TreeDraft};
 use crate::tree::{ChangeRecord, EntryKind, EntryRecord, FeedTrimRecord, FormerPlace, VacatedRecord, query};
 
 /// Limit of vacated places that one command forgets, and of the rows that it reads to find them.
@@ -76,7 +76,7 @@ impl TreeDraft<'_, '_> {
     }
 
     /// Records in the feed that the entry has left its place. Returns the seq of the row.
-    pub(crate) fn vacate(&mut self, found: &Found) -> Result<u64> {
+    pub(crate) fn vacate(&mut self, found: &LocatedEntry) -> Result<u64> {
         let (parent, folded) = (found.route.folder(), &found.name.key);
         let place = self.space.vacated(parent, folded);
         if let Some(before) = self.bucket.draft.get::<VacatedRecord>(&place)? {
@@ -92,13 +92,13 @@ impl TreeDraft<'_, '_> {
             by: Some(self.author.clone()),
         };
         self.bucket.draft.put(place, &vacated);
-        self.note_stood(found.record.id, FormerPlace::Folder { parent, name: found.name.clone() }, seq)?;
+        self.record_former_place(found.record.id, FormerPlace::Folder { parent, name: found.name.clone() }, seq)?;
         self.bucket.draft.put(self.space.change(seq), &ChangeRecord::Vacated { parent, key: folded.clone() });
         Ok(seq)
     }
 
     /// Returns the record of the last entry that left this place.
-    pub(crate) fn last_here(&self, parent: EntryId, folded: &str) -> Result<Option<VacatedRecord>> {
+    pub(crate) fn last_vacated(&self, parent: EntryId, folded: &str) -> Result<Option<VacatedRecord>> {
         self.bucket.draft.get(&self.space.vacated(parent, folded))
     }
 }

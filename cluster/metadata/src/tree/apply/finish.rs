@@ -9,8 +9,8 @@ use crate::error::Result;
 use crate::id::VersionId;
 use crate::object::{self, Content};
 use crate::outcome::{EntryChanged, ObjectWritten, Outcome, Refusal};
-use crate::tree::apply::draft::{Found, TreeDraft, changed, unchanged};
-use crate::tree::apply::target::{self, Place, Target, Wanted};
+use crate::tree::apply::draft::{LocatedEntry, TreeDraft, changed, unchanged};
+use crate::tree::apply::target::{self, FileSlot, Target, WriteIntent};
 use crate::tree::command::{CompleteFile, FinishSession, NewFile};
 use crate::tree::{FinishedSession, SessionKind, SessionRecord};
 use crate::upload::complete::Completion;
@@ -24,7 +24,7 @@ pub(crate) fn finish_session(tree: &mut TreeDraft<'_, '_>, finish: &FinishSessio
     }
     let parts = tree.session_parts(&session)?;
     check_complete(&session, finish, &parts)?;
-    let wanted = Wanted {
+    let wanted = WriteIntent {
         path: &finish.path,
         mode: &finish.mode,
         rename: finish.rename.as_ref(),
@@ -91,13 +91,13 @@ fn join(tree: &mut TreeDraft<'_, '_>, session: &SessionRecord, parts: &[PartReco
             let manifest = ManifestRecord { parts: parts.iter().map(|part| (part.number, part.bytes)).collect() };
             tree.bucket.draft.put(tree.space.0.manifest(session.session), &manifest);
             let content = Content::Parts { bucket: tree.space.0.bucket, upload: session.session };
-            object::references::name_again(tree.bucket.draft, tree.space.0.owner, &content)?;
+            object::references::add_reference(tree.bucket.draft, tree.space.0.owner, &content)?;
             Ok(content)
         }
     }
 }
 
-fn remember(tree: &mut TreeDraft<'_, '_>, session: SessionRecord, found: &Found) {
+fn remember(tree: &mut TreeDraft<'_, '_>, session: SessionRecord, found: &LocatedEntry) {
     let finished = FinishedSession { path: found.path(), entry: found.record.clone() };
     let record =
         SessionRecord { reserved: 0, closed: true, state: bytes::Bytes::new(), finished: Some(finished), ..session };
@@ -114,10 +114,10 @@ pub(crate) fn complete_upload(tree: &mut TreeDraft<'_, '_>, complete: &CompleteF
         checksum_type: complete.checksum_type,
         expected_bytes: complete.expected_bytes,
     };
-    let Some(standing) = upload::complete::standing(&tree.bucket, &completion)? else {
+    let Some(standing) = upload::complete::find_upload(&tree.bucket, &completion)? else {
         return upload::complete::replay(&tree.bucket, &completion);
     };
-    let wanted = Wanted {
+    let wanted = WriteIntent {
         path: &complete.path,
         mode: &complete.mode,
         rename: complete.rename.as_ref(),
@@ -126,7 +126,7 @@ pub(crate) fn complete_upload(tree: &mut TreeDraft<'_, '_>, complete: &CompleteF
     };
     let place = match target::find(tree, &wanted)? {
         // Does not happen without a content hash, and a further revision with the same contents would do no harm.
-        Target::Unchanged(found) => Place::Over(found),
+        Target::Unchanged(found) => FileSlot::Over(found),
         Target::Write(place) => place,
     };
     let object = upload::complete::assemble(&mut tree.bucket, standing, &completion)?;
@@ -147,10 +147,10 @@ pub(crate) fn complete_upload(tree: &mut TreeDraft<'_, '_>, complete: &CompleteF
     Ok(Outcome::ObjectWritten(written))
 }
 
-fn written(found: &Found) -> Decision<ObjectWritten> {
+fn written(found: &LocatedEntry) -> Decision<ObjectWritten> {
     let head = &found.record.file().ok_or(Refusal::NotAFile)?.head;
     Ok(ObjectWritten {
-        version: VersionId::of_revision(head.rev, found.record.id),
+        version: VersionId::from_revision(head.rev, found.record.id),
         is_null: false,
         versioned: true,
         etag: head.etag,

@@ -17,7 +17,7 @@ pub(crate) fn create(tree: &mut TreeDraft<'_, '_>, link: &LinkRecord) -> Decisio
 }
 
 pub(crate) fn update(tree: &mut TreeDraft<'_, '_>, link: LinkId, update: &LinkUpdate) -> Decision<Outcome> {
-    let mut record = standing(tree, link)?;
+    let mut record = existing_link(tree, link)?;
     if let Some(expires_ms) = update.expires_ms {
         record.expires_ms = expires_ms;
     }
@@ -32,14 +32,14 @@ pub(crate) fn update(tree: &mut TreeDraft<'_, '_>, link: LinkId, update: &LinkUp
 }
 
 pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Decision<Outcome> {
-    standing(tree, link)?;
+    existing_link(tree, link)?;
     tree.bucket.draft.delete(tree.space.link(link));
     Ok(Outcome::Done)
 }
 
 /// Counts a download. It is decided in `apply`, so that the last allowed download is granted only once.
 pub(crate) fn count_download(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Decision<Outcome> {
-    let mut record = standing(tree, link)?;
+    let mut record = existing_link(tree, link)?;
     let is_over = record.expires_ms.is_some_and(|expires_ms| expires_ms <= tree.time_ms());
     let is_used_up = record.downloads_max.is_some_and(|downloads_max| record.downloads >= downloads_max);
     if is_over || is_used_up {
@@ -50,6 +50,6 @@ pub(crate) fn count_download(tree: &mut TreeDraft<'_, '_>, link: LinkId) -> Deci
     Ok(Outcome::Done)
 }
 
-fn standing(tree: &TreeDraft<'_, '_>, link: LinkId) -> Decision<LinkRecord> {
+fn existing_link(tree: &TreeDraft<'_, '_>, link: LinkId) -> Decision<LinkRecord> {
     Ok(tree.bucket.draft.get(&tree.space.link(link))?.ok_or(Refusal::NoSuchLink)?)
 }

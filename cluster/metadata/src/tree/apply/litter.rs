@@ -9,12 +9,12 @@ use crate::apply::Decision;
 use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{EntryChanged, Outcome};
-use crate::tree::apply::draft::{Found, TreeDraft};
+use crate::tree::apply::draft::{LocatedEntry, TreeDraft};
 use crate::tree::apply::purge::purge;
 use crate::tree::apply::save::DRAFT_MS_MAX;
-use crate::tree::apply::trash::into_trash;
+use crate::tree::apply::trash::move_to_trash;
 use crate::tree::command::At;
-use crate::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_helper, is_temporary, is_too_large};
+use crate::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_helper, is_temporary, is_too_large_for_lock_file};
 use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRecord, comments, query};
 
 /// Entries and revisions that are removed at once. Anything larger goes to the trash.
@@ -24,25 +24,25 @@ const NEARBY: usize = 8;
 /// If an entry has moved more often than this, its oldest former places may have been forgotten.
 const MOVES_MAX: usize = 16;
 
-/// Moves an entry to the trash, or deletes it permanently if it is a leftover of a program (`is_litter`).
-pub(crate) fn throw_away(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> {
-    if tree.bucket.draft.level < Level(3) || !is_litter(tree, &found)? {
-        return into_trash(tree, found);
+/// Moves an entry to the trash, or deletes it permanently if it is a leftover of a program (`skips_trash`).
+pub(crate) fn trash_or_delete(tree: &mut TreeDraft<'_, '_>, found: LocatedEntry) -> Decision<Outcome> {
+    if tree.bucket.draft.level < Level(3) || !skips_trash(tree, &found)? {
+        return move_to_trash(tree, found);
     }
     let (path, entry) = (found.path(), found.record.clone());
-    delete_for_good(tree, found)?;
+    delete_permanently(tree, found)?;
     Ok(Outcome::EntryChanged(EntryChanged { path, entry, unchanged: false, trashed: None }))
 }
 
 /// Deletes an entry permanently. The entry must have fewer than `ROWS_MAX` rows.
-pub(crate) fn delete_for_good(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<()> {
-    if let Outcome::EntryChanged(EntryChanged { trashed: Some(seq), .. }) = into_trash(tree, found)? {
+pub(crate) fn delete_permanently(tree: &mut TreeDraft<'_, '_>, found: LocatedEntry) -> Decision<()> {
+    if let Outcome::EntryChanged(EntryChanged { trashed: Some(seq), .. }) = move_to_trash(tree, found)? {
         purge(tree, seq, ROWS_MAX)?;
     }
     Ok(())
 }
 
-fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
+fn skips_trash(tree: &TreeDraft<'_, '_>, found: &LocatedEntry) -> Result<bool> {
     let (totals, record) = (found.record.totals(), &found.record);
     if totals.files > NEARBY as u64 || totals.folders > 1 || totals.revisions > u64::from(ROWS_MAX / 2) {
         return Ok(false);
@@ -51,26 +51,26 @@ fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
         if comments::has_any(tree, record.id)? {
             return Ok(false);
         }
-        let folders = found.route.spots();
+        let folders = found.route.folders();
         // These are the temporary files of a save in another drive. A person may have kept an older one.
         let is_recent = tree.time_ms().saturating_sub(record.created_ms) <= DRAFT_MS_MAX;
         if is_recent && folders.get(1).is_some_and(|top| top.name.starts_with(SAVING_FOLDER)) {
             // Neither the file nor a folder above it may have been moved here.
             for entry in folders.iter().skip(1).map(|folder| folder.id).chain([record.id]) {
-                if !query::stood(tree.bucket.draft.view(), tree.space, entry)?.is_empty() {
+                if !query::former_places(tree.bucket.draft.view(), tree.space, entry)?.is_empty() {
                     return Ok(false);
                 }
             }
             return Ok(true);
         }
         let is_in_helper = folders.last().is_some_and(|folder| is_helper(&folder.name));
-        return is_spare_file(tree, (found.route.folder(), is_in_helper), &found.name, record);
+        return is_disposable_file(tree, (found.route.folder(), is_in_helper), &found.name, record);
     }
     if !was_always_helper(tree, &found.name, record.id)? {
         return Ok(false);
     }
     for (name, file) in query::named_children(tree.bucket.draft.view(), tree.space, record.id, &[], NEARBY)? {
-        if comments::has_any(tree, file.id)? || !is_spare_file(tree, (record.id, true), &name, &file)? {
+        if comments::has_any(tree, file.id)? || !is_disposable_file(tree, (record.id, true), &name, &file)? {
             return Ok(false);
         }
     }
@@ -78,25 +78,27 @@ fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
 }
 
 /// Returns whether the entry is a helper file, or a temporary or backup file that has no contents of its own.
-fn is_spare_file(
+fn is_disposable_file(
     tree: &TreeDraft<'_, '_>,
     (folder, is_in_helper): (EntryId, bool),
     name: &EntryName,
     record: &EntryRecord,
 ) -> Result<bool> {
     if was_always_helper(tree, name, record.id)? {
-        return Ok(!is_too_large(&name.name, record.totals().bytes));
+        return Ok(!is_too_large_for_lock_file(&name.name, record.totals().bytes));
     }
     let view = tree.bucket.draft.view();
     let Some(file) = record.file().filter(|file| file.revision_bytes == 0) else { return Ok(false) };
     // Which names are backups depends on the original, and is checked below. A spreadsheet has the most backup names.
-    if !(is_in_helper || is_backup_of(&name.name, ".xlsx")) || !query::stood(view, tree.space, record.id)?.is_empty() {
+    if !(is_in_helper || is_backup_of(&name.name, ".xlsx"))
+        || !query::former_places(view, tree.space, record.id)?.is_empty()
+    {
         return Ok(false);
     }
     if file.head.bytes == 0 {
         return Ok(is_temporary(&name.name));
     }
-    for id in neighbours(tree, folder, name)?.into_iter().filter(|id| *id != record.id) {
+    for id in candidate_originals(tree, folder, name)?.into_iter().filter(|id| *id != record.id) {
         let Some(original) = query::find(view, tree.space, &At::Entry(id))? else { continue };
         let is_its_backup = is_in_helper || is_backup_of(&name.name, &original.name.name);
         let Some(saved) = original.record.file().filter(|_| is_its_backup && !is_temporary(&original.name.name)) else {
@@ -111,8 +113,8 @@ fn is_spare_file(
 }
 
 /// Returns the entry that had this name before, and the entries that changed last.
-fn neighbours(tree: &TreeDraft<'_, '_>, folder: EntryId, name: &EntryName) -> Result<Vec<EntryId>> {
-    let mut entries = Vec::from_iter(tree.last_here(folder, &name.key)?.map(|last| last.entry));
+fn candidate_originals(tree: &TreeDraft<'_, '_>, folder: EntryId, name: &EntryName) -> Result<Vec<EntryId>> {
+    let mut entries = Vec::from_iter(tree.last_vacated(folder, &name.key)?.map(|last| last.entry));
     for seq in (1..=tree.record.seq).rev().take(NEARBY) {
         if let Some(ChangeRecord::Entry(entry)) = tree.bucket.draft.get(&tree.space.change(seq))? {
             entries.push(entry);
@@ -133,7 +135,7 @@ fn was_always_helper(tree: &TreeDraft<'_, '_>, name: &EntryName, entry: EntryId)
     if !is_helper(&name.name) {
         return Ok(false);
     }
-    let places = query::stood(tree.bucket.draft.view(), tree.space, entry)?;
+    let places = query::former_places(tree.bucket.draft.view(), tree.space, entry)?;
     let is_of_helper = |place: &FormerPlace| match place {
         FormerPlace::Folder { name, .. } => is_helper(&name.name),
         FormerPlace::Trash => true,

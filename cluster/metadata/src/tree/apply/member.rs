@@ -45,85 +45,88 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, folder: EntryId, user: UserId
 }
 
 /// A change that its author, a member of the folder, may make.
-pub(crate) struct Admitted {
+pub(crate) struct AuthorizedTreeChange {
     /// The change, with paths from the root.
     pub(crate) change: TreeChange,
     /// The shared folder, or `None` if the author is leaving it.
     folder: Option<SharedFolder>,
 }
 
-pub(crate) fn admit(
+pub(crate) fn authorize_change(
     tree: &TreeDraft<'_, '_>,
     folder: EntryId,
     holder: UserId,
     change: &TreeChange,
-) -> Decision<Admitted> {
+) -> Decision<AuthorizedTreeChange> {
     let (view, user) = (tree.bucket.draft.view(), tree.author.user);
     // A member may always leave, whatever the role, and also while the folder is in the trash.
     if *change == (TreeChange::RemoveMember { folder, user }) {
-        return Ok(Admitted { change: change.clone(), folder: None });
+        return Ok(AuthorizedTreeChange { change: change.clone(), folder: None });
     }
     let folder = SharedFolder::open(view, tree.space, folder, holder)?.ok_or(Refusal::NotAMember)?;
     if let TreeChange::Comment { file, change: comment } = change {
-        comments::admit(tree, &folder, *file, comment)?;
-        return Ok(Admitted { change: change.clone(), folder: Some(folder) });
+        comments::authorize_member(tree, &folder, *file, comment)?;
+        return Ok(AuthorizedTreeChange { change: change.clone(), folder: Some(folder) });
     }
     if !folder.is_editor() {
         return Err(Refusal::RoleForbids.into());
     }
-    let within = Within { tree, folder: &folder };
-    let change = if folder.is_file() { within.on_file(change.clone()) } else { within.placed(change.clone()) }?;
-    Ok(Admitted { change, folder: Some(folder) })
+    let within = SharedScope { tree, folder: &folder };
+    let change =
+        if folder.is_file() { within.file_change(change.clone()) } else { within.folder_change(change.clone()) }?;
+    Ok(AuthorizedTreeChange { change, folder: Some(folder) })
 }
 
-impl Admitted {
-    pub(crate) fn shown(&self, outcome: Outcome) -> Outcome {
+impl AuthorizedTreeChange {
+    pub(crate) fn with_member_paths(&self, outcome: Outcome) -> Outcome {
         match (outcome, &self.folder) {
             (Outcome::EntryChanged(changed), Some(folder)) => {
-                Outcome::EntryChanged(EntryChanged { path: folder.shown(&changed.path), ..changed })
+                Outcome::EntryChanged(EntryChanged { path: folder.member_path(&changed.path), ..changed })
             }
             (outcome, _) => outcome,
         }
     }
 }
 
-struct Within<'t, 'd, 'a> {
+struct SharedScope<'t, 'd, 'a> {
     tree: &'t TreeDraft<'d, 'a>,
     folder: &'t SharedFolder,
 }
 
-impl Within<'_, '_, '_> {
+impl SharedScope<'_, '_, '_> {
     /// Returns the same change with paths from the root. Refused unless all entries that it names are in the folder.
-    fn placed(&self, change: TreeChange) -> Decision<TreeChange> {
+    fn folder_change(&self, change: TreeChange) -> Decision<TreeChange> {
         Ok(match change {
-            TreeChange::PutFile(put) => TreeChange::PutFile(PutFile { path: self.below(&put.path)?, ..put }),
-            TreeChange::CreateFolder { path, rename } => TreeChange::CreateFolder { path: self.below(&path)?, rename },
+            TreeChange::PutFile(put) => TreeChange::PutFile(PutFile { path: self.path_from_root(&put.path)?, ..put }),
+            TreeChange::CreateFolder { path, rename } => {
+                TreeChange::CreateFolder { path: self.path_from_root(&path)?, rename }
+            }
             TreeChange::Move { from, to, rename } => {
-                TreeChange::Move { from: self.inside(&from)?, to: self.below(&to)?, rename }
+                TreeChange::Move { from: self.resolve_inside(&from)?, to: self.path_from_root(&to)?, rename }
             }
             TreeChange::Copy { from, rev, to, rename } => {
-                TreeChange::Copy { from: self.inside(&from)?, rev, to: self.below(&to)?, rename }
+                TreeChange::Copy { from: self.resolve_inside(&from)?, rev, to: self.path_from_root(&to)?, rename }
             }
             TreeChange::Delete { at, expected_rev, brake } => {
-                TreeChange::Delete { at: self.inside(&at)?, expected_rev, brake }
+                TreeChange::Delete { at: self.resolve_inside(&at)?, expected_rev, brake }
             }
             TreeChange::Untrash { trashed, to, rename } => {
                 let item = self.tree.trash_item(trashed)?.ok_or(Refusal::NoSuchTrashItem)?;
                 if !self.folder.holds_trashed(self.view(), &item)? {
                     return Err(Refusal::NoSuchTrashItem.into());
                 }
-                TreeChange::Untrash { trashed, to: to.map(|to| self.below(&to)).transpose()?, rename }
+                TreeChange::Untrash { trashed, to: to.map(|to| self.path_from_root(&to)).transpose()?, rename }
             }
             TreeChange::Save(save) => {
-                self.inside(&At::Entry(save.from))?;
-                TreeChange::Save(SaveFile { to: self.below(&save.to)?, ..save })
+                self.resolve_inside(&At::Entry(save.from))?;
+                TreeChange::Save(SaveFile { to: self.path_from_root(&save.to)?, ..save })
             }
             TreeChange::Restore { entry, .. } | TreeChange::SetModified { entry, .. } => {
-                self.inside(&At::Entry(entry))?;
+                self.resolve_inside(&At::Entry(entry))?;
                 change
             }
             TreeChange::FinishSession(finish) => {
-                TreeChange::FinishSession(FinishSession { path: self.below(&finish.path)?, ..finish })
+                TreeChange::FinishSession(FinishSession { path: self.path_from_root(&finish.path)?, ..finish })
             }
             // The service checks who owns the session, which never changes.
             TreeChange::CreateSession(_)
@@ -136,7 +139,7 @@ impl Within<'_, '_, '_> {
 
     /// Returns the change of a shared file with its path from the root. The file can only get revisions, because a
     /// renamed copy would lie among entries that are not shared.
-    fn on_file(&self, change: TreeChange) -> Decision<TreeChange> {
+    fn file_change(&self, change: TreeChange) -> Decision<TreeChange> {
         let (shared, path) = (self.folder, self.folder.rooted(&[]));
         match change {
             TreeChange::PutFile(put) if shared.is_file_at(&put.path) => {
@@ -159,14 +162,14 @@ impl Within<'_, '_, '_> {
 
     /// Returns a member's path as a path from the root. It refuses the shared folder itself, which is among entries
     /// that are not shared, where an automatic rename would put the new entry too.
-    fn below(&self, path: &[EntryName]) -> Decision<TreePath> {
+    fn path_from_root(&self, path: &[EntryName]) -> Decision<TreePath> {
         if path.is_empty() {
             return Err(Refusal::IntoItself.into());
         }
         Ok(self.folder.rooted(path))
     }
 
-    fn inside(&self, at: &At) -> Decision<At> {
+    fn resolve_inside(&self, at: &At) -> Decision<At> {
         let found = self.folder.find(self.view(), at)?.ok_or(Refusal::NoSuchEntry)?;
         if self.folder.is(&found) {
             return Err(Refusal::IntoItself.into());

@@ -29,13 +29,13 @@ impl PathSize {
     /// When passed as the former path, this size lets an entry go anywhere.
     pub(super) const ANY: Self = Self { names: u64::MAX, bytes: u64::MAX };
 
-    pub(super) fn of_path(path: &str) -> Self {
+    pub(super) fn from_path(path: &str) -> Self {
         Self { names: path.matches('/').count() as u64, bytes: path.len() as u64 }
     }
 
     /// Returns the size of the path of an entry with this name in the last folder of `route`.
     pub(super) fn at(route: &Route, name: &EntryName) -> Self {
-        let above = route.spots().iter().skip(1);
+        let above = route.folders().iter().skip(1);
         above.fold(Self::default().below(&name.name), |size, spot| size.below(&spot.name))
     }
 
@@ -91,7 +91,7 @@ impl TreeDraft<'_, '_> {
         let (below, _) = known_paths(self.bucket.draft.view(), self.space, entry)?;
         let mut size = below.below(&name.name);
         // The root never moves, and so needs no bound.
-        for spot in route.spots().iter().skip(1).rev() {
+        for spot in route.folders().iter().skip(1).rev() {
             let key = self.space.path_bound(spot.id);
             if let Some(bound) = self.bucket.draft.get::<PathBoundRecord>(&key)?
                 && !size.fits(bound.below)

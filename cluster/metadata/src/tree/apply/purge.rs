@@ -31,7 +31,7 @@ pub(crate) fn purge(tree: &mut TreeDraft<'_, '_>, trashed: u64, limit: u32) -> D
         item.purging = true;
         tree.bucket.draft.put(tree.space.trash(trashed), &item);
     }
-    tree.change_trash(TotalsChange::going(removal.removed))?;
+    tree.change_trash(TotalsChange::removing(removal.removed))?;
     Ok(Outcome::Purged { more: !is_empty })
 }
 
@@ -115,14 +115,14 @@ impl Removal {
         tree.bucket.draft.delete(tree.space.place(record.id));
         tree.forget_members(record.id)?;
         dav::forget(tree, record.id)?;
-        tree.forget_stood(record.id)?;
+        tree.delete_former_places(record.id)?;
         self.count(totals)
     }
 
     /// Counts one removed row.
     fn count(&mut self, totals: Totals) -> Result<()> {
         self.rows_left = self.rows_left.saturating_sub(1);
-        self.removed = TotalsChange::coming(totals).added_to(self.removed)?;
+        self.removed = TotalsChange::adding(totals).added_to(self.removed)?;
         Ok(())
     }
 }

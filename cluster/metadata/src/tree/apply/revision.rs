@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::object::{self};
 use crate::outcome::{Outcome, Refusal};
-use crate::tree::apply::draft::{Found, TotalsChange, TreeDraft, changed, unchanged};
+use crate::tree::apply::draft::{LocatedEntry, TotalsChange, TreeDraft, changed, unchanged};
 use crate::tree::command::At;
 use crate::tree::{EntryKind, EntryRecord, RevisionReason, RevisionRecord, query};
 use crate::tree::{comments, dav};
@@ -22,7 +22,7 @@ pub(crate) fn restore(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) ->
     if is_head {
         return Ok(unchanged(found));
     }
-    object::references::name_again(tree.bucket.draft, tree.space.0.owner, &old.content)?;
+    object::references::add_reference(tree.bucket.draft, tree.space.0.owner, &old.content)?;
     tree.bucket.change.versions += 1;
     tree.bucket.change.bytes += signed(old.bytes);
     let revision = RevisionRecord {
@@ -103,7 +103,7 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) -> 
         file.revision_bytes -= removed.bytes;
         tree.bucket.draft.delete(tree.space.revision(entry, rev));
         tree.put_in_place(&found);
-        tree.touch(&found.route, TotalsChange::between(before, found.record.totals()))?;
+        tree.update_ancestors(&found.route, TotalsChange::between(before, found.record.totals()))?;
         return Ok(changed(found));
     }
     // The scan begins at the head, because the rows of newer revisions may be thousands of tombstones.
@@ -119,21 +119,21 @@ pub(crate) fn remove(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) -> 
 }
 
 /// Deletes a file that has lost its last revision. The trash would have nothing to restore.
-fn remove_file(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> {
+fn remove_file(tree: &mut TreeDraft<'_, '_>, found: LocatedEntry) -> Decision<Outcome> {
     tree.vacate(&found)?;
-    tree.leave(&found)?;
+    tree.detach_entry(&found)?;
     tree.forget_change(&found.record)?;
     tree.bucket.draft.delete(tree.space.place(found.record.id));
     tree.forget_members(found.record.id)?;
     dav::forget(tree, found.record.id)?;
     comments::forget(tree, found.record.id)?;
-    tree.forget_stood(found.record.id)?;
+    tree.delete_former_places(found.record.id)?;
     tree.forget_settled_twins(found.record.id)?;
     tree.bucket.change.objects -= 1;
     Ok(changed(found))
 }
 
-fn file(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Decision<Found> {
+fn file(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Decision<LocatedEntry> {
     let found = tree.find(&At::Entry(entry))?;
     if found.record.is_folder() {
         return Err(Refusal::NotAFile.into());

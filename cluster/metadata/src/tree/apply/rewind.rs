@@ -10,9 +10,9 @@ use crate::apply::{Decision, Stop};
 use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal, RewindCounts, Rewound};
-use crate::tree::apply::draft::{Found, Route, Spot, TotalsChange, TreeDraft};
+use crate::tree::apply::draft::{LocatedEntry, Route, RouteFolder, TotalsChange, TreeDraft};
 use crate::tree::apply::revision;
-use crate::tree::apply::trash::{free_name, into_trash, spell, whole};
+use crate::tree::apply::trash::{free_name, mark_arrived_whole, move_to_trash, respell};
 use crate::tree::command::{At, AutoRename, Rewind, RewindCursor, RewindStage};
 use crate::tree::query::{self, DEPTH_MAX, FolderPlace, Past, PastEntry, PastPlace, ROUTE_MAX, RewindAction};
 use crate::tree::{
@@ -33,12 +33,12 @@ pub(crate) fn rewind(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind) -> Decision<
     let page = query::rewind_page(&past(tree, rewind), since, cursor, limit)?;
     let mut tally = Tally::default();
     for (done, entry) in page.entries.into_iter().enumerate() {
-        let is_over = tree.bucket.draft.is_full() || (done > 0 && past(tree, rewind).is_spent());
+        let is_over = tree.bucket.draft.is_full() || (done > 0 && past(tree, rewind).is_over_budget());
         if is_over || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut tally)? {
             return Ok(tally.outcome(entry.lost_before, Some(entry.cursor)));
         }
     }
-    Ok(tally.outcome(page.lost, page.next.or_else(|| cursor.of_next_stage(tree.record.seq))))
+    Ok(tally.outcome(page.lost, page.next.or_else(|| cursor.next_stage(tree.record.seq))))
 }
 
 /// What a step has done so far.
@@ -85,7 +85,7 @@ fn rewind_entry(
         },
         RewindAction::Remove { .. } => {
             let found = tree.find(&At::Entry(entry))?;
-            into_trash(tree, found)?;
+            move_to_trash(tree, found)?;
             counts.add(verdict.counts());
         }
         RewindAction::Reset { rev } => {
@@ -108,17 +108,17 @@ fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
 /// Moves an entry back to where it was. The folders above it are moved back first, so that no folder can end up inside
 /// itself.
 fn put_back(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, entry: EntryId, counts: &mut RewindCounts) -> Decision<()> {
-    let Some(standing) = past(tree, rewind).standing(entry)? else {
+    let Some(standing) = past(tree, rewind).current_entry(entry)? else {
         return Ok(());
     };
-    let (way, makes_room) = match past(tree, rewind).fate(entry, &standing)? {
+    let (way, makes_room) = match past(tree, rewind).past_place(entry, &standing)? {
         PastPlace::Inside(way) => (way, true),
         // An entry that has the name there is not part of this rewind, and keeps it.
         PastPlace::Outside(past_place) => (vec![(entry, past_place)], false),
         PastPlace::Away | PastPlace::Lost => return Ok(()),
     };
     for (entry, past_place) in way.into_iter().rev() {
-        let Some(standing) = past(tree, rewind).standing(entry)? else {
+        let Some(standing) = past(tree, rewind).current_entry(entry)? else {
             return Ok(());
         };
         if !standing.is_at(&past_place) && !place_entry(tree, rewind, standing, &past_place, makes_room, counts)? {
@@ -145,7 +145,7 @@ fn place_entry(
     let mut name = past_place.name.clone();
     let occupant = tree.child(&route, &name)?;
     if let Some(found) = occupant.as_ref().filter(|found| found.record.id != id && !makes_room) {
-        match free_name(tree, &route, Some(&beside(&name, found.record.is_folder())))? {
+        match free_name(tree, &route, Some(&numbered_rename(&name, found.record.is_folder())))? {
             Some(other) => name = other,
             None => return Ok(false),
         }
@@ -154,12 +154,12 @@ fn place_entry(
     tree.check_paths(&standing.record, former, PathSize::at(&route, &name))?;
     match occupant {
         Some(found) if found.record.id == id => {
-            spell(tree, found, &name)?;
+            respell(tree, found, &name)?;
             counts.moved += 1;
             return Ok(true);
         }
         Some(found) if makes_room => {
-            let has_room = make_room(tree, rewind, found, counts)?;
+            let has_room = displace_occupant(tree, rewind, found, counts)?;
             if !has_room {
                 return Ok(false);
             }
@@ -169,20 +169,20 @@ fn place_entry(
     let record = match query::find(tree.bucket.draft.view(), tree.space, &At::Entry(id))? {
         Some(found) => {
             tree.vacate(&found)?;
-            tree.leave(&found)?;
+            tree.detach_entry(&found)?;
             counts.moved += 1;
             found.record
         }
         None => {
-            let entries = query::entries_of(&standing.record);
-            let Some(record) = take_out(tree, standing)? else {
+            let entries = query::entry_count(&standing.record);
+            let Some(record) = extract_from_trash(tree, standing)? else {
                 return Ok(false);
             };
             counts.restored += entries;
             record
         }
     };
-    tree.arrive(&route, &name, whole(record), Some(PathSize::ANY))?;
+    tree.attach_entry(&route, &name, mark_arrived_whole(record), Some(PathSize::ANY))?;
     Ok(true)
 }
 
@@ -193,39 +193,44 @@ fn current_path(tree: &TreeDraft<'_, '_>, standing: &PastEntry) -> Result<PathSi
         PlaceRecord::Live { parent, name } => {
             query::route_of(tree.bucket.draft.view(), tree.space, *parent)?.map(|route| PathSize::at(&route, name))
         }
-        PlaceRecord::Trashed { seq } => tree.trash_item(*seq)?.map(|item| PathSize::of_path(&item.path)),
+        PlaceRecord::Trashed { seq } => tree.trash_item(*seq)?.map(|item| PathSize::from_path(&item.path)),
     };
     Ok(path.unwrap_or_default())
 }
 
 /// Frees a name that a later entry has taken. That entry goes to the trash if it is new and empty. Otherwise it is
 /// renamed until its own turn comes, since its contents may be old.
-fn make_room(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, found: Found, counts: &mut RewindCounts) -> Decision<bool> {
+fn displace_occupant(
+    tree: &mut TreeDraft<'_, '_>,
+    rewind: &Rewind,
+    found: LocatedEntry,
+    counts: &mut RewindCounts,
+) -> Decision<bool> {
     let id = found.record.id;
     let past = past(tree, rewind);
-    let is_away = match past.standing(id)? {
-        Some(standing) => matches!(past.fate(id, &standing)?, PastPlace::Away),
+    let is_away = match past.current_entry(id)? {
+        Some(standing) => matches!(past.past_place(id, &standing)?, PastPlace::Away),
         None => false,
     };
     let is_empty = found.record.folder().is_none_or(|folder| folder.totals.files + folder.totals.folders == 0);
     if is_away && is_empty {
         counts.removed += 1;
-        into_trash(tree, found)?;
+        move_to_trash(tree, found)?;
         return Ok(true);
     }
-    let rename = beside(&found.name, found.record.is_folder());
+    let rename = numbered_rename(&found.name, found.record.is_folder());
     let Some(name) = free_name(tree, &found.route, Some(&rename))? else {
         return Ok(false);
     };
     let route: Route = found.route.clone();
     tree.vacate(&found)?;
-    tree.leave(&found)?;
-    tree.arrive(&route, &name, whole(found.record), Some(PathSize::ANY))?;
+    tree.detach_entry(&found)?;
+    tree.attach_entry(&route, &name, mark_arrived_whole(found.record), Some(PathSize::ANY))?;
     Ok(true)
 }
 
 /// Takes an entry out of the trash, or out of a folder in the trash. Returns `None` if that item is being purged.
-fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<EntryRecord>> {
+fn extract_from_trash(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<EntryRecord>> {
     let (parent, name) = match standing.place {
         PlaceRecord::Trashed { seq } => {
             let item = tree.trash_item(seq)?.filter(|item| !item.purging);
@@ -237,7 +242,7 @@ fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<
     let item = loop {
         match tree.bucket.draft.get(&tree.space.place(at))? {
             Some(PlaceRecord::Live { parent, name }) if between.len() <= ROUTE_MAX => {
-                between.push(Spot { id: at, parent, name: name.name });
+                between.push(RouteFolder { id: at, parent, name: name.name });
                 at = parent;
             }
             Some(PlaceRecord::Trashed { seq }) => break tree.trash_item(seq)?,
@@ -247,7 +252,7 @@ fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<
     let Some(mut item) = item.filter(|item| !item.purging) else {
         return Ok(None);
     };
-    let going = TotalsChange::going(standing.record.totals());
+    let going = TotalsChange::removing(standing.record.totals());
     tree.unlink(parent, &name, standing.record.is_folder());
     between.iter().try_for_each(|spot| tree.touch_folder(spot, going))?;
     if let EntryKind::Folder(folder) = &mut item.entry.kind {
@@ -256,12 +261,12 @@ fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<
     tree.bucket.draft.put(tree.space.trash(item.seq), &item);
     tree.count_files(standing.record.totals(), 1);
     tree.change_trash(going)?;
-    tree.note_stood(standing.record.id, FormerPlace::Folder { parent, name }, tree.record.seq + 1)?;
+    tree.record_former_place(standing.record.id, FormerPlace::Folder { parent, name }, tree.record.seq + 1)?;
     Ok(Some(standing.record))
 }
 
 /// Returns the pattern for a free name beside this one: `stem (1).ext`.
-fn beside(name: &EntryName, is_folder: bool) -> AutoRename {
+fn numbered_rename(name: &EntryName, is_folder: bool) -> AutoRename {
     let dots = |text: &str| text.rfind('.').filter(|at| *at > 0 && !is_folder);
     let part = |name: &str, key: &str| EntryName { name: name.to_owned(), key: key.to_owned() };
     let (stem, extension) = match (dots(&name.name), dots(&name.key)) {
@@ -279,13 +284,13 @@ fn beside(name: &EntryName, is_folder: bool) -> AutoRename {
 // Invariant: every change of an entry's place leaves a row, and purging an entry deletes its rows.
 
 /// Former places that are remembered for one entry. Beyond this, the oldest is forgotten.
-const STOOD_MAX: usize = 64;
+const FORMER_PLACES_MAX: usize = 64;
 
 impl TreeDraft<'_, '_> {
     /// Records that the entry leaves this place with the change `seq`.
-    pub(crate) fn note_stood(&mut self, entry: EntryId, place: FormerPlace, seq: u64) -> Result<()> {
-        let known = query::stood(self.bucket.draft.view(), self.space, entry)?;
-        let too_many = (known.len() + 1).saturating_sub(STOOD_MAX);
+    pub(crate) fn record_former_place(&mut self, entry: EntryId, place: FormerPlace, seq: u64) -> Result<()> {
+        let known = query::former_places(self.bucket.draft.view(), self.space, entry)?;
+        let too_many = (known.len() + 1).saturating_sub(FORMER_PLACES_MAX);
         for (seq, _) in known.iter().take(too_many) {
             self.bucket.draft.delete(self.space.stood(entry, *seq));
         }
@@ -294,8 +299,8 @@ impl TreeDraft<'_, '_> {
         Ok(())
     }
 
-    pub(crate) fn forget_stood(&mut self, entry: EntryId) -> Result<()> {
-        for (seq, _) in query::stood(self.bucket.draft.view(), self.space, entry)? {
+    pub(crate) fn delete_former_places(&mut self, entry: EntryId) -> Result<()> {
+        for (seq, _) in query::former_places(self.bucket.draft.view(), self.space, entry)? {
             self.bucket.draft.delete(self.space.stood(entry, seq));
         }
         Ok(())

@@ -11,9 +11,9 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::object;
 use crate::outcome::{Outcome, Refusal};
-use crate::tree::apply::copy::name_again;
-use crate::tree::apply::draft::{Found, Route, TreeDraft, changed};
-use crate::tree::apply::litter::delete_for_good;
+use crate::tree::apply::copy::copy_revision;
+use crate::tree::apply::draft::{LocatedEntry, Route, TreeDraft, changed};
+use crate::tree::apply::litter::delete_permanently;
 use crate::tree::apply::trash::root_exists;
 use crate::tree::command::{At, SaveFile, WriteMode};
 use crate::tree::helper_files::{has_other_extension, is_backup_of, is_draft_of, is_helper, is_random, is_temporary};
@@ -28,10 +28,10 @@ const DRAFT_REVISIONS_MAX: usize = 16;
 const LINKS_MAX: usize = 1_000;
 
 /// The whereabouts of a file that has just left its name.
-pub(crate) enum Departed {
+pub(crate) enum DisplacedFile {
     Trashed(TrashRecord),
     /// The file was renamed to a backup name.
-    Renamed(Found),
+    Renamed(LocatedEntry),
 }
 
 pub(crate) fn save(tree: &mut TreeDraft<'_, '_>, save: &SaveFile) -> Decision<Outcome> {
@@ -43,13 +43,18 @@ pub(crate) fn save(tree: &mut TreeDraft<'_, '_>, save: &SaveFile) -> Decision<Ou
     let (name, parents) = save.to.split_last().ok_or_else(root_exists)?;
     let route = tree.ensure_folders(parents)?;
     let saved = match tree.child(&route, name)? {
-        None => to_vacated(tree, &from, &route, name, save.is_move)?,
-        Some(file) => over(tree, &from, file, save)?,
+        None => save_to_vacated_name(tree, &from, &route, name, save.is_move)?,
+        Some(file) => save_over_file(tree, &from, file, save)?,
     };
     Ok(changed(saved.ok_or(Refusal::PreconditionFailed)?))
 }
 
-fn over(tree: &mut TreeDraft<'_, '_>, from: &Found, file: Found, save: &SaveFile) -> Decision<Option<Found>> {
+fn save_over_file(
+    tree: &mut TreeDraft<'_, '_>,
+    from: &LocatedEntry,
+    file: LocatedEntry,
+    save: &SaveFile,
+) -> Decision<Option<LocatedEntry>> {
     let head = head_of(&file)?;
     match &save.mode {
         WriteMode::Add => return Err(Refusal::EntryExists { entry: file.record.id, is_folder: false }.into()),
@@ -66,54 +71,55 @@ fn over(tree: &mut TreeDraft<'_, '_>, from: &Found, file: Found, save: &SaveFile
         true => !is_temporary(&file.name.name),
         false => from.record.id > file.record.id && !is_backup_of(&file.name.name, &from.name.name),
     };
-    if save.is_move && !(may_be_draft && is_new(tree, from, is_named_so)?) {
+    if save.is_move && !(may_be_draft && is_fresh_draft(tree, from, is_named_so)?) {
         return Ok(None);
     }
     take_contents(tree, from, file, save.is_move).map(Some)
 }
 
 /// Moves or copies `from` to a free name, if that is the end of a save. Otherwise it changes nothing.
-pub(crate) fn to_vacated(
+pub(crate) fn save_to_vacated_name(
     tree: &mut TreeDraft<'_, '_>,
-    from: &Found,
+    from: &LocatedEntry,
     route: &Route,
     name: &EntryName,
     is_move: bool,
-) -> Decision<Option<Found>> {
+) -> Decision<Option<LocatedEntry>> {
     let is_named_so = is_named_as_draft(from, name);
     if from.record.is_folder() || !(is_named_so || is_move && may_be_named_as_draft(&from.name.name, &name.name)) {
         return Ok(None);
     }
-    let Some(departed) = departed(tree, route, name, true)? else { return Ok(None) };
+    let Some(departed) = find_displaced_file(tree, route, name, true)? else { return Ok(None) };
     let id = match &departed {
-        Departed::Trashed(item) => item.entry.id,
-        Departed::Renamed(file) => file.record.id,
+        DisplacedFile::Trashed(item) => item.entry.id,
+        DisplacedFile::Renamed(file) => file.record.id,
     };
-    if from.record.id == id || !is_named_so && from.record.id < id || !is_new(tree, from, is_named_so)? {
+    if from.record.id == id || !is_named_so && from.record.id < id || !is_fresh_draft(tree, from, is_named_so)? {
         return Ok(None);
     }
-    let file = bring_back(tree, departed, route, name)?;
+    let file = restore_displaced_file(tree, departed, route, name)?;
     take_contents(tree, from, file, is_move).map(Some)
 }
 
 /// Returns the file that the author has just moved away from a free name, in order to save it. A temporary file that
 /// takes the name is a better sign of a save than an upload, so `has_draft` allows more backup names.
-pub(crate) fn departed(
+pub(crate) fn find_displaced_file(
     tree: &TreeDraft<'_, '_>,
     route: &Route,
     name: &EntryName,
     has_draft: bool,
-) -> Result<Option<Departed>> {
+) -> Result<Option<DisplacedFile>> {
     // A temporary name is used again for other files.
     if !tree.detects_saves || is_temporary(&name.name) {
         return Ok(None);
     }
     let view = tree.bucket.draft.view();
-    let Some(last) = tree.last_here(route.folder(), &name.key)? else { return Ok(None) };
-    if last.was_folder || !last.by.as_ref().is_some_and(|by| is_just_done(tree, by, last.time_ms)) {
+    let Some(last) = tree.last_vacated(route.folder(), &name.key)? else { return Ok(None) };
+    if last.was_folder || !last.by.as_ref().is_some_and(|by| is_recent_by_author(tree, by, last.time_ms)) {
         return Ok(None);
     }
-    let moves_since = query::stood(view, tree.space, last.entry)?.iter().filter(|(seq, _)| *seq > last.seq).count();
+    let moves_since =
+        query::former_places(view, tree.space, last.entry)?.iter().filter(|(seq, _)| *seq > last.seq).count();
     let is_backup_name = |folder: EntryId, backup: &str| {
         let (is_odd, is_other) = (is_random(backup, &name.name), has_other_extension(backup, &name.name));
         let is_unusual = if has_draft { is_odd || is_other } else { is_odd && is_other };
@@ -124,35 +130,36 @@ pub(crate) fn departed(
             seq == last.seq
                 || moves_since == 1 && item.by == tree.author && is_backup_name(item.parent, &item.name.name)
         };
-        return Ok(tree.trash_item(seq)?.filter(|item| !item.purging && is_of_save(item)).map(Departed::Trashed));
+        return Ok(tree.trash_item(seq)?.filter(|item| !item.purging && is_of_save(item)).map(DisplacedFile::Trashed));
     }
-    let is_backup = |file: &Found| is_backup_name(file.route.folder(), &file.name.name) || is_in_helper_folder(file);
+    let is_backup =
+        |file: &LocatedEntry| is_backup_name(file.route.folder(), &file.name.name) || is_in_helper_folder(file);
     let file = query::find(view, tree.space, &At::Entry(last.entry))?;
-    Ok(file.filter(|file| moves_since == 0 && is_backup(file)).map(Departed::Renamed))
+    Ok(file.filter(|file| moves_since == 0 && is_backup(file)).map(DisplacedFile::Renamed))
 }
 
 /// Puts the file back under its name. A copy takes its backup name.
-pub(crate) fn bring_back(
+pub(crate) fn restore_displaced_file(
     tree: &mut TreeDraft<'_, '_>,
-    departed: Departed,
+    departed: DisplacedFile,
     route: &Route,
     name: &EntryName,
-) -> Decision<Found> {
+) -> Decision<LocatedEntry> {
     let record = match departed {
-        Departed::Trashed(item) => tree.leave_trash(item)?,
-        Departed::Renamed(file) => {
+        DisplacedFile::Trashed(item) => tree.leave_trash(item)?,
+        DisplacedFile::Renamed(file) => {
             tree.vacate(&file)?;
-            tree.leave(&file)?;
+            tree.detach_entry(&file)?;
             let head = head_of(&file)?;
             let client_modified_ms = Some(head.client_modified_ms.unwrap_or(head.modified_ms));
-            let copy = RevisionRecord { client_modified_ms, ..name_again(tree, head.clone())? };
+            let copy = RevisionRecord { client_modified_ms, ..copy_revision(tree, head.clone())? };
             // A refusal now would leave the program without its file.
             tree.bytes_beyond_quota += copy.bytes;
             tree.new_file(&file.route, &file.name, copy)?;
             file.record
         }
     };
-    tree.arrive(route, name, record, None)
+    tree.attach_entry(route, name, record, None)
 }
 
 /// Returns whether an upload to the name of a deleted file may continue that file, although `departed` did not find it.
@@ -162,15 +169,15 @@ pub(crate) fn may_continue(tree: &TreeDraft<'_, '_>, item: &TrashRecord) -> Resu
     }
     Ok(match is_shared(tree, item.entry.id)? {
         Some(false) => !is_temporary(&item.name.name),
-        Some(true) | None => is_just_done(tree, &item.by, item.trashed_ms),
+        Some(true) | None => is_recent_by_author(tree, &item.by, item.trashed_ms),
     })
 }
 
-fn is_just_done(tree: &TreeDraft<'_, '_>, by: &Author, time_ms: u64) -> bool {
+fn is_recent_by_author(tree: &TreeDraft<'_, '_>, by: &Author, time_ms: u64) -> bool {
     *by == tree.author && tree.time_ms().saturating_sub(time_ms) <= VACANT_MS_MAX
 }
 
-fn is_named_as_draft(from: &Found, name: &EntryName) -> bool {
+fn is_named_as_draft(from: &LocatedEntry, name: &EntryName) -> bool {
     is_draft_of(&from.name.name, &name.name) || is_in_helper_folder(from)
 }
 
@@ -180,12 +187,12 @@ fn may_be_named_as_draft(name: &str, file: &str) -> bool {
     (is_random(name, file) || has_other_extension(name, file)) && !file.starts_with(name) && !is_backup_of(file, name)
 }
 
-fn is_in_helper_folder(file: &Found) -> bool {
-    file.route.spots().iter().any(|folder| is_helper(&folder.name))
+fn is_in_helper_folder(file: &LocatedEntry) -> bool {
+    file.route.folders().iter().any(|folder| is_helper(&folder.name))
 }
 
 /// Returns whether the author has just written the file, and deleting its entry would lose nothing.
-fn is_new(tree: &TreeDraft<'_, '_>, file: &Found, is_named_as_draft: bool) -> Result<bool> {
+fn is_fresh_draft(tree: &TreeDraft<'_, '_>, file: &LocatedEntry, is_named_as_draft: bool) -> Result<bool> {
     let Some(record) = file.record.file() else { return Ok(false) };
     Ok(record.head.author.user == tree.author.user
         && tree.time_ms().saturating_sub(file.record.created_ms) <= DRAFT_MS_MAX
@@ -207,7 +214,12 @@ fn is_shared(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Result<Option<bool>> {
 
 /// Writes the contents of `from` as a revision of `file`. A move brings its earlier revisions along, except the empty
 /// ones with which Windows and macOS begin a file.
-fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is_move: bool) -> Decision<Found> {
+fn take_contents(
+    tree: &mut TreeDraft<'_, '_>,
+    from: &LocatedEntry,
+    mut file: LocatedEntry,
+    is_move: bool,
+) -> Decision<LocatedEntry> {
     let mut revisions = vec![head_of(from)?.clone()];
     if is_move {
         let view = tree.bucket.draft.view();
@@ -216,7 +228,7 @@ fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is
     }
     let media_type = head_of(&file)?.headers.content_type.clone();
     for revision in revisions.into_iter().rev() {
-        let mut next = name_again(tree, revision.clone())?;
+        let mut next = copy_revision(tree, revision.clone())?;
         if is_move {
             next = RevisionRecord { modified_ms: next.modified_ms, ..revision };
             // The media type of a temporary file was guessed from its name.
@@ -227,14 +239,14 @@ fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is
     }
     if is_move {
         dav::carry_over(tree, from.record.id, file.record.id)?;
-        delete_for_good(tree, from.clone())?;
+        delete_permanently(tree, from.clone())?;
     }
     Ok(file)
 }
 
 /// Carries the `private` flag over to the next revision, because a program that knows nothing of permissions must not
 /// make a private file readable for all. A client that knows permissions sends `private` or `executable` itself.
-pub(crate) fn keep_private(file: &Found, next: &mut RevisionRecord) {
+pub(crate) fn keep_private(file: &LocatedEntry, next: &mut RevisionRecord) {
     let Some(file) = file.record.file() else { return };
     let pairs = &mut next.headers.user_metadata;
     if !pairs.iter().any(|(name, _)| name == "private" || name == "executable") {
@@ -242,6 +254,6 @@ pub(crate) fn keep_private(file: &Found, next: &mut RevisionRecord) {
     }
 }
 
-fn head_of(file: &Found) -> Decision<&RevisionRecord> {
+fn head_of(file: &LocatedEntry) -> Decision<&RevisionRecord> {
     Ok(&file.record.file().ok_or(Refusal::NotAFile)?.head)
 }

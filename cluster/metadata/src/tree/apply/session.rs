@@ -147,7 +147,7 @@ fn store_part(tree: &mut TreeDraft<'_, '_>, append: &AppendSession, number: u16)
     let owner = tree.space.0.owner;
     let place = tree.space.0.part(append.session, number);
     let replaced: Option<PartRecord> = tree.bucket.draft.get(&place)?;
-    object::references::name_new(tree.bucket.draft, owner, &append.part.content)?;
+    object::references::add_first_reference(tree.bucket.draft, owner, &append.part.content)?;
     let record = PartRecord {
         number,
         bytes: append.part.content.bytes,

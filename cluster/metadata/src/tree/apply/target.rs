@@ -5,27 +5,27 @@ use crate::apply::Decision;
 use crate::error::Result;
 use crate::object::{self, Content};
 use crate::outcome::{Outcome, Refusal};
-use crate::tree::apply::draft::{Found, Route, TreeDraft, changed, unchanged};
-use crate::tree::apply::save::{self, Departed};
+use crate::tree::apply::draft::{LocatedEntry, Route, TreeDraft, changed, unchanged};
+use crate::tree::apply::save::{self, DisplacedFile};
 use crate::tree::apply::trash::{free_name, root_exists};
 use crate::tree::command::{AutoRename, NewFile, PutFile, WriteMode};
 use crate::tree::{EntryKind, EntryName, EntryRecord, FileRecord, PlaceRecord, RevisionReason, RevisionRecord};
 
 pub(crate) enum Target {
     /// The file already has these contents.
-    Unchanged(Found),
-    Write(Place),
+    Unchanged(LocatedEntry),
+    Write(FileSlot),
 }
 
 #[expect(clippy::large_enum_variant, reason = "it lives for one decision")]
-pub(crate) enum Place {
+pub(crate) enum FileSlot {
     /// A new revision of this file.
-    Over(Found),
+    Over(LocatedEntry),
     Free(Route, EntryName),
 }
 
 /// The properties of a write that decide its target.
-pub(crate) struct Wanted<'c> {
+pub(crate) struct WriteIntent<'c> {
     pub(crate) path: &'c [EntryName],
     pub(crate) mode: &'c WriteMode,
     pub(crate) rename: Option<&'c AutoRename>,
@@ -34,7 +34,7 @@ pub(crate) struct Wanted<'c> {
 }
 
 pub(crate) fn put_file(tree: &mut TreeDraft<'_, '_>, put: &PutFile) -> Decision<Outcome> {
-    let wanted = Wanted {
+    let wanted = WriteIntent {
         path: &put.path,
         mode: &put.mode,
         rename: put.rename.as_ref(),
@@ -45,12 +45,12 @@ pub(crate) fn put_file(tree: &mut TreeDraft<'_, '_>, put: &PutFile) -> Decision<
         Target::Unchanged(found) => return Ok(unchanged(found)),
         Target::Write(place) => place,
     };
-    object::references::name_new(tree.bucket.draft, tree.space.0.owner, &put.content)?;
+    object::references::add_first_reference(tree.bucket.draft, tree.space.0.owner, &put.content)?;
     let revision = tree.revision(&put.file, put.content.content.clone(), put.content.bytes);
     Ok(changed(tree.write_file(place, revision)?))
 }
 
-pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &Wanted<'_>) -> Decision<Target> {
+pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &WriteIntent<'_>) -> Decision<Target> {
     let Some((name, parents)) = wanted.path.split_last() else {
         return Err(root_exists());
     };
@@ -61,7 +61,7 @@ pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &Wanted<'_>) -> Decisio
             WriteMode::Update { .. } => return Err(Refusal::NoSuchEntry.into()),
             WriteMode::Replace(condition) => object::apply::check_condition(condition, None)?,
         }
-        return Ok(Target::Write(Place::Free(route, name.clone())));
+        return Ok(Target::Write(FileSlot::Free(route, name.clone())));
     };
 
     let exists = Refusal::EntryExists { entry: found.record.id, is_folder: found.record.is_folder() };
@@ -70,21 +70,21 @@ pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &Wanted<'_>) -> Decisio
         (EntryKind::Folder(_), _) => exists,
         (EntryKind::File(file), WriteMode::Replace(condition)) => {
             object::apply::check_condition(condition, Some(&file.head.etag))?;
-            return Ok(Target::Write(Place::Over(found)));
+            return Ok(Target::Write(FileSlot::Over(found)));
         }
-        (EntryKind::File(file), _) if holds(&file.head, wanted) => return Ok(Target::Unchanged(found)),
-        (EntryKind::File(_), WriteMode::Overwrite) => return Ok(Target::Write(Place::Over(found))),
+        (EntryKind::File(file), _) if has_same_content(&file.head, wanted) => return Ok(Target::Unchanged(found)),
+        (EntryKind::File(_), WriteMode::Overwrite) => return Ok(Target::Write(FileSlot::Over(found))),
         (EntryKind::File(file), WriteMode::Update { rev }) if file.head.rev == *rev => {
-            return Ok(Target::Write(Place::Over(found)));
+            return Ok(Target::Write(FileSlot::Over(found)));
         }
         (EntryKind::File(file), WriteMode::Update { .. }) => Refusal::StaleRevision { head: file.head.rev },
         (EntryKind::File(_), WriteMode::Add) => exists,
     };
     let name = free_name(tree, &route, wanted.rename)?.ok_or(refusal)?;
-    Ok(Target::Write(Place::Free(route, name)))
+    Ok(Target::Write(FileSlot::Free(route, name)))
 }
 
-fn holds(head: &RevisionRecord, wanted: &Wanted<'_>) -> bool {
+fn has_same_content(head: &RevisionRecord, wanted: &WriteIntent<'_>) -> bool {
     head.content_hash.is_some() && head.content_hash == wanted.content_hash && head.bytes == wanted.bytes
 }
 
@@ -110,14 +110,14 @@ impl TreeDraft<'_, '_> {
     }
 
     /// Writes contents that already have their reference.
-    pub(crate) fn write_file(&mut self, place: Place, mut revision: RevisionRecord) -> Decision<Found> {
+    pub(crate) fn write_file(&mut self, place: FileSlot, mut revision: RevisionRecord) -> Decision<LocatedEntry> {
         self.bucket.change.versions += 1;
         self.bucket.change.bytes += crate::bucket::draft::signed(revision.bytes);
         match place {
-            Place::Over(found) => self.write_revision(found, revision),
-            Place::Free(route, name) => match self.predecessor(&route, &name)? {
+            FileSlot::Over(found) => self.write_revision(found, revision),
+            FileSlot::Free(route, name) => match self.predecessor(&route, &name)? {
                 Some(departed) => {
-                    let found = save::bring_back(self, departed, &route, &name)?;
+                    let found = save::restore_displaced_file(self, departed, &route, &name)?;
                     if self.detects_saves {
                         save::keep_private(&found, &mut revision);
                     }
@@ -133,7 +133,7 @@ impl TreeDraft<'_, '_> {
         route: &Route,
         name: &EntryName,
         mut revision: RevisionRecord,
-    ) -> Decision<Found> {
+    ) -> Decision<LocatedEntry> {
         revision.rev = self.record.seq + 1;
         let record = EntryRecord {
             id: self.next_entry(),
@@ -142,11 +142,15 @@ impl TreeDraft<'_, '_> {
             kind: EntryKind::File(FileRecord { head: revision, revisions: 0, revision_bytes: 0 }),
         };
         self.bucket.change.objects += 1;
-        self.arrive(route, name, record, None)
+        self.attach_entry(route, name, record, None)
     }
 
     /// Makes the revision the head; the old head becomes an older revision.
-    pub(crate) fn write_revision(&mut self, mut found: Found, mut revision: RevisionRecord) -> Decision<Found> {
+    pub(crate) fn write_revision(
+        &mut self,
+        mut found: LocatedEntry,
+        mut revision: RevisionRecord,
+    ) -> Decision<LocatedEntry> {
         let before = found.record.totals();
         let EntryKind::File(file) = &mut found.record.kind else {
             return Err(Refusal::NotAFile.into());
@@ -162,11 +166,11 @@ impl TreeDraft<'_, '_> {
 
     /// Returns the file that an upload to this free name continues: one that is being saved, or the last one deleted
     /// here.
-    fn predecessor(&self, route: &Route, name: &EntryName) -> Result<Option<Departed>> {
-        if let Some(departed) = save::departed(self, route, name, false)? {
+    fn predecessor(&self, route: &Route, name: &EntryName) -> Result<Option<DisplacedFile>> {
+        if let Some(departed) = save::find_displaced_file(self, route, name, false)? {
             return Ok(Some(departed));
         }
-        let Some(last) = self.last_here(route.folder(), &name.key)? else {
+        let Some(last) = self.last_vacated(route.folder(), &name.key)? else {
             return Ok(None);
         };
         let Some(PlaceRecord::Trashed { seq }) = self.bucket.draft.get(&self.space.place(last.entry))? else {
@@ -179,6 +183,6 @@ impl TreeDraft<'_, '_> {
         if !lay_here || item.purging || item.entry.is_folder() || !save::may_continue(self, &item)? {
             return Ok(None);
         }
-        Ok(Some(Departed::Trashed(item)))
+        Ok(Some(DisplacedFile::Trashed(item)))
     }
 }

@@ -11,7 +11,7 @@ use crate::object::references;
 use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::copy::{link_copy, new_folder};
 use crate::tree::apply::departure;
-use crate::tree::apply::draft::{Spot, TotalsChange, TreeDraft};
+use crate::tree::apply::draft::{RouteFolder, TotalsChange, TreeDraft};
 use crate::tree::query::{self, DEPTH_MAX};
 use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep, attachment};
 use crate::tree::{
@@ -22,8 +22,8 @@ pub(super) fn step(tree: &mut TreeDraft<'_, '_>, run: TransferRun, step: &Transf
     match step {
         TransferStep::Depart { folder } => departure::depart(tree, run, *folder),
         TransferStep::Seal => departure::seal(tree, run),
-        TransferStep::Stay => departure::stay(tree, run),
-        TransferStep::Leave { links } => departure::leave(tree, run, links),
+        TransferStep::Stay => departure::cancel_departure(tree, run),
+        TransferStep::Leave { links } => departure::complete_departure(tree, run, links),
         TransferStep::BeginArrival { to, rename } => {
             let copy = CopyRecord { to: to.clone(), rename: rename.clone(), ..empty_copy(tree, run) };
             store(tree, &copy);
@@ -77,7 +77,7 @@ fn store(tree: &mut TreeDraft<'_, '_>, copy: &CopyRecord) {
 }
 
 fn claim(tree: &TreeDraft<'_, '_>, run: TransferRun, id: EntryId) -> Decision<CopyRecord> {
-    let copy = tree.copy_under_way(id)?;
+    let copy = tree.copy_in_progress(id)?;
     let last = copy.arrival.filter(|last| last.transfer == run.transfer).ok_or(Refusal::NoSuchCopy)?;
     if last.number > run.number {
         return Err(Refusal::StaleTransfer.into());
@@ -98,7 +98,7 @@ fn in_copy<'d, 'a>(
 }
 
 /// Returns an entry and the folders above it, without the copy itself. Refused unless the entry is in the copy.
-fn check_inside(tree: &TreeDraft<'_, '_>, copy: EntryId, mut entry: EntryId) -> Decision<Vec<Spot>> {
+fn check_inside(tree: &TreeDraft<'_, '_>, copy: EntryId, mut entry: EntryId) -> Decision<Vec<RouteFolder>> {
     let mut spots = Vec::new();
     while entry != copy {
         let Some(PlaceRecord::Live { parent, name }) = tree.bucket.draft.get(&tree.space.place(entry))? else {
@@ -107,7 +107,7 @@ fn check_inside(tree: &TreeDraft<'_, '_>, copy: EntryId, mut entry: EntryId) -> 
         if spots.len() == DEPTH_MAX {
             return Err(Refusal::PathTooDeep.into());
         }
-        spots.push(Spot { id: entry, parent, name: name.name });
+        spots.push(RouteFolder { id: entry, parent, name: name.name });
         entry = parent;
     }
     Ok(spots)
@@ -128,12 +128,13 @@ fn count(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, folder: EntryId, c
 }
 
 fn add_folder(tree: &mut TreeDraft<'_, '_>, copy: &mut CopyRecord, place: &ArrivingEntry) -> Decision<Outcome> {
-    if let Some((_, taken)) = query::named(tree.bucket.draft.view(), tree.space, place.parent, &place.name.key)? {
+    if let Some((_, taken)) = query::child_by_name(tree.bucket.draft.view(), tree.space, place.parent, &place.name.key)?
+    {
         return Err(Refusal::EntryExists { entry: taken.id, is_folder: taken.is_folder() }.into());
     }
     let entry = EntryRecord { created_ms: place.created_ms, ..empty_folder(tree) };
-    count(tree, copy, place.parent, TotalsChange::coming(entry.totals()))?;
-    tree.stand(place.parent, &place.name, &entry);
+    count(tree, copy, place.parent, TotalsChange::adding(entry.totals()))?;
+    tree.write_entry_rows(place.parent, &place.name, &entry);
     Ok(Outcome::EntryChanged(EntryChanged { path: String::new(), entry, unchanged: false, trashed: None }))
 }
 
@@ -147,7 +148,7 @@ fn add_revision(
     if content.bytes != revision.bytes {
         return Err(Refusal::SizeMismatch.into());
     }
-    let older = query::named(tree.bucket.draft.view(), tree.space, place.parent, &place.name.key)?;
+    let older = query::child_by_name(tree.bucket.draft.view(), tree.space, place.parent, &place.name.key)?;
     let before = older.as_ref().map(|(_, record)| record.totals()).unwrap_or_default();
     let seq = tree.record.seq;
     let head = RevisionRecord { rev: seq + 1, content: content.content.clone(), ..revision.clone() };
@@ -165,12 +166,12 @@ fn add_revision(
     if let EntryKind::Folder(top) = &mut copy.folder.kind {
         top.subtree_seq = top.subtree_seq.max(file.head.rev);
     }
-    references::name_new(tree.bucket.draft, tree.space.0.owner, content)?;
+    references::add_first_reference(tree.bucket.draft, tree.space.0.owner, content)?;
     tree.bucket.change.versions += 1;
     tree.bucket.change.bytes += signed(content.bytes);
     let record = EntryRecord { id, created_ms: place.created_ms, changed_seq: seq, kind: EntryKind::File(file) };
     count(tree, copy, place.parent, TotalsChange::between(before, record.totals()))?;
-    tree.stand(place.parent, &place.name, &record);
+    tree.write_entry_rows(place.parent, &place.name, &record);
     Ok(Outcome::Done)
 }
 
@@ -179,10 +180,10 @@ fn add_revision(
 fn discard(tree: &mut TreeDraft<'_, '_>, run: TransferRun, copy: &mut CopyRecord, entry: EntryId) -> Decision<Outcome> {
     let found = query::wherever(tree.bucket.draft.view(), tree.space, entry)?;
     let Some((record, PlaceRecord::Live { parent, name })) = found else { return Err(Refusal::NoSuchEntry.into()) };
-    count(tree, copy, parent, TotalsChange::going(record.totals()))?;
+    count(tree, copy, parent, TotalsChange::removing(record.totals()))?;
     tree.unlink(parent, &name, record.is_folder());
     let waste = CopyRecord { purging: true, ..empty_copy(tree, run) };
-    tree.stand(waste.folder.id, &name, &record);
+    tree.write_entry_rows(waste.folder.id, &name, &record);
     store(tree, &waste);
     Ok(Outcome::CopyBegun { copy: waste.folder.id })
 }

@@ -5,7 +5,7 @@ use crate::bucket::draft::signed;
 use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{EntryChanged, Outcome, Refusal};
-use crate::tree::apply::draft::{Found, Route, TotalsChange, TreeDraft, changed, unchanged};
+use crate::tree::apply::draft::{LocatedEntry, Route, TotalsChange, TreeDraft, changed, unchanged};
 use crate::tree::apply::save;
 use crate::tree::command::{At, AutoRename};
 use crate::tree::{
@@ -14,10 +14,10 @@ use crate::tree::{
 
 pub(crate) fn trash(tree: &mut TreeDraft<'_, '_>, at: &At, expected_rev: Option<u64>) -> Decision<Outcome> {
     let found = deletable(tree, at, expected_rev)?;
-    into_trash(tree, found)
+    move_to_trash(tree, found)
 }
 
-pub(crate) fn deletable(tree: &TreeDraft<'_, '_>, at: &At, expected_rev: Option<u64>) -> Decision<Found> {
+pub(crate) fn deletable(tree: &TreeDraft<'_, '_>, at: &At, expected_rev: Option<u64>) -> Decision<LocatedEntry> {
     let found = movable(tree, at)?;
     if let Some(expected_rev) = expected_rev {
         let head = match found.record.folder() {
@@ -31,10 +31,10 @@ pub(crate) fn deletable(tree: &TreeDraft<'_, '_>, at: &At, expected_rev: Option<
     Ok(found)
 }
 
-pub(crate) fn into_trash(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> {
+pub(crate) fn move_to_trash(tree: &mut TreeDraft<'_, '_>, found: LocatedEntry) -> Decision<Outcome> {
     let path = found.path();
     let seq = tree.vacate(&found)?;
-    tree.leave(&found)?;
+    tree.detach_entry(&found)?;
     tree.forget_change(&found.record)?;
     let item = TrashRecord {
         seq,
@@ -49,7 +49,7 @@ pub(crate) fn into_trash(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision
     tree.bucket.draft.put(tree.space.place(item.entry.id), &PlaceRecord::Trashed { seq });
     tree.bucket.draft.put(tree.space.trash(seq), &item);
     tree.count_files(item.entry.totals(), -1);
-    tree.change_trash(TotalsChange::coming(item.entry.totals()))?;
+    tree.change_trash(TotalsChange::adding(item.entry.totals()))?;
     Ok(Outcome::EntryChanged(EntryChanged { path, entry: item.entry, unchanged: false, trashed: Some(seq) }))
 }
 
@@ -64,9 +64,9 @@ pub(crate) fn untrash(
         Some(to) => free_place(tree, to, rename)?,
         None => former_place(tree, &item, rename)?,
     };
-    let former = PathSize::of_path(&item.path);
+    let former = PathSize::from_path(&item.path);
     let record = tree.leave_trash(item)?;
-    Ok(changed(tree.arrive(&route, &name, whole(record), Some(former))?))
+    Ok(changed(tree.attach_entry(&route, &name, mark_arrived_whole(record), Some(former))?))
 }
 
 fn former_place(
@@ -91,9 +91,9 @@ impl TreeDraft<'_, '_> {
     /// Takes the item's entry out of the trash. The caller writes its new `place`.
     pub(crate) fn leave_trash(&mut self, item: TrashRecord) -> Result<EntryRecord> {
         self.bucket.draft.delete(self.space.trash(item.seq));
-        self.note_stood(item.entry.id, FormerPlace::Trash, self.record.seq + 1)?;
+        self.record_former_place(item.entry.id, FormerPlace::Trash, self.record.seq + 1)?;
         self.count_files(item.entry.totals(), 1);
-        self.change_trash(TotalsChange::going(item.entry.totals()))?;
+        self.change_trash(TotalsChange::removing(item.entry.totals()))?;
         Ok(item.entry)
     }
 
@@ -121,20 +121,20 @@ pub(crate) fn relocate(
     }
     let stays = route.folder() == from.route.folder() && name.key == from.name.key;
     if stays {
-        return spell(tree, from, name);
+        return respell(tree, from, name);
     }
     let (route, name) = free_place(tree, to, rename)?;
-    if let Some(saved) = save::to_vacated(tree, &from, &route, &name, true)? {
+    if let Some(saved) = save::save_to_vacated_name(tree, &from, &route, &name, true)? {
         return Ok(changed(saved));
     }
     tree.vacate(&from)?;
-    tree.leave(&from)?;
+    tree.detach_entry(&from)?;
     let former = PathSize::at(&from.route, &from.name);
-    Ok(changed(tree.arrive(&route, &name, whole(from.record), Some(former))?))
+    Ok(changed(tree.attach_entry(&route, &name, mark_arrived_whole(from.record), Some(former))?))
 }
 
 /// Changes only the spelling of a name, such as its case.
-pub(crate) fn spell(tree: &mut TreeDraft<'_, '_>, mut found: Found, name: &EntryName) -> Decision<Outcome> {
+pub(crate) fn respell(tree: &mut TreeDraft<'_, '_>, mut found: LocatedEntry, name: &EntryName) -> Decision<Outcome> {
     if found.name == *name {
         return Ok(unchanged(found));
     }
@@ -142,18 +142,18 @@ pub(crate) fn spell(tree: &mut TreeDraft<'_, '_>, mut found: Found, name: &Entry
     tree.check_paths(&found.record, PathSize::at(&found.route, &found.name), PathSize::at(&found.route, name))?;
     tree.raise_path_bounds(&found.route, name, &found.record)?;
     let former = FormerPlace::Folder { parent: found.route.folder(), name: found.name.clone() };
-    tree.note_stood(found.record.id, former, tree.record.seq + 1)?;
+    tree.record_former_place(found.record.id, former, tree.record.seq + 1)?;
     tree.unlink(found.route.folder(), &found.name, found.record.is_folder());
     let totals = found.record.totals();
     found.name = name.clone();
-    found.record = whole(found.record);
-    tree.stand(found.route.folder(), name, &found.record);
+    found.record = mark_arrived_whole(found.record);
+    tree.write_entry_rows(found.route.folder(), name, &found.record);
     tree.update(&mut found, totals)?;
     Ok(changed(found))
 }
 
 /// Returns a live entry. Refused for the root, which cannot be moved or deleted.
-pub(crate) fn movable(tree: &TreeDraft<'_, '_>, at: &At) -> Decision<Found> {
+pub(crate) fn movable(tree: &TreeDraft<'_, '_>, at: &At) -> Decision<LocatedEntry> {
     let found = tree.find(at)?;
     if found.record.id == EntryId::ROOT {
         return Err(Refusal::IntoItself.into());
@@ -162,7 +162,7 @@ pub(crate) fn movable(tree: &TreeDraft<'_, '_>, at: &At) -> Decision<Found> {
 }
 
 /// Marks a folder as having brought its contents along.
-pub(crate) fn whole(mut record: EntryRecord) -> EntryRecord {
+pub(crate) fn mark_arrived_whole(mut record: EntryRecord) -> EntryRecord {
     if let EntryKind::Folder(folder) = &mut record.kind {
         folder.arrived_whole = true;
     }

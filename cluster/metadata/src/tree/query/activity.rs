@@ -10,10 +10,10 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::key::TreeSpace;
 use crate::tree::command::At;
-use crate::tree::query::changes::{Asked, ROWS_MAX, TreeEvent, feed_row};
+use crate::tree::query::changes::{FeedScope, ROWS_MAX, TreeEvent, feed_row};
 use crate::tree::query::find::find;
 use crate::tree::query::list::trash_item;
-use crate::tree::query::past::stood;
+use crate::tree::query::past::former_places;
 use crate::tree::{Author, ChangeRecord, EntryRecord, FormerPlace, RevisionReason};
 use crate::view::{MetadataView, Metered};
 
@@ -38,7 +38,7 @@ pub enum Action {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Happening {
+pub struct ActivityEvent {
     pub action: Action,
     pub time_ms: u64,
     /// The author, if known. Only revisions and the trash record one.
@@ -58,9 +58,13 @@ pub struct Activity {
 
 /// Returns a page of activity, newest first, and `before` for the next page. A page reads a bounded number of rows, so
 /// it may be empty although more follows.
-pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> Result<(Vec<Happening>, Option<u64>)> {
+pub fn activity(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    wanted: Activity,
+) -> Result<(Vec<ActivityEvent>, Option<u64>)> {
     let view = &Metered::new(view);
-    let asked = Asked { view, space, folder: wanted.folder, recursive: true };
+    let asked = FeedScope { view, space, folder: wanted.folder, recursive: true };
     let (mut found, mut last, mut seen) = (Vec::new(), None, 0_usize);
     // Usually every row counts, and one more tells whether there is another page.
     let mut batch = wanted.limit.min(BATCH_MAX) + 1;
@@ -70,14 +74,14 @@ pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> 
         let rows = rows_before(view, space, last.unwrap_or(wanted.before), batch)?;
         let is_end = rows.len() < batch;
         for (seq, row) in rows {
-            if found.len() == wanted.limit || seen == rows_max.min(ROWS_MAX) || view.is_spent() {
+            if found.len() == wanted.limit || seen == rows_max.min(ROWS_MAX) || view.is_over_budget() {
                 return Ok((found, last));
             }
             (last, seen) = (Some(seq), seen + 1);
             found.extend(match row {
-                ChangeRecord::Entry(entry) => of_entry(&asked, entry, wanted.files_only)?,
+                ChangeRecord::Entry(entry) => entry_activity(&asked, entry, wanted.files_only)?,
                 ChangeRecord::Vacated { .. } if wanted.files_only => None,
-                ChangeRecord::Vacated { parent, key } => of_vacated(&asked, parent, &key, seq)?,
+                ChangeRecord::Vacated { parent, key } => vacated_activity(&asked, parent, &key, seq)?,
             });
         }
         if is_end {
@@ -117,28 +121,34 @@ fn last_rows(view: &dyn MetadataView, from: &[u8], to: &[u8], limit: usize) -> R
     rows.into_iter().collect()
 }
 
-fn of_entry(asked: &Asked<'_>, entry: EntryId, files_only: bool) -> Result<Option<Happening>> {
+fn entry_activity(asked: &FeedScope<'_>, entry: EntryId, files_only: bool) -> Result<Option<ActivityEvent>> {
     let found = find(asked.view, asked.space, &At::Entry(entry))?;
     let found = found.filter(|found| found.route.contains(asked.folder) && !(files_only && found.record.is_folder()));
     let Some(found) = found else { return Ok(None) };
     let written = found.record.file().map_or(0, |file| file.head.rev);
-    let (action, time_ms, by) = match stood(asked.view, asked.space, entry)?.pop().filter(|(seq, _)| *seq > written) {
-        None => of_contents(&found.record),
-        Some((seq, former)) => {
-            let action = match former.place {
-                FormerPlace::Trash => Action::Restored,
-                FormerPlace::Folder { parent, name } if parent == found.route.folder() => {
-                    Action::Renamed { from: asked.held(parent, seq)?.then_some(name.name) }
-                }
-                FormerPlace::Folder { .. } => Action::Moved,
-            };
-            (action, former.until_ms, None)
-        }
-    };
-    Ok(Some(Happening { action, time_ms, by, event: TreeEvent::Changed { path: found.path(), entry: found.record } }))
+    let (action, time_ms, by) =
+        match former_places(asked.view, asked.space, entry)?.pop().filter(|(seq, _)| *seq > written) {
+            None => contents_activity(&found.record),
+            Some((seq, former)) => {
+                let action = match former.place {
+                    FormerPlace::Trash => Action::Restored,
+                    FormerPlace::Folder { parent, name } if parent == found.route.folder() => {
+                        Action::Renamed { from: asked.contained_at(parent, seq)?.then_some(name.name) }
+                    }
+                    FormerPlace::Folder { .. } => Action::Moved,
+                };
+                (action, former.until_ms, None)
+            }
+        };
+    Ok(Some(ActivityEvent {
+        action,
+        time_ms,
+        by,
+        event: TreeEvent::Changed { path: found.path(), entry: found.record },
+    }))
 }
 
-fn of_contents(record: &EntryRecord) -> (Action, u64, Option<Author>) {
+fn contents_activity(record: &EntryRecord) -> (Action, u64, Option<Author>) {
     let Some(file) = record.file() else { return (Action::Added, record.created_ms, None) };
     let action = match file.head.reason {
         RevisionReason::Restore => Action::Restored,
@@ -150,13 +160,13 @@ fn of_contents(record: &EntryRecord) -> (Action, u64, Option<Author>) {
 
 /// Returns the deletion or the move out of the folder that vacated this place. An entry that is in the folder again, or
 /// still, is skipped, because it has a row of its own.
-fn of_vacated(asked: &Asked<'_>, parent: EntryId, key: &str, seq: u64) -> Result<Option<Happening>> {
+fn vacated_activity(asked: &FeedScope<'_>, parent: EntryId, key: &str, seq: u64) -> Result<Option<ActivityEvent>> {
     let Some(event @ TreeEvent::Removed { entry, time_ms, .. }) = asked.removed(parent, key)? else { return Ok(None) };
     if let Some(item) = trash_item(asked.view, asked.space, seq)? {
-        return Ok(Some(Happening { action: Action::Deleted, time_ms, by: Some(item.by), event }));
+        return Ok(Some(ActivityEvent { action: Action::Deleted, time_ms, by: Some(item.by), event }));
     }
     let now = find(asked.view, asked.space, &At::Entry(entry))?;
-    let is_last_move = stood(asked.view, asked.space, entry)?.pop().is_some_and(|(last, _)| last == seq);
+    let is_last_move = former_places(asked.view, asked.space, entry)?.pop().is_some_and(|(last, _)| last == seq);
     let is_outside = now.is_some_and(|found| !found.route.contains(asked.folder));
-    Ok((is_outside && is_last_move).then_some(Happening { action: Action::MovedOut, time_ms, by: None, event }))
+    Ok((is_outside && is_last_move).then_some(ActivityEvent { action: Action::MovedOut, time_ms, by: None, event }))
 }

@@ -10,7 +10,8 @@ use crate::limits::PAGE_PATH_BYTES;
 use crate::object::command::VersionSelector;
 use crate::object::lock::ObjectLock;
 use crate::object::query::{
-    Fold, ListObjects, ListVersions, ListedVersion, ObjectKeys, ObjectPage, VersionPage, VersionsAfter, list_keys,
+    DelimiterFold, ListObjects, ListVersions, ListedVersion, ObjectKeys, ObjectPage, VersionPage, VersionsAfter,
+    list_keys,
 };
 use crate::object::{ObjectRecord, VersionKind, VersionOptions, VersionRecord};
 use crate::replication::Replication;
@@ -75,7 +76,7 @@ pub fn version(
             }
             let (rev, entry) = version.revision();
             let found = if entry == id { revision(view, space, &at.entry, rev)? } else { None };
-            Ok(found.map(|revision| (of_revision(id, revision), false)))
+            Ok(found.map(|revision| (revision_as_version(id, revision), false)))
         }
     }
 }
@@ -83,7 +84,7 @@ pub fn version(
 fn latest(id: EntryId, file: &FileRecord, trashed: Option<&TrashRecord>) -> VersionRecord {
     match trashed {
         Some(item) => VersionRecord {
-            version: VersionId::of_revision(item.seq, id),
+            version: VersionId::from_revision(item.seq, id),
             is_null: false,
             modified_ms: item.trashed_ms,
             kind: VersionKind::DeleteMarker,
@@ -91,13 +92,13 @@ fn latest(id: EntryId, file: &FileRecord, trashed: Option<&TrashRecord>) -> Vers
             lock: ObjectLock::NONE,
             options: VersionOptions::default(),
         },
-        None => of_revision(id, file.head.clone()),
+        None => revision_as_version(id, file.head.clone()),
     }
 }
 
-fn of_revision(id: EntryId, revision: RevisionRecord) -> VersionRecord {
+fn revision_as_version(id: EntryId, revision: RevisionRecord) -> VersionRecord {
     VersionRecord {
-        version: VersionId::of_revision(revision.rev, id),
+        version: VersionId::from_revision(revision.rev, id),
         is_null: false,
         modified_ms: revision.modified_ms,
         kind: VersionKind::Object(ObjectRecord {
@@ -129,7 +130,7 @@ impl ObjectKeys for FileKeys<'_> {
         let (_, entry) = self.peek()?.ok_or_else(missing)?;
         self.advance();
         let file = entry.file().ok_or_else(missing)?;
-        Ok(of_revision(entry.id, file.head.clone()))
+        Ok(revision_as_version(entry.id, file.head.clone()))
     }
 
     fn skip_past(&mut self, key: &str) -> Result<()> {
@@ -137,18 +138,18 @@ impl ObjectKeys for FileKeys<'_> {
     }
 
     fn skip_prefix(&mut self, prefix: &str) -> Result<()> {
-        self.seek_behind(prefix)
+        self.seek_past_prefix(prefix)
     }
 }
 
 /// Lists every revision of the live files, and nothing in the trash.
 pub fn list_versions(view: &dyn MetadataView, space: TreeSpace, list: &ListVersions) -> Result<VersionPage> {
-    let fold = Fold::new(&list.prefix, list.delimiter.as_deref());
+    let fold = DelimiterFold::new(&list.prefix, list.delimiter.as_deref());
     let mut keys = FileKeys::new(view, space, &list.prefix)?;
     let mut before_rev = None;
     if let Some(after) = &list.after {
         match (fold.common_prefix(&after.key), after.version) {
-            (Some(listed), _) => keys.seek_behind(listed)?,
+            (Some(listed), _) => keys.seek_past_prefix(listed)?,
             (None, None) => keys.seek_past(&after.key)?,
             (None, Some(version)) => {
                 keys.seek(after.key.as_bytes())?;
@@ -167,7 +168,7 @@ pub fn list_versions(view: &dyn MetadataView, space: TreeSpace, list: &ListVersi
         if let Some(common) = fold.common_prefix(&key) {
             page.common_prefixes.push(common.to_owned());
             bytes_left = bytes_left.saturating_sub(common.len());
-            keys.seek_behind(common)?;
+            keys.seek_past_prefix(common)?;
             continue;
         }
         let before = before_rev.take().filter(|(begun, _)| *begun == key).map(|(_, rev)| rev);
@@ -200,7 +201,7 @@ fn versions_of(
     let listed = head.into_iter().chain(others).take(limit).map(|revision| ListedVersion {
         key: key.to_owned(),
         is_latest: Some(revision.rev) == head_rev,
-        record: of_revision(entry.id, revision),
+        record: revision_as_version(entry.id, revision),
     });
     Ok(listed.collect())
 }

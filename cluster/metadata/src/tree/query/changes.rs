@@ -12,7 +12,7 @@ use crate::tree::command::At;
 use crate::tree::query::Route;
 use crate::tree::query::find::{ROUTE_MAX, find, route_of};
 use crate::tree::query::list::tree_key;
-use crate::tree::query::past::stood;
+use crate::tree::query::past::former_places;
 use crate::tree::query::walk::{Walk, limit_below, walk};
 use crate::tree::{ChangeRecord, EntryRecord, FeedTrimRecord, FormerPlace, PlaceRecord, TreeRecord, VacatedRecord};
 use crate::view::{Cursor, MetadataView, Metered, record};
@@ -62,13 +62,13 @@ pub fn changes(
     limit: usize,
 ) -> Result<ChangesPage> {
     let view = &Metered::new(view);
-    let asked = Asked { view, space, folder, recursive };
+    let asked = FeedScope { view, space, folder, recursive };
     let first = if after.within.is_some() { after.seq } else { after.seq.saturating_add(1) };
     let mut feed = Cursor::new(view, space.changes().starting_at(space.change(first)));
     let mut page = ChangesPage { events: Vec::new(), next: after.clone(), has_more: false };
     let (mut rows, mut path_bytes) = (0, 0);
     while let Some((seq, row)) = take_row(&mut feed)? {
-        if page.events.len() >= limit || rows == ROWS_MAX || path_bytes >= PAGE_PATH_BYTES || view.is_spent() {
+        if page.events.len() >= limit || rows == ROWS_MAX || path_bytes >= PAGE_PATH_BYTES || view.is_over_budget() {
             page.has_more = true;
             break;
         }
@@ -110,36 +110,36 @@ pub(super) fn feed_row(key: &[u8], value: &[u8]) -> Result<(u64, ChangeRecord)> 
     }
 }
 
-pub(super) struct Asked<'a> {
+pub(super) struct FeedScope<'a> {
     pub(super) view: &'a dyn MetadataView,
     pub(super) space: TreeSpace,
     pub(super) folder: EntryId,
     pub(super) recursive: bool,
 }
 
-impl Asked<'_> {
-    fn is_about(&self, route: &Route) -> bool {
+impl FeedScope<'_> {
+    fn covers(&self, route: &Route) -> bool {
         if self.recursive { route.contains(self.folder) } else { route.folder() == self.folder }
     }
 
     pub(super) fn removed(&self, parent: EntryId, key: &str) -> Result<Option<TreeEvent>> {
-        let route = route_of(self.view, self.space, parent)?.filter(|route| self.is_about(route));
+        let route = route_of(self.view, self.space, parent)?.filter(|route| self.covers(route));
         let Some(route) = route else { return Ok(None) };
         let vacated: Option<VacatedRecord> = record(self.view, &self.space.vacated(parent, key))?;
         let Some(VacatedRecord { seq, time_ms, entry, name, was_folder, .. }) = vacated else { return Ok(None) };
         let path = format!("{}/{name}", route.path());
-        Ok(self.held(parent, seq)?.then_some(TreeEvent::Removed { path, entry, was_folder, time_ms }))
+        Ok(self.contained_at(parent, seq)?.then_some(TreeEvent::Removed { path, entry, was_folder, time_ms }))
     }
 
     /// Returns whether `parent` was in the requested folder at the change `seq`. An entry that left `parent` before
     /// `parent` came here was never here, and users who may only see this folder must not learn its name.
-    pub(super) fn held(&self, parent: EntryId, seq: u64) -> Result<bool> {
+    pub(super) fn contained_at(&self, parent: EntryId, seq: u64) -> Result<bool> {
         let mut at = parent;
         for _ in 0..ROUTE_MAX {
             if at == self.folder || self.folder == EntryId::ROOT {
                 return Ok(true);
             }
-            let since = stood(self.view, self.space, at)?.into_iter().find(|(until, _)| *until > seq);
+            let since = former_places(self.view, self.space, at)?.into_iter().find(|(until, _)| *until > seq);
             at = match since.map(|(_, stood)| stood.place) {
                 Some(FormerPlace::Folder { parent, .. }) => parent,
                 Some(FormerPlace::Trash) => return Ok(false),
@@ -161,7 +161,7 @@ impl Asked<'_> {
         within: Option<String>,
         limit: usize,
     ) -> Result<(Vec<TreeEvent>, Option<String>)> {
-        let found = find(self.view, self.space, &At::Entry(entry))?.filter(|found| self.is_about(&found.route));
+        let found = find(self.view, self.space, &At::Entry(entry))?.filter(|found| self.covers(&found.route));
         let Some(found) = found else { return Ok((Vec::new(), None)) };
         let path = found.path();
         let brings_more = self.recursive && found.record.folder().is_some_and(|folder| folder.arrived_whole);

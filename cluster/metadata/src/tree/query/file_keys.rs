@@ -99,7 +99,7 @@ impl<'v> FileKeys<'v> {
     }
 
     /// Moves past all keys that begin with `prefix`.
-    pub(crate) fn seek_behind(&mut self, prefix: &str) -> Result<()> {
+    pub(crate) fn seek_past_prefix(&mut self, prefix: &str) -> Result<()> {
         match after_prefix(prefix.as_bytes()) {
             Some(after) => self.seek(&after),
             None => {

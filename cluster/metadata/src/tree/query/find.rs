@@ -23,7 +23,7 @@ pub fn tree(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Resul
 
 /// A live entry and its place.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Found {
+pub struct LocatedEntry {
     /// The folders above the entry. Empty for the root.
     pub route: Route,
     pub name: EntryName,
@@ -33,12 +33,12 @@ pub struct Found {
 /// The folders from the root to a place.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    spots: Vec<Spot>,
+    spots: Vec<RouteFolder>,
 }
 
 /// A folder, with the parent and the name under which its record is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Spot {
+pub struct RouteFolder {
     pub id: EntryId,
     pub parent: EntryId,
     pub name: String,
@@ -46,7 +46,7 @@ pub struct Spot {
 
 impl Route {
     pub fn root() -> Self {
-        Self { spots: vec![Spot { id: EntryId::ROOT, parent: EntryId::NONE, name: String::new() }] }
+        Self { spots: vec![RouteFolder { id: EntryId::ROOT, parent: EntryId::NONE, name: String::new() }] }
     }
 
     /// Returns the last folder of the route, which contains the entry.
@@ -62,7 +62,7 @@ impl Route {
         self.spots.iter().any(|spot| spot.id == entry)
     }
 
-    pub fn spots(&self) -> &[Spot] {
+    pub fn folders(&self) -> &[RouteFolder] {
         &self.spots
     }
 
@@ -72,7 +72,7 @@ impl Route {
     }
 }
 
-impl Found {
+impl LocatedEntry {
     /// Returns the entry's path, such as `/A/b.txt`. It is empty for the root.
     pub fn path(&self) -> String {
         match self.route.spots.is_empty() {
@@ -88,40 +88,45 @@ impl Found {
         }
         let parent = self.route.folder();
         let mut spots = self.route.spots;
-        spots.push(Spot { id: self.record.id, parent, name: self.name.name });
+        spots.push(RouteFolder { id: self.record.id, parent, name: self.name.name });
         Ok(Route { spots })
     }
 }
 
 /// Finds a live entry. Returns `None` if it does not exist or is in the trash.
-pub fn find(view: &dyn MetadataView, space: TreeSpace, at: &At) -> Result<Option<Found>> {
+pub fn find(view: &dyn MetadataView, space: TreeSpace, at: &At) -> Result<Option<LocatedEntry>> {
     match at {
         At::Path(path) => find_path(view, space, path),
         At::Entry(entry) => find_entry(view, space, *entry),
     }
 }
 
-fn find_path(view: &dyn MetadataView, space: TreeSpace, path: &[EntryName]) -> Result<Option<Found>> {
+fn find_path(view: &dyn MetadataView, space: TreeSpace, path: &[EntryName]) -> Result<Option<LocatedEntry>> {
     let root = root(view, space)?;
     find_below(view, space, root, path)
 }
 
 /// Finds the entry at `path` below a live entry. With an empty path, it returns that entry itself.
-pub fn find_below(view: &dyn MetadataView, space: TreeSpace, top: Found, path: &[EntryName]) -> Result<Option<Found>> {
+pub fn find_below(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    top: LocatedEntry,
+    path: &[EntryName],
+) -> Result<Option<LocatedEntry>> {
     let mut found = top;
     for name in path {
         let Ok(route) = found.into_route() else {
             return Ok(None);
         };
-        match named(view, space, route.folder(), &name.key)? {
-            Some((name, record)) => found = Found { route, name, record },
+        match child_by_name(view, space, route.folder(), &name.key)? {
+            Some((name, record)) => found = LocatedEntry { route, name, record },
             None => return Ok(None),
         }
     }
     Ok(Some(found))
 }
 
-fn find_entry(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Result<Option<Found>> {
+fn find_entry(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Result<Option<LocatedEntry>> {
     if entry == EntryId::ROOT {
         return root(view, space).map(Some);
     }
@@ -131,7 +136,8 @@ fn find_entry(view: &dyn MetadataView, space: TreeSpace, entry: EntryId) -> Resu
     let Some(route) = route_of(view, space, parent)? else {
         return Ok(None);
     };
-    let found = named(view, space, parent, &name.key)?.map(|(name, record)| Found { route, name, record });
+    let found =
+        child_by_name(view, space, parent, &name.key)?.map(|(name, record)| LocatedEntry { route, name, record });
     found.filter(|found| found.record.id == entry).map(Some).ok_or_else(|| misplaced(entry))
 }
 
@@ -155,11 +161,11 @@ pub fn wherever(
     found.map(|record| Some((record, place))).ok_or_else(|| misplaced(entry))
 }
 
-fn root(view: &dyn MetadataView, space: TreeSpace) -> Result<Found> {
+fn root(view: &dyn MetadataView, space: TreeSpace) -> Result<LocatedEntry> {
     let record: EntryRecord =
         record(view, &space.entry(EntryId::NONE, "", true))?.ok_or_else(|| misplaced(EntryId::ROOT))?;
     let name = EntryName { name: String::new(), key: String::new() };
-    Ok(Found { route: Route::default(), name, record })
+    Ok(LocatedEntry { route: Route::default(), name, record })
 }
 
 /// Returns the route from the root to a folder, or `None` if the folder or one above it is in the trash.
@@ -173,7 +179,7 @@ pub fn route_of(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> R
         let Some(PlaceRecord::Live { parent, name }) = record(view, &space.place(at))? else {
             return Ok(None);
         };
-        spots.push(Spot { id: at, parent, name: name.name });
+        spots.push(RouteFolder { id: at, parent, name: name.name });
         at = parent;
     }
     let mut route = Route::root();
@@ -187,7 +193,7 @@ pub(crate) fn path_to(view: &dyn MetadataView, space: TreeSpace, folder: EntryId
         return Ok(None);
     };
     let mut path = TreePath::new();
-    for spot in route.spots().iter().skip(1) {
+    for spot in route.folders().iter().skip(1) {
         let Some(PlaceRecord::Live { name, .. }) = record(view, &space.place(spot.id))? else {
             return Err(misplaced(spot.id));
         };
@@ -197,12 +203,21 @@ pub(crate) fn path_to(view: &dyn MetadataView, space: TreeSpace, folder: EntryId
 }
 
 /// Returns the entry with the folded name in the last folder of `route`.
-pub(crate) fn child(view: &dyn MetadataView, space: TreeSpace, route: &Route, folded: &str) -> Result<Option<Found>> {
-    Ok(named(view, space, route.folder(), folded)?.map(|(name, record)| Found { route: route.clone(), name, record }))
+pub(crate) fn child(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    route: &Route,
+    folded: &str,
+) -> Result<Option<LocatedEntry>> {
+    Ok(child_by_name(view, space, route.folder(), folded)?.map(|(name, record)| LocatedEntry {
+        route: route.clone(),
+        name,
+        record,
+    }))
 }
 
 /// Like `child`, without a copy of the route.
-pub(crate) fn named(
+pub(crate) fn child_by_name(
     view: &dyn MetadataView,
     space: TreeSpace,
     parent: EntryId,

@@ -40,7 +40,7 @@ pub fn list_folder(
     let mut entries = Vec::with_capacity(rows.len());
     let mut last = None;
     for (key, record) in rows {
-        let name = standing_name(key)?;
+        let name = name_in_key(key)?;
         last = Some(name.clone());
         entries.push((name.trim_end_matches('/').to_owned(), record));
     }
@@ -48,7 +48,7 @@ pub fn list_folder(
 }
 
 /// Returns the name in an entry's key, with the slash of a folder.
-fn standing_name(key: TreeKey) -> Result<String> {
+fn name_in_key(key: TreeKey) -> Result<String> {
     match key {
         TreeKey::Entry { name, .. } => Ok(name),
         other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among entries: {other:?}"))),
@@ -58,7 +58,7 @@ fn standing_name(key: TreeKey) -> Result<String> {
 /// Returns the entry at a cursor over a folder, and its name with the slash of a folder.
 pub(crate) fn entry_at(cursor: &mut Cursor<'_>) -> Result<Option<(String, EntryRecord)>> {
     match cursor.peek()? {
-        Some((key, value)) => Ok(Some((standing_name(tree_key(key)?)?, EntryRecord::from_bytes(value)?))),
+        Some((key, value)) => Ok(Some((name_in_key(tree_key(key)?)?, EntryRecord::from_bytes(value)?))),
         None => Ok(None),
     }
 }

@@ -60,7 +60,7 @@ pub(crate) enum PastPlace {
     Lost,
 }
 
-enum Then {
+enum PlaceAtTime {
     Absent,
     Trash,
     At(FolderPlace),
@@ -101,7 +101,7 @@ impl RewindAction {
 impl Past<'_> {
     /// Returns whether the step has read so much that it must leave the rest to another step. Counting entries is not
     /// enough, because each folder above one may have been moved many times.
-    pub(crate) fn is_spent(&self) -> bool {
+    pub(crate) fn is_over_budget(&self) -> bool {
         self.level >= Level(3) && self.recalled.get() >= RECALLED_MAX
     }
 
@@ -110,11 +110,11 @@ impl Past<'_> {
         if entry == self.folder || entry == EntryId::ROOT {
             return Ok(None);
         }
-        let Some(standing) = self.standing(entry)? else {
+        let Some(standing) = self.current_entry(entry)? else {
             return Ok(None);
         };
-        let entries = entries_of(&standing.record);
-        Ok(match (stage, self.fate(entry, &standing)?) {
+        let entries = entry_count(&standing.record);
+        Ok(match (stage, self.past_place(entry, &standing)?) {
             (RewindStage::Trash, PastPlace::Inside(_)) => Some(self.restore(&standing)?),
             (RewindStage::Trash, PastPlace::Lost) if self.folder == EntryId::ROOT => Some(RewindAction::Lost),
             (RewindStage::Places, PastPlace::Inside(way))
@@ -125,7 +125,7 @@ impl Past<'_> {
             (RewindStage::Places, PastPlace::Outside(_)) if self.is_below(&standing)? => Some(RewindAction::Move),
             (RewindStage::Places, PastPlace::Lost) if self.is_below(&standing)? => Some(RewindAction::Lost),
             (RewindStage::Arrivals, PastPlace::Away) if self.is_below(&standing)? => {
-                (!self.goes_with_its_folder(&standing)?).then_some(RewindAction::Remove { entries })
+                (!self.is_parent_removed(&standing)?).then_some(RewindAction::Remove { entries })
             }
             (RewindStage::Contents, PastPlace::Inside(_)) => self.contents(&standing.record)?,
             _ => None,
@@ -133,21 +133,21 @@ impl Past<'_> {
     }
 
     /// Returns how many entries leave a folder that is itself to be removed, when this entry moves back.
-    pub(crate) fn leaving(&self, entry: EntryId) -> Result<u64> {
-        match self.standing(entry)? {
-            Some(standing) if self.is_below(&standing)? && self.goes_with_its_folder(&standing)? => {
-                Ok(entries_of(&standing.record))
+    pub(crate) fn entries_leaving(&self, entry: EntryId) -> Result<u64> {
+        match self.current_entry(entry)? {
+            Some(standing) if self.is_below(&standing)? && self.is_parent_removed(&standing)? => {
+                Ok(entry_count(&standing.record))
             }
             _ => Ok(0),
         }
     }
 
-    pub(crate) fn standing(&self, entry: EntryId) -> Result<Option<PastEntry>> {
+    pub(crate) fn current_entry(&self, entry: EntryId) -> Result<Option<PastEntry>> {
         Ok(wherever(self.view, self.space, entry)?.map(|(record, place)| PastEntry { record, place }))
     }
 
-    pub(crate) fn fate(&self, entry: EntryId, standing: &PastEntry) -> Result<PastPlace> {
-        let Then::At(past_place) = self.then(standing)? else {
+    pub(crate) fn past_place(&self, entry: EntryId, standing: &PastEntry) -> Result<PastPlace> {
+        let PlaceAtTime::At(past_place) = self.place_at_time(standing)? else {
             return Ok(PastPlace::Away);
         };
         let mut way = vec![(entry, past_place.clone())];
@@ -156,35 +156,37 @@ impl Past<'_> {
             if at == EntryId::ROOT {
                 return Ok(PastPlace::Outside(past_place));
             }
-            let Some(above) = self.standing(at)?.filter(|_| way.len() <= ROUTE_MAX) else {
+            let Some(above) = self.current_entry(at)?.filter(|_| way.len() <= ROUTE_MAX) else {
                 return Ok(PastPlace::Lost);
             };
-            match self.then(&above)? {
-                Then::At(above) => {
+            match self.place_at_time(&above)? {
+                PlaceAtTime::At(above) => {
                     let entry = std::mem::replace(&mut at, above.parent);
                     way.push((entry, above));
                 }
-                Then::Trash => return Ok(PastPlace::Away),
-                Then::Absent => return Ok(PastPlace::Lost),
+                PlaceAtTime::Trash => return Ok(PastPlace::Away),
+                PlaceAtTime::Absent => return Ok(PastPlace::Lost),
             }
         }
         Ok(PastPlace::Inside(way))
     }
 
     /// Returns where the entry was at the time, whatever became of the folder that it was in.
-    fn then(&self, standing: &PastEntry) -> Result<Then> {
+    fn place_at_time(&self, standing: &PastEntry) -> Result<PlaceAtTime> {
         if standing.record.created_ms > self.to_ms {
-            return Ok(Then::Absent);
+            return Ok(PlaceAtTime::Absent);
         }
-        let known = stood(self.view, self.space, standing.record.id)?;
+        let known = former_places(self.view, self.space, standing.record.id)?;
         self.recalled.set(self.recalled.get() + 1 + known.len());
         let since = known.into_iter().map(|(_, stood)| stood).find(|stood| stood.until_ms > self.to_ms);
         Ok(match since.map(|stood| stood.place) {
-            Some(FormerPlace::Folder { parent, name }) => Then::At(FolderPlace { parent, name }),
-            Some(FormerPlace::Trash) => Then::Trash,
+            Some(FormerPlace::Folder { parent, name }) => PlaceAtTime::At(FolderPlace { parent, name }),
+            Some(FormerPlace::Trash) => PlaceAtTime::Trash,
             None => match &standing.place {
-                PlaceRecord::Live { parent, name } => Then::At(FolderPlace { parent: *parent, name: name.clone() }),
-                PlaceRecord::Trashed { .. } => Then::Trash,
+                PlaceRecord::Live { parent, name } => {
+                    PlaceAtTime::At(FolderPlace { parent: *parent, name: name.clone() })
+                }
+                PlaceRecord::Trashed { .. } => PlaceAtTime::Trash,
             },
         })
     }
@@ -195,21 +197,21 @@ impl Past<'_> {
         {
             return Ok(RewindAction::Lost);
         }
-        Ok(RewindAction::Restore { entries: entries_of(&standing.record) })
+        Ok(RewindAction::Restore { entries: entry_count(&standing.record) })
     }
 
     fn contents(&self, record: &EntryRecord) -> Result<Option<RewindAction>> {
         let Some(file) = record.file().filter(|file| file.head.modified_ms > self.to_ms) else {
             return Ok(None);
         };
-        let Some(then) = self.revision_then(record.id)? else {
+        let Some(then) = self.revision_at_time(record.id)? else {
             return Ok(Some(RewindAction::Lost));
         };
-        Ok((!holds(file, &then)).then_some(RewindAction::Reset { rev: then.rev }))
+        Ok((!has_same_content(file, &then)).then_some(RewindAction::Reset { rev: then.rev }))
     }
 
     /// Returns the newest remaining revision from before the time.
-    fn revision_then(&self, entry: EntryId) -> Result<Option<RevisionRecord>> {
+    fn revision_at_time(&self, entry: EntryId) -> Result<Option<RevisionRecord>> {
         let mut before_rev = None;
         loop {
             let page = revisions(self.view, self.space, entry, before_rev, REVISIONS)?;
@@ -223,7 +225,7 @@ impl Past<'_> {
         }
     }
 
-    /// Like `revision_then`, among the revisions before `before_rev`. If clocks went back and their times are out of
+    /// Like `revision_at_time`, among the revisions before `before_rev`. If clocks went back and their times are out of
     /// order, it returns one from before the time whose successor is from after it.
     fn bisect_revisions(&self, entry: EntryId, before_rev: u64) -> Result<Option<RevisionRecord>> {
         let (mut low, mut high, mut then) = (0, before_rev, None);
@@ -256,10 +258,10 @@ impl Past<'_> {
     }
 
     /// Returns whether the folder that contains the entry is itself to be removed.
-    fn goes_with_its_folder(&self, standing: &PastEntry) -> Result<bool> {
+    fn is_parent_removed(&self, standing: &PastEntry) -> Result<bool> {
         match standing.place {
-            PlaceRecord::Live { parent, .. } if parent != self.folder => match self.standing(parent)? {
-                Some(above) => Ok(matches!(self.fate(parent, &above)?, PastPlace::Away)),
+            PlaceRecord::Live { parent, .. } if parent != self.folder => match self.current_entry(parent)? {
+                Some(above) => Ok(matches!(self.past_place(parent, &above)?, PastPlace::Away)),
                 None => Ok(false),
             },
             _ => Ok(false),
@@ -273,18 +275,18 @@ impl PastEntry {
     }
 }
 
-pub(crate) fn entries_of(record: &EntryRecord) -> u64 {
+pub(crate) fn entry_count(record: &EntryRecord) -> u64 {
     let totals = record.totals();
     totals.files + totals.folders
 }
 
-fn holds(file: &FileRecord, then: &RevisionRecord) -> bool {
+fn has_same_content(file: &FileRecord, then: &RevisionRecord) -> bool {
     let is_same = file.head.content_hash.is_some() && file.head.content_hash == then.content_hash;
     file.head.content == then.content || (is_same && file.head.bytes == then.bytes)
 }
 
 /// Returns the former places of an entry, oldest first, each with the seq of the change that ended it.
-pub(crate) fn stood(
+pub(crate) fn former_places(
     view: &dyn MetadataView,
     space: TreeSpace,
     entry: EntryId,

@@ -54,7 +54,7 @@ impl RewindCursor {
     }
 
     /// Returns the cursor at the beginning of the next stage, or `None` after the last.
-    pub(crate) fn of_next_stage(self, seq: u64) -> Option<Self> {
+    pub(crate) fn next_stage(self, seq: u64) -> Option<Self> {
         let stage = match self.stage {
             RewindStage::Trash => RewindStage::Places,
             RewindStage::Places => RewindStage::Arrivals,
@@ -89,7 +89,7 @@ pub fn preview(view: &dyn MetadataView, space: TreeSpace, rewind: &Rewind) -> Re
     let page = rewind_page(&past, since, cursor, rewind.limit as usize)?;
     let (mut counts, mut leaving) = (RewindCounts { lost: page.lost, ..RewindCounts::default() }, 0);
     for (done, RewindEntry { id: entry, cursor, lost_before }) in page.entries.into_iter().enumerate() {
-        if done > 0 && past.is_spent() {
+        if done > 0 && past.is_over_budget() {
             let lost = counts.lost - page.lost + lost_before;
             return Ok(Ok(Preview { counts: RewindCounts { lost, ..counts }, leaving, next: Some(cursor) }));
         }
@@ -99,11 +99,11 @@ pub fn preview(view: &dyn MetadataView, space: TreeSpace, rewind: &Rewind) -> Re
             verdicts.push(past.verdict(RewindStage::Contents, entry)?);
         }
         if verdicts.contains(&Some(RewindAction::Move)) {
-            leaving += past.leaving(entry)?;
+            leaving += past.entries_leaving(entry)?;
         }
         verdicts.into_iter().flatten().for_each(|verdict| counts.add(verdict.counts()));
     }
-    Ok(Ok(Preview { counts, leaving, next: page.next.or_else(|| cursor.of_next_stage(tree.seq)) }))
+    Ok(Ok(Preview { counts, leaving, next: page.next.or_else(|| cursor.next_stage(tree.seq)) }))
 }
 
 pub(crate) fn since(
@@ -184,7 +184,7 @@ pub(crate) fn rewind_page(past: &Past<'_>, since: Since, cursor: RewindCursor, l
             }
             ChangeRecord::Vacated { .. } => {}
         }
-        if past.is_spent() {
+        if past.is_over_budget() {
             found.next = Some(RewindCursor { at: seq, ..cursor });
             break;
         }
@@ -207,10 +207,10 @@ fn is_lost(past: &Past<'_>, since: Since, parent: EntryId, key: &str) -> Result<
     }
     let above = match parent == past.folder {
         true => return Ok(true),
-        false => past.standing(parent)?,
+        false => past.current_entry(parent)?,
     };
     match above {
-        Some(above) => Ok(matches!(past.fate(parent, &above)?, PastPlace::Inside(_))),
+        Some(above) => Ok(matches!(past.past_place(parent, &above)?, PastPlace::Inside(_))),
         None => Ok(past.folder == EntryId::ROOT),
     }
 }

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::id::{EntryId, OwnerKey, UserId};
 use crate::key::{self, Key, OwnerSpace, OwnerTableKey, TreeSpace};
 use crate::tree::command::At;
-use crate::tree::query::find::{Found, find, path_to, route_of};
+use crate::tree::query::find::{LocatedEntry, find, path_to, route_of};
 use crate::tree::query::list::member;
 use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TrashRecord, TreePath};
 use crate::view::{KeyRange, MetadataView};
@@ -67,12 +67,12 @@ impl SharedFolder {
         if self.is_file_at(path) { self.above.clone() } else { [&self.above[..], path].concat() }
     }
 
-    pub fn is(&self, found: &Found) -> bool {
+    pub fn is(&self, found: &LocatedEntry) -> bool {
         found.record.id == self.folder
     }
 
     /// Finds the folder itself, or an entry in it.
-    pub fn find(&self, view: &dyn MetadataView, at: &At) -> Result<Option<Found>> {
+    pub fn find(&self, view: &dyn MetadataView, at: &At) -> Result<Option<LocatedEntry>> {
         let found = match at {
             At::Path(path) => find(view, self.space, &At::Path(self.rooted(path)))?,
             At::Entry(_) => find(view, self.space, at)?,
@@ -86,7 +86,7 @@ impl SharedFolder {
     }
 
     /// Turns a path from the root into one for members, which does not reveal where the folder is.
-    pub fn shown(&self, path: &str) -> String {
+    pub fn member_path(&self, path: &str) -> String {
         match path.strip_prefix(&self.path) {
             _ if self.is_file => format!("/{}", self.name()),
             Some("") => "/".to_owned(),

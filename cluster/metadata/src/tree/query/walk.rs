@@ -88,7 +88,7 @@ pub fn walk_where(
         }
         seen += 1;
         if walk.recursive && record.is_folder() {
-            levels.push(Level::of(view, space, record.id, &path));
+            levels.push(Level::new(view, space, record.id, &path));
         }
         if is_wanted(name.trim_end_matches('/'), &record) {
             page_bytes += path.len();
@@ -105,7 +105,7 @@ impl Walk {
 }
 
 impl<'v> Level<'v> {
-    fn of(view: &'v dyn MetadataView, space: TreeSpace, folder: EntryId, path: &str) -> Self {
+    fn new(view: &'v dyn MetadataView, space: TreeSpace, folder: EntryId, path: &str) -> Self {
         Self { folder, path_bytes: path.len(), cursor: Cursor::new(view, space.entries_of(folder)) }
     }
 }
@@ -129,7 +129,7 @@ fn begin<'v>(view: &'v dyn MetadataView, space: TreeSpace, walk: &Walk) -> Resul
             break;
         }
         path.push_str(name);
-        levels.push(Level::of(view, space, record.id, &path));
+        levels.push(Level::new(view, space, record.id, &path));
     }
     Ok((levels, path))
 }

@@ -67,7 +67,7 @@ impl LiveEntry {
     }
 
     /// Returns whether both are folders, or files with the same contents.
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn has_same_contents(&self, other: &Self) -> bool {
         match (&self.item, &other.item) {
             (LiveItem::Folder { .. }, LiveItem::Folder { .. }) => true,
             (LiveItem::File { bytes, file, .. }, LiveItem::File { bytes: other_bytes, file: other, .. }) => {

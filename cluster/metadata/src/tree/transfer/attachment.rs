@@ -48,14 +48,14 @@ pub fn attachments(view: &dyn MetadataView, space: TreeSpace, from: &[u8], limit
                 page.next = Some(key.to_vec());
                 return Ok(page);
             }
-            page.attachments.extend(of_row(tree_key(key)?, value)?);
+            page.attachments.extend(parse_row(tree_key(key)?, value)?);
             cursor.advance();
         }
     }
     Ok(page)
 }
 
-fn of_row(key: TreeKey, value: &[u8]) -> Result<Option<(EntryId, Attachment)>> {
+fn parse_row(key: TreeKey, value: &[u8]) -> Result<Option<(EntryId, Attachment)>> {
     Ok(match key {
         TreeKey::Member { folder, user } => {
             Some((folder, Attachment::Member { user, member: MemberRecord::from_bytes(value)? }))

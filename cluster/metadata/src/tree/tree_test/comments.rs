@@ -2,7 +2,7 @@
 
 use crate::tree::MemberRole;
 use crate::tree::comments::{
-    self, AUTHOR_MEBIBYTES_MAX, CommentChange, MENTIONS_MAX, OF_AUTHOR_MAX, OF_FILE_MAX, comment,
+    self, AUTHOR_MEBIBYTES_MAX, CommentChange, MENTIONS_MAX, PER_AUTHOR_MAX, PER_FILE_MAX, comment,
 };
 use crate::tree::tree_test::*;
 
@@ -98,14 +98,14 @@ fn authors_change_their_own_and_the_owner_deletes_any() {
 fn a_file_and_an_author_have_a_limited_number() {
     let (mut bed, file) = shared_bed();
     for user in (7..=10).map(UserId) {
-        for token in 0..OF_AUTHOR_MAX {
+        for token in 0..PER_AUTHOR_MAX {
             by(&mut bed, user, file, post(token, "a")).unwrap();
         }
         let refused = match user {
-            UserId(10) => Refusal::TooManyComments { max: OF_FILE_MAX },
-            _ => Refusal::TooManyOwnComments { max: OF_AUTHOR_MAX as u64 },
+            UserId(10) => Refusal::TooManyComments { max: PER_FILE_MAX },
+            _ => Refusal::TooManyOwnComments { max: PER_AUTHOR_MAX as u64 },
         };
-        assert_eq!(by(&mut bed, user, file, post(OF_AUTHOR_MAX, "a")), Err(refused));
+        assert_eq!(by(&mut bed, user, file, post(PER_AUTHOR_MAX, "a")), Err(refused));
     }
     assert_eq!(by(&mut bed, VIEWER, file, post(0, "a")), Ok(1), "a retry is no new comment");
 }

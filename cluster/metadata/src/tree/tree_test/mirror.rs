@@ -23,7 +23,7 @@ enum Cursor {
 
 impl Mirror {
     /// Mirrors everything below a folder, wherever that is.
-    pub(crate) fn of(folder: EntryId) -> Self {
+    pub(crate) fn for_folder(folder: EntryId) -> Self {
         Self { folder, cursor: None, files: BTreeMap::new() }
     }
 

@@ -22,7 +22,7 @@ impl Desk {
         bed.group.level = Level::NEWEST;
         bed.put("in/a.xlsx", WriteMode::Add, false, 1);
         bed.change(TreeChange::SetMember { folder: bed.entry("in"), user: EDITOR, role: MemberRole::Editor });
-        let (file, client) = (bed.entry("in/a.xlsx"), Mirror::of(EntryId::ROOT));
+        let (file, client) = (bed.entry("in/a.xlsx"), Mirror::for_folder(EntryId::ROOT));
         let mut desk = Self { bed, file, user, quota_bytes: None, client };
         desk.run("link a.xlsx");
         desk

@@ -20,7 +20,7 @@ impl CrcPolynomial {
     const CRC64_NVME: Self = Self { reflected: 0x9a6c_9329_ac4b_c9b5, width: 64 };
 
     /// Returns the polynomial of an algorithm, or `None` if it is not a CRC.
-    pub fn of(algorithm: ChecksumAlgorithm) -> Option<Self> {
+    pub fn for_algorithm(algorithm: ChecksumAlgorithm) -> Option<Self> {
         match algorithm {
             ChecksumAlgorithm::Crc32 => Some(Self::CRC32),
             ChecksumAlgorithm::Crc32c => Some(Self::CRC32C),

@@ -20,7 +20,7 @@ use onggi_metadata::tree::{self, EntryRecord, TreePath};
 use onggi_metadata::view::MetadataView;
 
 use crate::drive::DriveAccess;
-use crate::drive::local::{LocalDisk, Partner};
+use crate::drive::local::{LocalDrive, Partner};
 use crate::test_rules::NAME_RULES;
 
 const LARGE: usize = (1 << 20) + 1;
@@ -35,7 +35,7 @@ pub struct Region {
 /// The drive, with the changes that users make.
 #[derive(Clone)]
 pub struct Files {
-    pub drive: LocalDisk,
+    pub drive: LocalDrive,
 }
 
 impl Deref for Region {
@@ -60,10 +60,10 @@ pub fn path(text: &str) -> TreePath {
 impl Region {
     pub async fn new() -> Self {
         let (engine, cluster) = new_cluster().await;
-        Self::of(engine, cluster).await
+        Self::from_cluster(engine, cluster).await
     }
 
-    pub async fn of(engine: TestEngine, cluster: Cluster) -> Self {
+    pub async fn from_cluster(engine: TestEngine, cluster: Cluster) -> Self {
         Self::with_quota(engine, cluster, None).await
     }
 
@@ -72,7 +72,7 @@ impl Region {
         let user = cluster.metadata().read(Route::System, read).await.unwrap().unwrap();
         let user = UserRecord { quota_bytes, ..user };
         let partner = Partner { region: "test".to_owned(), cluster: [1; 16] };
-        let drive = LocalDisk::open(cluster.metadata(), cluster.data(), user, partner, NAME_RULES).await.unwrap();
+        let drive = LocalDrive::open(cluster.metadata(), cluster.data(), user, partner, NAME_RULES).await.unwrap();
         Self { files: Files { drive }, cluster, engine }
     }
 

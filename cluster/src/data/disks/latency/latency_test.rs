@@ -15,7 +15,9 @@ use onggi_storage_engine::{EngineOptions, StorageEngine};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::{Answer, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, Question, RELAPSE_WITHIN, next_hold};
+use super::{
+    DiskLatencyRequest, DiskLatencyResponse, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, RELAPSE_WITHIN, next_hold,
+};
 use crate::data::replica_map::{ReplicaMap, ReplicaSet};
 use crate::id::NodeId;
 use crate::metadata::field::Record;
@@ -36,10 +38,10 @@ struct Disks {
 
 impl Disks {
     async fn start(count: u64) -> Self {
-        Self::of_kinds(&vec![DiskKind::Unknown; count as usize]).await
+        Self::with_kinds(&vec![DiskKind::Unknown; count as usize]).await
     }
 
-    async fn of_kinds(kinds: &[DiskKind]) -> Self {
+    async fn with_kinds(kinds: &[DiskKind]) -> Self {
         let (count, mut probe_ms) = (kinds.len() as u64, Vec::new());
         let (network, mut nodes) = (Network::new(NetworkOptions::default()), Vec::new());
         let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
@@ -131,7 +133,7 @@ fn a_hard_disk_is_compared_only_with_hard_disks() {
     ];
     for (kinds, times, slow) in cases {
         simulate(1, async || {
-            let disks = Disks::of_kinds(kinds).await;
+            let disks = Disks::with_kinds(kinds).await;
             disks.set_sync_ms(times);
             assert_eq!(disks.slow_after(6).await, vec![slow.to_vec(); kinds.len()], "{kinds:?} {times:?}");
         });
@@ -170,6 +172,6 @@ fn a_relapse_doubles_the_time_that_a_disk_stays_slow() {
 
 #[test]
 fn bytes_of_version_1() {
-    assert_eq!(Question { limit_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
-    assert_eq!(Answer { latency_ms: 5 }.to_bytes().as_ref(), [1, 5]);
+    assert_eq!(DiskLatencyRequest { limit_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
+    assert_eq!(DiskLatencyResponse { latency_ms: 5 }.to_bytes().as_ref(), [1, 5]);
 }

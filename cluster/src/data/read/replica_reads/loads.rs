@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::id::NodeId;
 
 /// After this time another source is asked, however slow it has been.
-const PATIENCE_MAX: Duration = Duration::from_secs(2);
+const HEDGE_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// A disk is busy if its reads take this long on average, which they do only if they wait for the disk or the network.
 /// Half of it would include reads that wait for a core, which parity only slows down.
@@ -81,7 +81,7 @@ impl Loads {
     pub fn are_faster(&self, others: &[NodeId], needed: usize, waited: Duration) -> bool {
         let loads = self.0.lock();
         let is_faster = |node: &&NodeId| loads.get(node).is_none_or(|load| load.longest() * 2 <= waited);
-        waited >= PATIENCE_MAX || others.iter().filter(is_faster).count() >= needed
+        waited >= HEDGE_DELAY_MAX || others.iter().filter(is_faster).count() >= needed
     }
 }
 

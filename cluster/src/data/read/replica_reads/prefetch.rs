@@ -26,28 +26,28 @@ const PARITY_LAST: usize = 1 << 16;
 
 impl ReplicaReads {
     pub fn can_prefetch(&self, set: &ReplicaSet) -> bool {
-        self.inner.is_on_hard_disks(set) && self.inner.level.now() >= LEVEL
+        self.inner.is_on_hard_disks(set) && self.inner.level.current() >= LEVEL
     }
 
     /// Prefetches chunks, and returns when the disks from which they will be read have them in memory, or have taken
     /// too long. With `shares_with_parity`, a disk with parity takes the place of a busier disk, and not only of one
     /// that is down or slow.
     pub async fn prefetch(&self, blob: BlobId, chunks: Range<u32>, shares_with_parity: bool) {
-        let (inner, Some(set)) = (&self.inner, self.set_of(blob)) else { return };
+        let (inner, Some(set)) = (&self.inner, self.replica_set_for(blob)) else { return };
         if set.data_shards == 0 {
             let mut attempts = inner.attempts(&set, |node| inner.prefetch_at(node, blob, chunks.clone()));
-            inner.share_here(&mut attempts, blob, false);
+            inner.balance_local_disks(&mut attempts, blob, false);
             let first = inner.slow_last(attempts).into_iter().next();
             if let Some(first) = first {
                 let _ = first.work.await;
             }
             return;
         }
-        let recent = inner.recent.of(blob.chunk(chunks.start));
-        let mut places = inner.ranked_places(&set, recent, if shares_with_parity { 0 } else { PARITY_LAST });
+        let recent = inner.recent.get(blob.chunk(chunks.start));
+        let mut places = inner.ranked_shard_sources(&set, recent, if shares_with_parity { 0 } else { PARITY_LAST });
         places.truncate(set.data_shards.into());
         // Remember the shards, so that the reads use the same ones.
-        let shards = ShardSet::of(places.iter().map(|(_, shard)| *shard));
+        let shards = ShardSet::new(places.iter().map(|(_, shard)| *shard));
         for number in chunks.clone() {
             inner.recent.note(blob.chunk(number), shards);
         }

@@ -23,7 +23,7 @@ pub const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 pub struct ShardSet(u16);
 
 impl ShardSet {
-    pub fn of(shards: impl IntoIterator<Item = u8>) -> Self {
+    pub fn new(shards: impl IntoIterator<Item = u8>) -> Self {
         Self(shards.into_iter().fold(0, |bits, shard| bits | 1 << shard))
     }
 
@@ -51,7 +51,7 @@ impl RecentShards {
         }
     }
 
-    pub fn of(&self, chunk: ChunkId) -> Option<ShardSet> {
+    pub fn get(&self, chunk: ChunkId) -> Option<ShardSet> {
         let mut chunks = self.0.lock();
         chunks.forget_old();
         chunks.shards.get(&chunk).copied()
@@ -76,12 +76,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_chunks_that_were_read_first_are_forgotten() {
         let (recent, blob) = (RecentShards::default(), BlobId::new(OwnerKey(1), 2, 3));
-        let (first, later) = (ShardSet::of([0, 9]), ShardSet::of([1, 9]));
+        let (first, later) = (ShardSet::new([0, 9]), ShardSet::new([1, 9]));
         (0..=CHUNKS_MAX as u32).for_each(|number| recent.note(blob.chunk(number), first));
         tokio::time::sleep(REMEMBERED_FOR / 2).await;
         recent.note(blob.chunk(1), later);
-        assert_eq!([0, 1, 2].map(|number| recent.of(blob.chunk(number))), [None, Some(later), Some(first)]);
+        assert_eq!([0, 1, 2].map(|number| recent.get(blob.chunk(number))), [None, Some(later), Some(first)]);
         tokio::time::sleep(REMEMBERED_FOR / 2).await;
-        assert_eq!(recent.of(blob.chunk(1)), None);
+        assert_eq!(recent.get(blob.chunk(1)), None);
     }
 }

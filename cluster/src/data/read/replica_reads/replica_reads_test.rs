@@ -99,7 +99,7 @@ async fn three_disks_take_the_shards_of_five_and_one_of_them_may_fail() {
     let stop = CancellationToken::new();
     for (id, shard) in [(1, 3), (2, 4)] {
         tokio::spawn(nodes.node(id).data.clone().run(stop.clone()));
-        let part = layout.part(Some(shard), 3);
+        let part = layout.for_shard(Some(shard), 3);
         until("it has a second shard", async || nodes.node(id).stored(part.blob).await.len() as u64 == part.bytes)
             .await;
     }
@@ -110,7 +110,7 @@ async fn three_disks_take_the_shards_of_five_and_one_of_them_may_fail() {
 
     // With node 3 away, node 1 restores a shard from its other one and those of node 2.
     nodes.network.stop(NodeId(3));
-    let part = layout.part(Some(0), 3);
+    let part = layout.for_shard(Some(0), 3);
     let lost = nodes.node(1).stored(part.blob).await;
     nodes.node(1).engine.chunk_store().free(part.blob).await.expect("frees");
     assert_eq!(read_all(nodes.node(1), &content).await, Ok(body.clone()));
@@ -129,7 +129,7 @@ async fn with_disks_away_each_shard_is_still_read_once() {
         let body = body(3 * CHUNK_BYTES as usize + 1, 1);
         let content = nodes.node(6).put(&body).await.expect("is stored");
         for shard in 0..5 {
-            let (node, part) = (nodes.node(u64::from(shard) + 1), layout_of(&content).part(Some(shard), 3));
+            let (node, part) = (nodes.node(u64::from(shard) + 1), layout_of(&content).for_shard(Some(shard), 3));
             until("it has its shard", async || node.stored(part.blob).await.len() as u64 == part.bytes).await;
         }
         away.iter().for_each(|id| nodes.network.stop(NodeId(*id)));
@@ -494,7 +494,8 @@ fn prefetch_first(nodes: &TestNodes, id: u64, each: Duration, prefetched: &Prefe
     let (prompt, noted, cached) =
         (nodes.node(id).data.handlers(Handlers::new()), prefetched.clone(), prefetched.clone());
     let prefetch = move |_: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-        let ((blob, chunks), noted) = (chunk_message::read_prefetch_request(&request).expect("decodes"), noted.clone());
+        let ((blob, chunks), noted) =
+            (chunk_message::decode_prefetch_request(&request).expect("decodes"), noted.clone());
         Box::pin(async move {
             sleep(each).await;
             noted.lock().extend(chunks.map(|number| blob.chunk(number)));
@@ -502,7 +503,7 @@ fn prefetch_first(nodes: &TestNodes, id: u64, each: Duration, prefetched: &Prefe
         })
     };
     let read = move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-        let chunk = chunk_message::read_read_request(&request).expect("decodes").chunk;
+        let chunk = chunk_message::decode_read_request(&request).expect("decodes").chunk;
         if !cached.lock().contains(&chunk) {
             return Box::pin(std::future::ready(Err(Error::new(ErrorKind::Internal, "it was not prefetched"))));
         }

@@ -62,20 +62,20 @@ impl Sources {
     pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
         let data = || set.voters.iter().take(set.data_shards.into());
         let lacks_data = data().any(|node| !self.is_fast(*node));
-        let (recent, seeks) = (self.recent.of(chunk), self.is_on_hard_disks(&set));
+        let (recent, seeks) = (self.recent.get(chunk), self.is_on_hard_disks(&set));
         let has_parity_cached = recent.is_some_and(|recent| !(0..set.data_shards).all(|shard| recent.contains(shard)));
         let is_busy = |node: NodeId| self.loads.is_busy(node) || (seeks && self.loads.pending(node) > 0);
         if !lacks_data && !has_parity_cached && !data().any(|node| is_busy(*node)) {
             return None;
         }
         // Decoding with parity takes much less time than one seek, so it costs nothing on hard disks.
-        let places = self.ranked_places(&set, recent, usize::from(!seeks));
+        let places = self.ranked_shard_sources(&set, recent, usize::from(!seeks));
         Some(RowSources { set, places, lacks_data: lacks_data || (seeks && has_parity_cached) })
     }
 
     /// Returns the nodes and their shards, the best first. `recent` are the shards that are probably cached. The first
     /// parity is read if that saves waiting for more than `parity_cost` reads. The second one costs twice as much.
-    pub(super) fn ranked_places(
+    pub(super) fn ranked_shard_sources(
         &self,
         set: &ReplicaSet,
         recent: Option<ShardSet>,
@@ -95,7 +95,7 @@ impl Sources {
     pub(super) async fn read_row(&self, sources: RowSources, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
         let RowSources { set, places, .. } = sources;
         let (columns, needed) = (Columns { set: set.clone(), chunk, range }, usize::from(set.data_shards));
-        self.recent.note(chunk, ShardSet::of(places.iter().take(needed).map(|(_, shard)| *shard)));
+        self.recent.note(chunk, ShardSet::new(places.iter().take(needed).map(|(_, shard)| *shard)));
         let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
         // One more read helps only if a few disks are slow, and not all.
         let helps = |next, waited| {
@@ -111,7 +111,7 @@ impl Sources {
                 if answers.faults.iter().all(|fault| fault.node != *node) {
                     self.loads.note_overtaken(*node);
                 } else if *node == self.node {
-                    self.repair_if_bad_here(&answers.faults, columns.shard(*shard));
+                    self.repair_if_bad_locally(&answers.faults, columns.shard(*shard));
                 }
             }
         }
@@ -138,9 +138,9 @@ impl Sources {
         }
         let restored = Attempt { node, work: self.clone().restore(columns.clone(), number) };
         let direct = self.is_up(node).then(|| Attempt { node, work: self.shard_at(&columns, node, number) });
-        match self.first_good(&columns.set, direct.into_iter().chain([restored]).collect()).await {
+        match self.read_from_any(&columns.set, direct.into_iter().chain([restored]).collect()).await {
             Ok((bytes, _, faults)) => {
-                self.repair_if_bad_here(&faults, columns.shard(number));
+                self.repair_if_bad_locally(&faults, columns.shard(number));
                 Ok(bytes)
             }
             Err(faults) => {
@@ -154,7 +154,7 @@ impl Sources {
 
     fn shard_at(&self, columns: &Columns, node: NodeId, number: u8) -> BoxFuture<'static, Result<Bytes>> {
         let chunk = columns.shard(number);
-        self.chunk_at(node, chunk, columns.range.clone(), ChunkPiece::of_range(chunk, columns.range.clone()))
+        self.chunk_at(node, chunk, columns.range.clone(), ChunkPiece::from_range(chunk, columns.range.clone()))
     }
 
     fn restore(self: Arc<Self>, columns: Columns, number: u8) -> BoxFuture<'static, Result<Bytes>> {

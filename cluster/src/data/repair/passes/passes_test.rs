@@ -120,7 +120,7 @@ fn put_record(node: &TestNode, key: &str, layout: &BlobLayout) {
 }
 
 async fn pass(node: &TestNode) -> bool {
-    node.data.passes().pass_of_next_group(&CancellationToken::new()).await
+    node.data.passes().run_next_pass(&CancellationToken::new()).await
 }
 
 /// Stores three objects on nodes 1 and 2. Node 3 has only their records.
@@ -190,7 +190,7 @@ async fn a_replica_whose_records_are_being_replaced_is_not_complete() {
     let objects = three_objects(&nodes).await;
     nodes.set_replicas(&[1, 2], &[3]);
     node.replica.installing.store(false, Ordering::Relaxed);
-    node.data.queues().changes().replaced(GROUP);
+    node.data.queues().changes().records_replaced(GROUP);
     assert!(pass(node).await && has_all(node, &objects).await);
 }
 
@@ -212,10 +212,10 @@ async fn a_pass_runs_after_a_start_and_after_a_snapshot_and_not_for_a_lone_repli
     let node = nodes.node(3);
     assert!(pass(node).await, "what was queued before the start is forgotten");
     assert!(!pass(node).await);
-    node.data.queues().changes().replaced(GROUP);
+    node.data.queues().changes().records_replaced(GROUP);
     assert!(pass(node).await);
     nodes.set_replicas(&[3], &[]);
-    node.data.queues().changes().replaced(GROUP);
+    node.data.queues().changes().records_replaced(GROUP);
     assert!(!pass(node).await);
 }
 

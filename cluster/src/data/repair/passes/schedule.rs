@@ -32,7 +32,7 @@ pub struct BackfillProgress {
 
 /// Missing data that a pass found, and that is not fetched yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Left {
+pub struct MissingTotals {
     pub blobs: u64,
     pub bytes: u64,
 }
@@ -72,7 +72,7 @@ struct Entry {
     applied: u64,
     running_applied: u64,
     clean_through: Option<u64>,
-    left: Left,
+    left: MissingTotals,
     /// Size of all blobs that the last complete walk found in the records.
     referenced_bytes: Option<u64>,
 }
@@ -103,11 +103,11 @@ impl PassSchedule {
                 self.inner.wake.notify_one();
             }
         }
-        let Left { blobs, bytes } = entry.left;
+        let MissingTotals { blobs, bytes } = entry.left;
         BackfillProgress { complete, blobs_left: blobs, bytes_left: bytes }
     }
 
-    /// Returns the next group of `groups` that is due. Call `ended` after its pass. `groups` must be sorted, and the
+    /// Returns the next group of `groups` that is due. Call `finish_pass` after its pass. `groups` must be sorted, and the
     /// state of all other groups is removed.
     pub fn take(&self, groups: &[GroupId], now: Instant) -> Option<GroupId> {
         let mut entries = self.inner.groups.lock();
@@ -131,14 +131,14 @@ impl PassSchedule {
         }
     }
 
-    pub fn set_left(&self, group: GroupId, left: Left) {
+    pub fn set_missing(&self, group: GroupId, left: MissingTotals) {
         if let Some(entry) = self.inner.groups.lock().get_mut(&group) {
             entry.left = left;
         }
     }
 
     /// Records the result of a walk over all records of the group.
-    pub fn walked(&self, group: GroupId, referenced_bytes: u64) {
+    pub fn record_walk(&self, group: GroupId, referenced_bytes: u64) {
         if let Some(entry) = self.inner.groups.lock().get_mut(&group) {
             entry.referenced_bytes = Some(referenced_bytes);
         }
@@ -156,14 +156,14 @@ impl PassSchedule {
         self.inner.groups.lock().iter().filter_map(fill).collect()
     }
 
-    pub fn brought(&self, group: GroupId, bytes: u64) {
+    pub fn record_fetched(&self, group: GroupId, bytes: u64) {
         if let Some(entry) = self.inner.groups.lock().get_mut(&group) {
             entry.left.blobs = entry.left.blobs.saturating_sub(1);
             entry.left.bytes = entry.left.bytes.saturating_sub(bytes);
         }
     }
 
-    pub fn ended(&self, group: GroupId, end: &PassEnd, now: Instant, interval: Duration) {
+    pub fn finish_pass(&self, group: GroupId, end: &PassEnd, now: Instant, interval: Duration) {
         let mut groups = self.inner.groups.lock();
         let Some(entry) = groups.get_mut(&group) else { return };
         entry.running = false;
@@ -185,8 +185,8 @@ impl PassSchedule {
     }
 
     /// Returns everything that is known to be missing, in all groups together.
-    pub fn left(&self) -> Left {
-        self.inner.groups.lock().values().fold(Left::default(), |sum, entry| Left {
+    pub fn missing_totals(&self) -> MissingTotals {
+        self.inner.groups.lock().values().fold(MissingTotals::default(), |sum, entry| MissingTotals {
             blobs: sum.blobs + entry.left.blobs,
             bytes: sum.bytes + entry.left.bytes,
         })
@@ -211,12 +211,12 @@ mod tests {
         assert_eq!(schedule.take(&GROUPS, start), Some(GroupId(1)));
         assert_eq!(schedule.take(&GROUPS, start), Some(GroupId(2)));
         assert_eq!(schedule.take(&GROUPS, start), None, "both are under way");
-        schedule.ended(GroupId(1), &PassEnd::Clean, start, HOUR);
-        schedule.ended(GroupId(2), &PassEnd::Failed, start, HOUR);
+        schedule.finish_pass(GroupId(1), &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(GroupId(2), &PassEnd::Failed, start, HOUR);
         assert_eq!(schedule.take(&GROUPS, start), None);
         assert_eq!(schedule.take(&GROUPS, start + RETRY_PAUSE), Some(GroupId(2)), "failed");
         assert_eq!(schedule.take(&GROUPS, start + HOUR), Some(GroupId(1)));
-        schedule.ended(GroupId(1), &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(GroupId(1), &PassEnd::Clean, start, HOUR);
         schedule.request(GroupId(1));
         assert_eq!(schedule.take(&GROUPS, start), Some(GroupId(1)), "asked for");
         assert_eq!(schedule.take(&[], start), None);
@@ -227,10 +227,10 @@ mod tests {
         let (schedule, start, group) = (PassSchedule::new(), Instant::now(), GroupId(1));
         for _ in 0..3 {
             assert_eq!(schedule.take(&[group], start), Some(group));
-            schedule.ended(group, &PassEnd::Brought, start, HOUR);
+            schedule.finish_pass(group, &PassEnd::Brought, start, HOUR);
         }
         assert_eq!(schedule.take(&[group], start), Some(group));
-        schedule.ended(group, &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert_eq!(schedule.take(&[group], start + HOUR / 2), None, "nothing is missing");
     }
 
@@ -240,9 +240,9 @@ mod tests {
         assert_eq!(schedule.take(&[group], start), Some(group));
         schedule.request(group);
         assert_eq!(schedule.take(&[group], start), None, "one at a time");
-        schedule.ended(group, &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert_eq!(schedule.take(&[group], start), Some(group), "the first pass read the earlier records");
-        schedule.ended(group, &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert_eq!(schedule.take(&[group], start), None);
     }
 
@@ -252,20 +252,20 @@ mod tests {
         assert_eq!(schedule.take(&[group], start), Some(group));
         assert!(!schedule.backfill(group, 5, 10).complete, "the log has not arrived");
         assert!(!schedule.backfill(group, 12, 10).complete);
-        schedule.ended(group, &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert!(!schedule.backfill(group, 12, 10).complete, "that walk began before");
         assert_eq!(schedule.take(&[group], start + BACKFILL_PAUSE), Some(group));
-        schedule.set_left(group, Left { blobs: 2, bytes: 30 });
-        schedule.brought(group, 10);
+        schedule.set_missing(group, MissingTotals { blobs: 2, bytes: 30 });
+        schedule.record_fetched(group, 10);
         let left = BackfillProgress { complete: false, blobs_left: 1, bytes_left: 20 };
         assert_eq!(schedule.backfill(group, 15, 10), left);
-        schedule.ended(group, &PassEnd::TooEarly, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::TooEarly, start, HOUR);
         assert!(!schedule.backfill(group, 15, 10).complete, "what was just referenced is not known to be here");
         assert_eq!(schedule.take(&[group], start), None, "a moment later");
         assert_eq!(schedule.take(&[group], start + BACKFILL_PAUSE), Some(group));
-        schedule.ended(group, &PassEnd::Brought, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Brought, start, HOUR);
         assert_eq!(schedule.take(&[group], start), Some(group), "at once");
-        schedule.ended(group, &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert!(schedule.backfill(group, 15, 10).complete);
         assert!(schedule.backfill(group, 99, 12).complete, "behind entry 15 even");
         assert!(!schedule.backfill(group, 99, 16).complete, "it left the group and came back");
@@ -276,7 +276,7 @@ mod tests {
         let (schedule, start, group) = (PassSchedule::new(), Instant::now(), GroupId(1));
         schedule.backfill(group, 10, 10);
         assert_eq!(schedule.take(&[group], start), Some(group));
-        schedule.ended(group, &PassEnd::Clean, start, HOUR);
+        schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);
         assert!(schedule.backfill(group, 10, 10).complete);
         assert_eq!(schedule.take(&[], start), None);
         assert!(!schedule.backfill(group, 10, 10).complete);

@@ -65,7 +65,7 @@ impl<V: MetadataView> Walk<V> {
 fn referenced_by(key: &[u8], value: &[u8]) -> Result<Option<BlobLayout>> {
     match contents::referenced_by(key, value)? {
         Some((Content::Blob { blob, chunk_bytes }, bytes)) => {
-            Ok(Some(BlobLayout::of_body(blob, bytes, chunk_bytes).check()?))
+            Ok(Some(BlobLayout::for_body(blob, bytes, chunk_bytes).check()?))
         }
         // Parts have records of their own.
         Some((Content::Empty | Content::Inline { .. } | Content::Parts { .. }, _)) | None => Ok(None),

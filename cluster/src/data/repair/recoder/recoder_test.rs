@@ -164,7 +164,7 @@ async fn a_replica_that_is_fetching_a_body_holds_the_recoding_up() {
     nodes.all().for_each(|node| node.name(layout.blob));
     let record = sealed(&VolumeRecord::settled(VolumeId(1), numbers([2]), 0), 2, numbers(1..=3));
     nodes.set_volume(&record);
-    RemoteChunks::new(nodes.node(1).peers.clone()).tell_lack(NodeId(2), layout).await.expect("tells");
+    RemoteChunks::new(nodes.node(1).peers.clone()).notify_missing(NodeId(2), layout).await.expect("tells");
     assert!(!recode(&nodes, &record).await);
     nodes.pass_time(Duration::from_secs(5));
     nodes.node(2).repair().await;

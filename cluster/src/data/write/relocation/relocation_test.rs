@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 use crate::data::DataKey;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
-use crate::data::write::replicated_blob::Waited;
-use crate::data::write::{BlobWriter, Way};
+use crate::data::write::replicated_blob::ReplicaWaitOutcome;
+use crate::data::write::{BlobWriter, WriteTarget};
 use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
@@ -130,7 +130,7 @@ async fn a_body_whose_disk_fails_before_its_first_chunk_moves_without_a_copy() {
     for bytes in [10_001, 20 * CHUNK_BYTES as usize + 1000] {
         let nodes = TestNodes::start(3, 3).await;
         add_volume(&nodes, 1, &[2, 3], 0);
-        let (body, key, client) = (body(bytes, 1), DataKey::of_customer(&[7; 32]), nodes.node(1).data.client());
+        let (body, key, client) = (body(bytes, 1), DataKey::from_customer_key(&[7; 32]), nodes.node(1).data.client());
         let mut writer = client.blob_writer_with(OWNER, key.clone());
         writer.push(body.slice(..2000)).await.expect("is kept");
         assert_eq!(writer.blob.id().volume(), Some(VolumeId(1)));
@@ -179,7 +179,7 @@ async fn an_encrypted_body_moves_from_shards_to_copies_and_only_its_first_id_is_
         let nodes = TestNodes::start(4, 3).await;
         add_volume(&nodes, 1, &[3, 2, 1], 2);
         hang(&nodes, SLOW);
-        let (body, key, client) = (body(bytes, 1), DataKey::of_customer(&[7; 32]), nodes.node(1).data.client());
+        let (body, key, client) = (body(bytes, 1), DataKey::from_customer_key(&[7; 32]), nodes.node(1).data.client());
         let put = async {
             let mut writer = client.blob_writer_with(OWNER, key.clone());
             for piece in body.chunks(10_007) {
@@ -240,11 +240,11 @@ async fn a_huge_body_does_not_put_off_its_move_at_its_end() {
     writer.push(body(CHUNK_BYTES as usize, 1)).await.expect("goes on its way");
     add_volume(&nodes, 2, &[2, 4], 0);
     nodes.network.set_slow(&[SLOW]);
-    let layout = BlobLayout::of_body(writer.blob.id(), CHUNK_BYTES.into(), CHUNK_BYTES);
-    let Some(Way::Replicated(way)) = &mut writer.way else { panic!("the body has no replicas") };
+    let layout = BlobLayout::for_body(writer.blob.id(), CHUNK_BYTES.into(), CHUNK_BYTES);
+    let Some(WriteTarget::Replicated(way)) = &mut writer.way else { panic!("the body has no replicas") };
     way.set_sent_bytes(5 << 30);
     let waited = timeout(Duration::from_secs(2), way.sync(layout)).await.expect("gives the disk up");
-    assert!(matches!(waited, Ok(Waited::Move(_))));
+    assert!(matches!(waited, Ok(ReplicaWaitOutcome::Move(_))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -96,6 +96,6 @@ proptest! {
         let with = settle(&mixed, without.clone(), 2 * failures + 1);
         let ((voters, hosts, crowd), before) = (spread(&mixed, &with), spread(&plain, &without));
         prop_assert_eq!((voters, hosts), (before.0, before.1));
-        prop_assert!(crowd <= super::Topology::of(&plain).per_zone_max(voters).max(before.2));
+        prop_assert!(crowd <= super::Topology::new(&plain).per_zone_max(voters).max(before.2));
     }
 }

@@ -9,7 +9,7 @@ use crate::placement::planner::{GroupView, NodeView};
 /// Returns the number of copies that are needed so that every group has `replicas`, and every disk a whole number next
 /// to its share.
 pub fn minimum_moves(nodes: &[NodeView], groups: &[GroupView], replicas: usize) -> u64 {
-    let topology = Topology::of(nodes);
+    let topology = Topology::new(nodes);
     let per_zone_max = topology.per_zone_max(replicas) as i64;
     let (zones, hosts) = (topology.zone_count(), topology.hosts().len());
     // Nodes of the flow: source, sink, groups, each group's zones and hosts, disks.

@@ -9,7 +9,7 @@ use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
 /// Returns a lower bound for the copies of any plan: disks below their share need what they lack, and disks above it
 /// keep only their share.
 fn fewest_moves(nodes: &[NodeView], groups: &[GroupView]) -> u64 {
-    let topology = Topology::of(nodes);
+    let topology = Topology::new(nodes);
     let (mut lacking, mut kept) = (0, 0);
     for (node, share) in topology.nodes().zip(shares(&topology, groups.len(), REPLICATION)) {
         let held = groups.iter().filter(|group| group.target.contains(&node)).count();

@@ -84,7 +84,7 @@ fn make(change: &Change, nodes: &mut Vec<NodeView>) {
 
 /// If no zone and no host is at its limit, shares are proportional to weights.
 fn assert_shares_follow_weights(nodes: &[NodeView], groups: &[GroupView]) {
-    let topology = Topology::of(nodes);
+    let topology = Topology::new(nodes);
     let weight: f64 = (0..topology.len()).map(|disk| topology.get(disk).weight).sum();
     let part = |disk: usize| (groups.len() * REPLICATION) as f64 * topology.get(disk).weight / weight;
     let zone_max = (groups.len() * topology.per_zone_max(REPLICATION)) as f64;

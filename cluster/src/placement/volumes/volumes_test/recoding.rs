@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Machines, of_new_blobs};
+use super::{Machines, codes_of_new_blobs};
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::volume::recoding::NextCode;
 use crate::placement::planner::NodeState;
-use crate::placement::volumes::{Sizes, begin_recodings, tend_recodings};
+use crate::placement::volumes::{Sizes, advance_recodings, begin_recodings};
 
 type Bytes = BTreeMap<VolumeId, u64>;
 
 impl Machines {
     /// Makes one turn of the rebalancer. Returns whether anything changed.
     fn recode_once(&mut self, all: &Bytes, large: &Bytes) -> bool {
-        let mut changes = tend_recodings(&self.disks, self.aim(), &self.volumes);
+        let mut changes = advance_recodings(&self.disks, self.aim(), &self.volumes);
         changes.extend(begin_recodings(&self.disks, self.aim(), &self.volumes, &Sizes { all, large }));
         changes.iter().for_each(|change| self.apply(change));
         !changes.is_empty()
@@ -66,7 +66,7 @@ fn a_machine_grows_and_all_its_volumes_follow() {
     let (mut machines, none) = (Machines::new(&[4]), Bytes::new());
     assert_eq!(machines.recode(&none, &none), [(0, 2), (2, 3)]);
     machines.grow_to(6);
-    assert_eq!(of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0, 3], "one parity shard is too little");
+    assert_eq!(codes_of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0, 3], "one parity shard is too little");
     assert_eq!(machines.recode(&none, &none), [(0, 3), (3, 5)]);
     machines.grow_to(8);
     assert_eq!(machines.recode(&none, &none), [(0, 3), (5, 7)]);
@@ -84,7 +84,7 @@ fn copies_become_shards_where_most_bytes_are_in_large_bodies_and_there_is_space(
     let codes: Vec<u16> = machines.volumes[..4].iter().map(|volume| volume.data_shards).collect();
     assert_eq!(codes, [3, 0, 0, 0]);
     assert!(machines.volumes[2].is_open(), "what cannot be recoded is not closed");
-    assert_eq!(of_new_blobs(&machines)[&0], 64, "a new volume has taken the place of the closed one");
+    assert_eq!(codes_of_new_blobs(&machines)[&0], 64, "a new volume has taken the place of the closed one");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_lost_node_of_a_target_is_replaced_and_without_another_one_the_recoding_wait
     };
     assert_eq!(recoders(&machines).len(), 6);
     let tend = |machines: &mut Machines| {
-        let changes = tend_recodings(&machines.disks, machines.aim(), &machines.volumes);
+        let changes = advance_recodings(&machines.disks, machines.aim(), &machines.volumes);
         changes.iter().for_each(|change| machines.apply(change));
     };
     machines.disk(6).node.up = false;

@@ -15,8 +15,8 @@ use onggi_services::drive::shares::FolderMember;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::compat::webdav::mounts::{Home, Mount, Spot};
-use crate::compat::webdav::shares::{CREATE, Call, DELETE, MISSING_SETTINGS, READ, UPDATE, WITH_TEAM, WITH_USER};
+use crate::compat::webdav::mounts::{EntryHome, Mount, ResolvedPath};
+use crate::compat::webdav::shares::{CREATE, DELETE, MISSING_SETTINGS, READ, ShareCall, UPDATE, WITH_TEAM, WITH_USER};
 use crate::compat::webdav::{not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
 
@@ -25,15 +25,15 @@ const SHAREE_KINDS: [&str; 8] = ["users", "groups", "remotes", "remote_groups", 
 
 /// Returns the number by which Nextcloud's API identifies a member's share. Apps store it as a signed 32-bit number.
 /// Entry ids repeat from drive to drive, so a space's id is hashed too.
-fn number_of(home: &Home, entry: EntryId, user: UserId) -> u32 {
+fn number_of(home: &EntryHome, entry: EntryId, user: UserId) -> u32 {
     let digest = Sha256::digest(match home {
-        Home::Shared(mount) => format!("{} {} {}", entry.0, user.0, mount.shared.root.owner.0),
-        Home::Own | Home::Index => format!("{} {}", entry.0, user.0),
+        EntryHome::Shared(mount) => format!("{} {} {}", entry.0, user.0, mount.shared.root.owner.0),
+        EntryHome::Own | EntryHome::Index => format!("{} {}", entry.0, user.0),
     });
     u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]) >> 1
 }
 
-impl Call<'_> {
+impl ShareCall<'_> {
     /// Finds the member's share with this number. Returns `None` if there is none; the number may then be that of a
     /// link.
     pub(super) async fn find_member(&self, number: &str) -> Result<Option<(Entry, FolderMember)>> {
@@ -48,9 +48,9 @@ impl Call<'_> {
         Ok(members.into_iter().find(|member| member.id == user).map(|member| (entry, member)))
     }
 
-    pub(super) async fn on_member(&self, method: &Method, (entry, member): (Entry, FolderMember)) -> Result<Value> {
+    pub(super) async fn handle_member(&self, method: &Method, (entry, member): (Entry, FolderMember)) -> Result<Value> {
         match *method {
-            Method::GET => Ok(json!([self.shown_member(&entry, &member)])),
+            Method::GET => Ok(json!([self.member_json(&entry, &member)])),
             Method::PUT => self.set_member(&entry, &member.user, member.is_team, member.member.role).await,
             Method::DELETE => {
                 let (shares, at) = (self.api.shares(), At::Entry(entry.record.id));
@@ -84,7 +84,7 @@ impl Call<'_> {
             true => shares.set_team(&self.actor, at, user, role).await?,
             false => shares.set_member(&self.actor, at, user, role).await?,
         };
-        Ok(self.shown_member(entry, &member))
+        Ok(self.member_json(entry, &member))
     }
 
     /// Returns the role for the request's permission bits. The update bit decides, because the desktop client's switch
@@ -114,7 +114,7 @@ impl Call<'_> {
             };
             if is_wanted(&entry) {
                 let members = self.api.shares().members(&self.actor, At::Entry(id)).await?;
-                shown.extend(members.iter().map(|member| self.shown_member(&entry, member)));
+                shown.extend(members.iter().map(|member| self.member_json(&entry, member)));
             }
         }
         Ok(shown)
@@ -124,7 +124,7 @@ impl Call<'_> {
     pub(super) async fn list_received(&self) -> Result<Value> {
         let mounts = match self.at()? {
             Some(At::Path(path)) if !path.is_empty() => match self.mounts().resolve(&path).await? {
-                Spot::Shared(mount, path) if mount.is_top(&path) => vec![mount],
+                ResolvedPath::Shared(mount, path) if mount.is_top(&path) => vec![mount],
                 _ => Vec::new(),
             },
             _ => self.mounts().all().await?,
@@ -134,13 +134,13 @@ impl Call<'_> {
             mounts.iter().filter_map(|mount| mount.shared.actor.member.as_ref()?.team).collect();
         let teams = self.api.shares().team_names(teams).await?;
         let shown = |mount: Arc<Mount>| {
-            let (shared, home) = (&mount.shared, Home::Shared(mount.clone()));
+            let (shared, home) = (&mount.shared, EntryHome::Shared(mount.clone()));
             let mut entry = Entry { path: mount.path.clone(), ..shared.top.clone() };
             entry.record.id = EntryId(home.file_id(&shared.top));
             let team = shared.actor.member.as_ref().and_then(|member| teams.get(&member.team?));
             let name = team.unwrap_or(&user.name).clone();
             let member = FolderMember { id: user.user, user: name, is_team: team.is_some(), member: shared.member };
-            let mut share = self.shown_member(&entry, &member);
+            let mut share = self.member_json(&entry, &member);
             for field in ["uid_owner", "displayname_owner", "uid_file_owner", "displayname_file_owner"] {
                 share[field] = shared.owner.clone().into();
             }
@@ -150,7 +150,7 @@ impl Call<'_> {
         Ok(mounts.into_iter().map(shown).collect())
     }
 
-    fn shown_member(&self, entry: &Entry, FolderMember { id, user, is_team, member }: &FolderMember) -> Value {
+    fn member_json(&self, entry: &Entry, FolderMember { id, user, is_team, member }: &FolderMember) -> Value {
         let permissions = match member.role {
             MemberRole::Viewer => READ,
             MemberRole::Editor | MemberRole::Manager if entry.record.is_folder() => READ | UPDATE | CREATE | DELETE,

@@ -6,22 +6,22 @@ use http::StatusCode;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 
-use crate::compat::webdav::mounts::{Home, Mount, Spot};
-use crate::compat::webdav::shares::Call;
+use crate::compat::webdav::mounts::{EntryHome, Mount, ResolvedPath};
+use crate::compat::webdav::shares::ShareCall;
 use crate::error::{DriveError, Result};
 
-impl Call<'_> {
+impl ShareCall<'_> {
     /// Returns the call in the drive that `path` leads to, and the entry there. Returns `None` if the user may not
     /// share that entry.
     pub(super) async fn follow_path(&self) -> Result<Option<(Self, Option<At>)>> {
         let Some(At::Path(path)) = self.at()? else { return Ok(Some((self.clone(), None))) };
         let spot = self.mounts().resolve(&path).await?;
         Ok(match spot {
-            Spot::Own => Some((self.clone(), Some(At::Path(path)))),
-            Spot::Shared(mount, inside) if mount.is_managed() => {
+            ResolvedPath::Own => Some((self.clone(), Some(At::Path(path)))),
+            ResolvedPath::Shared(mount, inside) if mount.is_managed() => {
                 Some((self.in_space(mount).await?, Some(At::Path(inside))))
             }
-            Spot::Shared(..) | Spot::Index(_) | Spot::Nowhere => None,
+            ResolvedPath::Shared(..) | ResolvedPath::Index(_) | ResolvedPath::Nowhere => None,
         })
     }
 
@@ -45,7 +45,7 @@ impl Call<'_> {
 
     async fn in_space(&self, mount: Arc<Mount>) -> Result<Self> {
         let actor = self.api.drive().as_owner(mount.shared.actor.clone(), MemberRole::Manager).await?;
-        Ok(Self { actor, home: Home::Shared(mount), ..*self })
+        Ok(Self { actor, home: EntryHome::Shared(mount), ..*self })
     }
 
     async fn has_share(&self, number: &str) -> Result<bool> {

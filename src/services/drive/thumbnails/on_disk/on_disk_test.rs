@@ -17,16 +17,16 @@ use crate::drive::actor::Actor;
 use crate::drive::name;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::slots::Slots;
-use crate::drive::thumbnails::{Thumbnails, Wanted};
+use crate::drive::thumbnails::{ThumbnailRequest, Thumbnails};
 use crate::{KeyPair, Services};
 
 const PICTURE: Bytes = Bytes::from_static(b"a picture that no disk may show");
 
-fn on_disk(parent: &Path, bytes_max: u64, free_bytes_min: u64) -> OnDisk {
-    OnDisk::new(parent.join("thumbnails"), DiskBudget { bytes_max, free_bytes_min })
+fn on_disk(parent: &Path, bytes_max: u64, free_bytes_min: u64) -> ThumbnailDiskCache {
+    ThumbnailDiskCache::new(parent.join("thumbnails"), DiskBudget { bytes_max, free_bytes_min })
 }
 
-fn listed(on_disk: &OnDisk) -> Vec<String> {
+fn listed(on_disk: &ThumbnailDiskCache) -> Vec<String> {
     let entries = fs::read_dir(&on_disk.0.path).unwrap();
     let mut names: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
@@ -68,19 +68,23 @@ async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
     let mut files = Vec::new();
     for (path, body) in [("/a", "old"), ("/a", "removed"), ("/a", "new"), ("/trashed", "t"), ("/purged", "p")] {
         let file = upload(&drive, &ana, path, body).await;
-        before.put(&drive, &file, Source::Picture, 480, &PICTURE).await;
+        before.put(&drive, &file, ThumbnailSource::Picture, 480, &PICTURE).await;
         files.push(file);
     }
-    let path_of = |file| before.0.path.join(names(file, Source::Picture, 480).0);
+    let path_of = |file| before.0.path.join(names(file, ThumbnailSource::Picture, 480).0);
     assert!(!fs::read(path_of(&files[0])).unwrap().windows(8).any(|part| PICTURE.windows(8).any(|of| of == part)));
 
     // The files are no pictures, so a thumbnail can only come from the disk.
     let after = on_disk(parent.path(), 1 << 20, 0);
-    let thumbnails = Thumbnails::new(Slots::new(NonZeroUsize::MIN, u64::MAX), 1 << 20).and_on_disk(after.clone());
-    let wanted = Wanted { owner: ana.principal.user, file: &files[0], media_type: "image/png", edge: 480 };
+    let thumbnails = Thumbnails::new(Slots::new(NonZeroUsize::MIN, u64::MAX), 1 << 20).with_disk_cache(after.clone());
+    let wanted = ThumbnailRequest { owner: ana.principal.user, file: &files[0], media_type: "image/png", edge: 480 };
     assert_eq!(thumbnails.get(&drive, wanted).await.unwrap(), PICTURE);
     fs::copy(path_of(&files[0]), path_of(&files[2])).unwrap();
-    assert_eq!(after.get(&drive, &files[2], Source::Picture, 480).await, None, "it is that of another revision");
+    assert_eq!(
+        after.get(&drive, &files[2], ThumbnailSource::Picture, 480).await,
+        None,
+        "it is that of another revision"
+    );
 
     drive.remove_revision(&ana, files[1].entry.record.id, files[1].revision.rev).await.unwrap();
     drive.trash_entry(&ana, At::Entry(files[3].entry.record.id), None).await.unwrap();
@@ -96,12 +100,12 @@ async fn a_disk_that_hangs_keeps_few_threads_and_no_request() {
     let (parent, (cluster, drive, ana)) = (tempfile::tempdir().unwrap(), drive_of_ana().await);
     let (hanging, file) = (on_disk(parent.path(), 1 << 20, 0), upload(&drive, &ana, "/a", "a").await);
     // Whoever opens a pipe for reading waits until somebody opens it for writing.
-    let pipe = hanging.0.path.join(names(&file, Source::Picture, 480).0);
+    let pipe = hanging.0.path.join(names(&file, ThumbnailSource::Picture, 480).0);
     fs::create_dir(&hanging.0.path).unwrap();
     rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, rustix::fs::Mode::RWXU, 0).unwrap();
-    let gets = (0..3 * THREADS_MAX).map(|_| hanging.get(&drive, &file, Source::Picture, 480));
+    let gets = (0..3 * THREADS_MAX).map(|_| hanging.get(&drive, &file, ThumbnailSource::Picture, 480));
     let found = timeout(30 * WAIT_MAX, futures::future::join_all(gets)).await;
-    let next = timeout(WAIT_MAX / 2, hanging.get(&drive, &file, Source::Picture, 480)).await;
+    let next = timeout(WAIT_MAX / 2, hanging.get(&drive, &file, ThumbnailSource::Picture, 480)).await;
     let threads = Arc::strong_count(&hanging.0) - 1;
     let writer = File::options().read(true).write(true).open(&pipe).unwrap();
     fs::remove_file(pipe).unwrap();

@@ -66,12 +66,12 @@ impl Office {
     async fn stall(&self, from: usize, to: usize, is_linked: bool) -> TransferRecord {
         let (service, mut job) = (&self.services.transfers, self.give(from, to).await);
         let mut owners = service.owners(&job).await.unwrap();
-        let from = Side::open(&service.drive, owners.remove(&job.from), run_of(&job)).await.unwrap().unwrap();
-        let to = Side::open(&service.drive, owners.remove(&job.to), run_of(&job)).await.unwrap().unwrap();
-        let copy = service.begin(&mut job, &from, &to).await.unwrap();
+        let from = TransferSide::open(&service.drive, owners.remove(&job.from), run_of(&job)).await.unwrap().unwrap();
+        let to = TransferSide::open(&service.drive, owners.remove(&job.to), run_of(&job)).await.unwrap().unwrap();
+        let copy = service.begin_copy(&mut job, &from, &to).await.unwrap();
         if is_linked {
             let mirror = Mirror { from, to, folder: job.folder, copy };
-            assert!(Box::pin(service.arrive(&mut job, &mirror)).await.unwrap());
+            assert!(Box::pin(service.copy_and_link(&mut job, &mirror)).await.unwrap());
         } else {
             from.step(TransferStep::Depart { folder: job.folder }).await.unwrap();
             service.set_state(&mut job, TransferState::Switching).await.unwrap();
