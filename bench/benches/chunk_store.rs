@@ -78,7 +78,8 @@ fn group_commit(criterion: &mut Criterion) {
                 runtime.block_on(async {
                     let mut tasks = JoinSet::new();
                     for number in first..next {
-                        let (chunks, payload) = (chunks.clone(), payload.clone());
+                        let chunks = chunks.clone();
+                        let payload = payload.clone();
                         tasks.spawn(async move { store(&chunks, blob(number), payload).await });
                     }
                     tasks.join_all().await;

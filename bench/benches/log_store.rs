@@ -47,7 +47,9 @@ fn appends(criterion: &mut Criterion) {
                 runtime.block_on(async {
                     let mut tasks = JoinSet::new();
                     for (number, index) in next.iter_mut().enumerate().take(groups) {
-                        let (log, entry, at) = (log.clone(), entry.clone(), *index);
+                        let log = log.clone();
+                        let entry = entry.clone();
+                        let at = *index;
                         *index += 1;
                         tasks.spawn(async move { append(&log, number as u32, at, entry).await });
                     }

@@ -118,7 +118,8 @@ async fn throughput(nodes: &Nodes, users: &Users, options: &ClusterOptions) -> a
     let fair_part = drive.value / COPIES as f64;
     let mut rows = vec![drive];
     for (size, streams) in [(LARGE_BYTES, LARGE_STREAMS), (SMALL_BYTES, SMALL_STREAMS)] {
-        let (mut clients, cpu_before) = (JoinSet::new(), nodes.cpu_seconds()?);
+        let mut clients = JoinSet::new();
+        let cpu_before = nodes.cpu_seconds()?;
         for (bucket, endpoint) in users.spread_over(nodes)? {
             let load = LoadOptions::for_puts(bucket, size, streams, options.seconds);
             clients.spawn(async move { s3::measure(&endpoint, None, None, &load).await });
@@ -166,7 +167,8 @@ async fn silence(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
         let others = (0..nodes.count()).filter(|node| *node != leader);
         let probes = Probes::start(nodes, users, others)?;
         sleep(AFTERMATH).await;
-        let (silent, paused) = (Instant::now(), nodes.pause(leader)?);
+        let silent = Instant::now();
+        let paused = nodes.pause(leader)?;
         sleep(3 * AFTERMATH).await;
         let seen = probes.stop().await?;
         drop(paused);
@@ -179,7 +181,8 @@ async fn silence(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
 async fn split(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
     let probes = Probes::start(nodes, users, 0..nodes.count())?;
     sleep(AFTERMATH).await;
-    let (begun, mut done) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut done = 0;
     for group in 1..=GROUPS {
         // A group with a single user cannot be split.
         if nodes.admin(&["group", "split", &group.to_string()]).await.is_ok() {
@@ -205,7 +208,8 @@ async fn join(nodes: &mut Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
 
 /// Drains a node that clients use, and cancels the drain afterwards.
 async fn drain(nodes: &Nodes, users: &Users) -> anyhow::Result<Vec<Figure>> {
-    let (drained, number) = (1, "2");
+    let drained = 1;
+    let number = "2";
     let probes = Probes::start(nodes, users, 0..nodes.count())?;
     sleep(AFTERMATH).await;
     let begun = Instant::now();

@@ -59,8 +59,11 @@ impl Ratio {
             figures
         };
         let median = |sorted: &[f64]| (sorted[(sorted.len() - 1) / 2] + sorted[sorted.len() / 2]) / 2.0;
-        let (a, b, ratios) = (sorted(|a, _| a), sorted(|_, b| b), sorted(|a, b| a / b));
-        let (least, most) = (ratios[0], ratios[ratios.len() - 1]);
+        let ratios = sorted(|a, b| a / b);
+        let a = sorted(|a, _| a);
+        let b = sorted(|_, b| b);
+        let least = ratios[0];
+        let most = ratios[ratios.len() - 1];
         Self { name, a: median(&a), b: median(&b), ratio: median(&ratios), least, most }
     }
 }

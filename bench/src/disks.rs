@@ -112,7 +112,8 @@ struct Row {
 }
 
 pub async fn run(options: &DisksOptions) -> anyhow::Result<Comparison> {
-    let (wanted, given) = (usize::from(options.disks), options.dirs.len());
+    let wanted = usize::from(options.disks);
+    let given = options.dirs.len();
     let dirs = options.dirs.get(..wanted).with_context(|| {
         format!("{wanted} disks need as many directories, but --dir names {given}: name more, or set --disks")
     })?;
@@ -266,7 +267,8 @@ async fn writes_beside_rebuild(server: &Server, bytes: u64, seconds: f64, result
     monitor.wait_for_move().await?;
     // The last disk is the lost one.
     let stored = async || anyhow::Ok(monitor.stored_bytes().await?.iter().rev().skip(1).sum::<u64>());
-    let (before, begun) = (stored().await?, Instant::now());
+    let before = stored().await?;
+    let begun = Instant::now();
     results.add_runs("during a rebuild: PUT 4 KiB", &[small(seconds).await?]);
     let rebuilt_mib = stored().await?.saturating_sub(before) as f64 / f64::from(1 << 20);
     results.add("during a rebuild: its MiB per second", rebuilt_mib / begun.elapsed().as_secs_f64());
@@ -336,7 +338,8 @@ fn rows(onggi: &[Figure], minio: &[Figure]) -> Vec<Row> {
         |figures: &[Figure], name: &str| figures.iter().find(|figure| figure.name == name).map(|figure| figure.value);
     let only_minio = minio.iter().filter(|figure| value(onggi, &figure.name).is_none());
     let row = |figure: &Figure| {
-        let (onggi, minio) = (value(onggi, &figure.name), value(minio, &figure.name));
+        let onggi = value(onggi, &figure.name);
+        let minio = value(minio, &figure.name);
         let ratio = onggi.zip(minio).map(|(onggi, minio)| onggi / minio).filter(|ratio| ratio.is_finite());
         Row { name: figure.name.clone(), onggi, minio, ratio }
     };
@@ -373,8 +376,8 @@ mod tests {
         let figures = |named: &[(&str, f64)]| -> Vec<Figure> {
             named.iter().map(|(name, value)| Figure { name: name.to_string(), value: *value }).collect()
         };
-        let (onggi, minio) =
-            (figures(&[("a", 6.0), ("b", 1.0), ("c", 0.0)]), figures(&[("d", 5.0), ("c", 0.0), ("a", 3.0)]));
+        let onggi = figures(&[("a", 6.0), ("b", 1.0), ("c", 0.0)]);
+        let minio = figures(&[("d", 5.0), ("c", 0.0), ("a", 3.0)]);
         let rows = rows(&onggi, &minio);
         let compared: Vec<_> = rows.iter().map(|row| (row.name.as_str(), row.onggi, row.minio, row.ratio)).collect();
         let expected = [

@@ -131,7 +131,8 @@ pub async fn run(options: DriveOptions) -> anyhow::Result<Report> {
         let folder = folder.clone();
         workers.spawn(async move { run.work(&mut client, &folder).await });
     }
-    let (mut files, mut latencies_us) = (0, Histogram::new_with_bounds(1, LATENCY_MICROSECONDS_MAX, 3)?);
+    let mut files = 0;
+    let mut latencies_us = Histogram::new_with_bounds(1, LATENCY_MICROSECONDS_MAX, 3)?;
     while let Some(done) = workers.join_next().await {
         let done = done??;
         files += done.files;
@@ -217,7 +218,8 @@ impl Run {
     }
 
     async fn finish(&self, client: &mut Client, folder: &str) -> anyhow::Result<(u64, Duration)> {
-        let (path, size) = (self.path(folder), self.options.size);
+        let path = self.path(folder);
+        let size = self.options.size;
         let session = client.begin(&json!({ "path": path }), size).await?;
         let piece = self.contents(&path, PIECE_BYTES.min(size))?;
         let last = size - 1;

@@ -167,7 +167,8 @@ async fn measure(options: &HardDisksOptions) -> anyhow::Result<Results> {
     } else if trials.is_empty() {
         trials.push(Trial::AllLoads);
     }
-    let (mut results, mut on_ssds) = (Results::default(), Results::default());
+    let mut results = Results::default();
+    let mut on_ssds = Results::default();
     for trial in trials {
         for (product, binary) in binaries.iter().cloned() {
             // MinIO spreads every object over all its disks, so a fast one beside hard disks would only widen the code.
@@ -180,7 +181,8 @@ async fn measure(options: &HardDisksOptions) -> anyhow::Result<Results> {
                 Trial::SmallRequestsOnSsds => (DiskSet::start(&dir, 0, options.disks)?, &mut on_ssds),
                 _ => (DiskSet::start(&dir, options.disks, fast)?, &mut results),
             };
-            let (mut dirs, settings) = (disks.mount_points(), options.settings.clone());
+            let mut dirs = disks.mount_points();
+            let settings = options.settings.clone();
             if matches!(trial, Trial::AddAndLoseSsd) {
                 dirs.pop();
             }

@@ -46,7 +46,8 @@ fn parse(stat: &str, io: &str) -> Option<ProcessCounters> {
     let fields: Vec<&str> = fields.split(' ').collect();
     let ticks = |field: usize| fields.get(field)?.parse::<f64>().ok();
     // Fields 14 and 15 of proc(5). Index 0 is field 3, the state.
-    let (user, system) = (ticks(11)?, ticks(12)?);
+    let user = ticks(11)?;
+    let system = ticks(12)?;
     let counter = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     Some(ProcessCounters {
         cpu_seconds: (user + system) / TICKS_PER_SECOND,

@@ -56,7 +56,8 @@ async fn main() -> Result<()> {
         tree.fill(files, move |number| format!("flat {files}/{number}")).await?;
     }
 
-    let (there, back) = (path("deep"), path("elsewhere/deep"));
+    let there = path("deep");
+    let back = path("elsewhere/deep");
     let mut moves = Vec::new();
     for step in 0..REPEATS {
         let (from, to) = if step % 2 == 0 { (&there, &back) } else { (&back, &there) };
@@ -65,7 +66,8 @@ async fn main() -> Result<()> {
     }
     show(&format!("move of a folder with {DEEP_FILES} files below"), moves);
 
-    let (mut trashes, mut restores) = (Vec::new(), Vec::new());
+    let mut trashes = Vec::new();
+    let mut restores = Vec::new();
     for _ in 0..REPEATS {
         let (time, changed) = tree.timed(TreeChange::Trash { at: At::Path(there.clone()), expected_rev: None }).await?;
         trashes.push(time);
@@ -158,9 +160,12 @@ impl Tree {
 
     /// Answers files a second.
     async fn fill(&self, count: u64, name: impl Fn(u64) -> String + Clone + Send + 'static) -> Result<f64> {
-        let (next, started) = (Arc::new(AtomicU64::new(0)), Instant::now());
+        let next = Arc::new(AtomicU64::new(0));
+        let started = Instant::now();
         let tasks = (0..TASKS).map(|_| {
-            let (tree, next, name) = (self.clone(), next.clone(), name.clone());
+            let tree = self.clone();
+            let next = next.clone();
+            let name = name.clone();
             tokio::spawn(async move {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
@@ -181,11 +186,13 @@ impl Tree {
 
     /// How long the commands took, one after the other.
     async fn copy_in_steps(&self, from: &str, to: &str) -> Result<Vec<Duration>> {
-        let (space, original) = (self.space(), self.find(from).await?);
+        let space = self.space();
+        let original = self.find(from).await?;
         let mut moment = self.cluster.metadata().hold_view(Route::Owner(self.owner)).await?;
         let begin = TreeChange::BeginCopy { from: original, to: path(to), rename: None };
         let Outcome::CopyBegun { copy } = self.commit(begin).await? else { return Err("it is not begun".into()) };
-        let (mut steps, mut after) = (Vec::new(), None);
+        let mut steps = Vec::new();
+        let mut after = None;
         loop {
             let read = move |view: &dyn MetadataView| query::originals(view, space, original, after, STEP_ENTRIES);
             let page = moment.read(read).await?;
@@ -230,14 +237,16 @@ impl Tree {
     }
 
     async fn find(&self, at: &str) -> Result<EntryId> {
-        let (space, at) = (self.space(), At::Path(path(at)));
+        let space = self.space();
+        let at = At::Path(path(at));
         let query = move |view: &dyn MetadataView| query::find(view, space, &at);
         let found = self.cluster.metadata().read(Route::Owner(self.owner), query).await?;
         Ok(found.ok_or("no such folder")?.record.id)
     }
 
     async fn list(&self, folder: EntryId, limit: usize) -> Result<Duration> {
-        let (space, started) = (self.space(), Instant::now());
+        let space = self.space();
+        let started = Instant::now();
         let query = move |view: &dyn MetadataView| query::list_folder(view, space, folder, Some("5"), limit);
         let page = self.cluster.metadata().read(Route::Owner(self.owner), query).await?;
         if page.entries.is_empty() {

@@ -112,7 +112,10 @@ impl Packs {
 /// Returns the first pack of a range, and the inline payloads that it references. Below the size limit, whether a pack
 /// ends at a record depends only on that record, so a change leaves the other packs as they were.
 fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
-    let (mut pack, mut inline, mut pack_bytes, mut failure) = (Pack::default(), BTreeSet::new(), 0, None);
+    let mut pack = Pack::default();
+    let mut inline = BTreeSet::new();
+    let mut pack_bytes = 0;
+    let mut failure = None;
     view.scan(range.bounds(), &mut |key, value| {
         match backup::is_backed_up(key) {
             Ok(true) => {}
@@ -197,7 +200,8 @@ impl Backups {
         // Read the user's keys after taking the view, so that they include every bucket in it.
         let keys = RangeRecord { first, last: self.metadata.keys_of(user).await?.last.max(first) };
         let last = self.metadata.first_part(keys).last;
-        let (rest, next_key) = (OwnerSpace::owners_between(first, last), keys.after(last).map(|rest| rest.first));
+        let next_key = keys.after(last).map(|rest| rest.first);
+        let rest = OwnerSpace::owners_between(first, last);
         Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key })
     }
 
@@ -216,7 +220,8 @@ impl Backups {
 
     /// Returns those blobs of a user that were not restored yet.
     pub async fn missing_blobs(&self, user: UserId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let (by_key, mut missing) = (group_by_owner_key(user, blobs, |blob| Some(blob.owner())), Vec::new());
+        let by_key = group_by_owner_key(user, blobs, |blob| Some(blob.owner()));
+        let mut missing = Vec::new();
         for (owner, blobs) in by_key {
             missing.extend(self.missing_blobs_for_key(owner, blobs).await?);
         }
@@ -394,7 +399,8 @@ fn group_by_owner_key<T>(
     items: Vec<T>,
     key_of: impl Fn(&T) -> Option<OwnerKey>,
 ) -> BTreeMap<OwnerKey, Vec<T>> {
-    let (window, mut by_key) = (spread::window(user.owner_key()), BTreeMap::<OwnerKey, Vec<T>>::new());
+    let window = spread::window(user.owner_key());
+    let mut by_key = BTreeMap::<OwnerKey, Vec<T>>::new();
     for item in items {
         let owner = key_of(&item).filter(|owner| window.contains(*owner)).unwrap_or(window.first);
         by_key.entry(owner).or_default().push(item);
@@ -407,7 +413,8 @@ fn row_batches(rows: Vec<StoredRow>) -> Vec<Vec<StoredRow>> {
 }
 
 fn batches<T>(items: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
-    let (mut batches, mut bytes): (Vec<Vec<T>>, _) = (Vec::new(), COMMAND_BYTES);
+    let mut batches: Vec<Vec<T>> = Vec::new();
+    let mut bytes = COMMAND_BYTES;
     for item in items {
         if bytes >= COMMAND_BYTES {
             batches.push(Vec::new());
@@ -432,13 +439,15 @@ mod tests {
         let engine = TestEngine::new();
         let cluster = start(&engine).await;
         initialize(&cluster).await;
-        let (metadata, user) = (cluster.metadata(), UserId::ROOT);
+        let metadata = cluster.metadata();
+        let user = UserId::ROOT;
         metadata.set_level_for_test(Level(3));
         let backups = Backups::new(metadata.clone(), cluster.data());
         backups.begin(1).await.unwrap();
         let [older, newer] = [1, 2].map(BucketId::spread);
         for bucket in [older, newer] {
-            let (name, location) = ("twice".to_owned(), String::new());
+            let name = "twice".to_owned();
+            let location = String::new();
             let change = OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false };
             metadata.commit(Change::Owner { owner: user.key_of(bucket), change }).await.unwrap();
         }

@@ -85,7 +85,8 @@ impl MetadataClient {
         spread_buckets: SpreadBuckets,
     ) -> Self {
         let in_flight = Arc::new(Semaphore::new(proposals_in_flight_max));
-        let (proposer, reader) = (Proposer::new(routing.clone(), admission), Reader::new(routing));
+        let proposer = Proposer::new(routing.clone(), admission);
+        let reader = Reader::new(routing);
         let readings = UsageCache::default();
         Self {
             inner: Arc::new(ClientParts { proposer, reader, random, clock, host, in_flight, spread_buckets, readings }),
@@ -179,7 +180,8 @@ impl MetadataClient {
             return Err(Error::new(ErrorKind::Overloaded, "too many changes are in progress; try again later"));
         };
         // Run in a task of its own: a closed connection must not cancel the proposal, because a retry needs its answer.
-        let (proposer, begun) = (self.inner.proposer.clone(), Instant::now());
+        let proposer = self.inner.proposer.clone();
+        let begun = Instant::now();
         let proposal = spawn(async move {
             let outcome = proposer.propose(command).await;
             drop(permit);

@@ -64,7 +64,8 @@ impl ClusterClock {
 
     fn with<T>(&self, work: impl FnOnce(&mut Shared, ClockSample) -> T) -> T {
         let mut shared = self.host.0.lock();
-        let (instant, wall_ms) = (self.machine.now(), signed(self.machine.unix_ms()));
+        let instant = self.machine.now();
+        let wall_ms = signed(self.machine.unix_ms());
         let shared =
             shared.get_or_insert_with(|| Shared { origin: instant, estimate: Estimate::new(wall_ms), asked_at: None });
         let running_ms = millis(instant.saturating_duration_since(shared.origin));

@@ -139,7 +139,8 @@ impl DataClient {
         freed: FreedQueue,
         options: DataOptions,
     ) -> Self {
-        let (destination, budget) = (Arc::new(destination), ReadBudget::new());
+        let destination = Arc::new(destination);
+        let budget = ReadBudget::new();
         Self {
             inner: Arc::new(DataClientParts {
                 environment,

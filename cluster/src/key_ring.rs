@@ -151,7 +151,8 @@ impl KeyRing {
     /// Returns the change that adds a version. The existing versions are wrapped again, so that the external service
     /// can retire the old versions of its own key.
     pub async fn prepare_rotation(&self, key: &NamedKeyRecord) -> Result<KeyChange, KeyFault> {
-        let (name, outside) = (key.name.as_str(), key.outside.as_deref());
+        let name = key.name.as_str();
+        let outside = key.outside.as_deref();
         let again = |wrapped: Bytes| async move {
             let plain = self.unwrap(name, outside, &wrapped).await?;
             self.wrap(name, outside, &plain).await
@@ -207,14 +208,16 @@ impl KeyRing {
     async fn version(&self, key: &NamedKeyRecord, version: u32) -> Result<SecretBox, KeyFault> {
         let wrapped = key.versions.get(version as usize).ok_or_else(|| KeyFault::Missing(key.name.clone()))?;
         let cell = {
-            let (mut unwrapped, now) = (self.unwrapped.lock(), Instant::now());
+            let mut unwrapped = self.unwrapped.lock();
+            let now = Instant::now();
             let is_fresh = |(since, _): &Unwrapped| now < *since + UNWRAPPED_CACHE_TTL;
             if !unwrapped.get(wrapped).is_some_and(is_fresh) {
                 unwrapped.retain(|_, known| is_fresh(known));
             }
             unwrapped.entry(wrapped.clone()).or_insert_with(|| (now, Arc::default())).1.clone()
         };
-        let (name, outside) = (&key.name, key.outside.as_deref());
+        let name = &key.name;
+        let outside = key.outside.as_deref();
         let service = self.service(name, outside)?;
         // Waiting requests share a failure too. Otherwise each would wait for the timeouts of all before it.
         let attempt = || async {

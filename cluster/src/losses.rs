@@ -235,7 +235,8 @@ fn replace_lost_holder(
     };
     let mut target = volume.holders.clone();
     target[place] = node;
-    let (target, step) = (if volume.data_shards == 0 { vec![node] } else { target }, volume.step);
+    let target = if volume.data_shards == 0 { vec![node] } else { target };
+    let step = volume.step;
     Some(Ok([
         SystemChange::SetVolumeTarget { volume: volume.volume, target, expected_step: step },
         SystemChange::JoinPlacement { volume: volume.volume, node, expected_step: step + 1 },
@@ -251,7 +252,8 @@ fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Re
         records.push((key.to_vec(), value.to_vec()));
         if records.len() <= PAGE_RECORDS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    let (mut rows, mut count) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut count = 0;
     for (at, (key, value)) in records.into_iter().enumerate() {
         if at == PAGE_RECORDS || count >= PAGE_BLOBS {
             return Ok((rows, Some(key)));

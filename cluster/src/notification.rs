@@ -130,7 +130,8 @@ impl NotificationSender {
     }
 
     async fn dispatch_loop(self) {
-        let (mut users, mut seen) = (Vec::new(), None);
+        let mut users = Vec::new();
+        let mut seen = None;
         let mut works: HashMap<EventQueueId, AbortOnDropHandle<()>> = HashMap::new();
         loop {
             if users.is_empty() {
@@ -155,7 +156,9 @@ impl NotificationSender {
 
     /// Returns the queues that have waiting events, in the groups that this node leads, and updates the status.
     async fn find_waiting_queues(&self, users: &[(UserId, RangeRecord)]) -> Vec<EventQueueId> {
-        let (mut places, mut status, mut led) = (Vec::new(), NotificationStatus::default(), Vec::new());
+        let mut places = Vec::new();
+        let mut status = NotificationStatus::default();
+        let mut led = Vec::new();
         for (user, keys) in users {
             let parts = self.metadata.parts(*keys).into_iter();
             led.extend(parts.filter(|part| self.metadata.leads(part.first)).map(|part| (*user, part)));
@@ -187,10 +190,12 @@ impl NotificationSender {
 
     /// Sends the events of one queue until none are waiting, or another node leads the group.
     async fn try_drain_queue(&self, place: &EventQueueId) -> Result<()> {
-        let (mut pause, mut known_problem) = (PAUSE_MIN, String::new());
+        let mut pause = PAUSE_MIN;
+        let mut known_problem = String::new();
         while self.metadata.leads(place.2) {
             let Some(told) = self.send_page(place).await? else { break };
-            let (is_stuck, problem) = (told.clocks.is_empty(), told.problem.clone());
+            let is_stuck = told.clocks.is_empty();
+            let problem = told.problem.clone();
             if !is_stuck || problem != known_problem {
                 self.commit_page_result(place, told).await?;
             }
@@ -207,7 +212,9 @@ impl NotificationSender {
 
     /// Sends the next page of a queue. Returns `None` if no events are waiting.
     async fn send_page(&self, (user, target, owner): &EventQueueId) -> Result<Option<PageResult>> {
-        let (user, owner, name) = (*user, *owner, target.clone());
+        let user = *user;
+        let owner = *owner;
+        let name = target.clone();
         let read = move |view: &dyn MetadataView| notification::query::events(view, owner, &name, PAGE);
         let events = self.metadata.read(Route::Owner(owner), read).await?;
         if events.is_empty() {

@@ -106,7 +106,8 @@ impl Scenario {
         let shrinks = seed % 23 == 7;
         let nodes = if shrinks { [8, 6][(seed / 23 % 2) as usize] } else { [3, 3, 4, 6][(seed % 4) as usize] };
         let groups = 1 + (seed / 4 % 3) as u32;
-        let (is_one_host, allowed) = (seed.is_multiple_of(5), AllowedFaults::ALL);
+        let is_one_host = seed.is_multiple_of(5);
+        let allowed = AllowedFaults::ALL;
         let plain = Self {
             nodes,
             groups,
@@ -333,7 +334,8 @@ fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
         Some(seed) => seed..seed + 1,
         None => 1..number("ONGGI_TEST_SEEDS").unwrap_or(SEEDS) + 1,
     };
-    let (next, processors) = (AtomicU64::new(seeds.start), available_parallelism().map_or(1, NonZero::get));
+    let next = AtomicU64::new(seeds.start);
+    let processors = available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
         for _ in 0..processors {
             scope.spawn(|| {

@@ -44,7 +44,8 @@ impl StoreView {
 
     fn check_range(&self, range: &Range<&[u8]>) -> Result<()> {
         let Some(owners) = self.owners else { return Ok(()) };
-        let (all, own) = (OwnerSpace::everyone(), OwnerSpace::owners_between(owners.first, owners.last));
+        let all = OwnerSpace::everyone();
+        let own = OwnerSpace::owners_between(owners.first, owners.last);
         let is_of_owners = range.start < all.bounds().end && range.end > all.bounds().start;
         let is_inside = own.bounds().start <= range.start && range.end <= own.bounds().end;
         if is_of_owners && !is_inside { Err(owner_elsewhere_error()) } else { Ok(()) }
@@ -109,7 +110,8 @@ mod tests {
         let mut batch = store.batch();
         (0..10).for_each(|owner| batch.put(&OwnerSpace(OwnerKey(owner)).owner(), b"x"));
         store.apply(batch).unwrap();
-        let (first, last) = (OwnerKey(3), OwnerKey(6));
+        let first = OwnerKey(3);
+        let last = OwnerKey(6);
         let view = StoreView::for_owners(store.snapshot(), Some(RangeRecord { first, last }));
         let scan = |range: crate::metadata::view::KeyRange| {
             let mut keys = 0;
@@ -121,7 +123,8 @@ mod tests {
             walked.map(|()| keys / 2)
         };
         for owner in 0..10 {
-            let (owner, is_here) = (OwnerKey(owner), (3..=6).contains(&owner));
+            let is_here = (3..=6).contains(&owner);
+            let owner = OwnerKey(owner);
             assert_eq!(view.covers(owner), is_here);
             assert_eq!(view.get(&OwnerSpace(owner).owner()).is_ok(), is_here, "{owner:?}");
             assert_eq!(scan(OwnerSpace(owner).all()).is_ok(), is_here, "{owner:?}");

@@ -165,12 +165,14 @@ async fn sign_in(
     address: PeerAddress,
     origin: String,
 ) -> Result<Response, AuthError> {
-    let (user, sealed) = (form.get("username")?.unwrap_or("").trim(), form.get("sealed_password")?);
+    let user = form.get("username")?.unwrap_or("").trim();
+    let sealed = form.get("sealed_password")?;
     let password = match sealed {
         Some(sealed) => accounts.service.open_password(sealed)?,
         None => Secret::new(form.get("password")?.unwrap_or("")),
     };
-    let (otp, passkey) = (form.get("otp")?.map(Secret::new), form.get("passkey")?.map(str::to_owned));
+    let otp = form.get("otp")?.map(Secret::new);
+    let passkey = form.get("passkey")?.map(str::to_owned);
     let sign_in = SignIn {
         user: user.to_owned(),
         password: password.clone(),

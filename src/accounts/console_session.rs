@@ -59,7 +59,8 @@ pub async fn open(
     let device = browser_name(request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok()));
     let language = mail::language_of_page(request.headers());
     let Open { user, password, otp, passkey } = request_body::json(request).await?;
-    let (password, second) = (Secret::new(password), second_factor::second_step(origin, otp, passkey));
+    let password = Secret::new(password);
+    let second = second_factor::second_step(origin, otp, passkey);
     let sign_in = SignIn { user, password, second, device, client: String::new(), address: address.ip() };
     let session = accounts.service.open_console(sign_in).await?;
     mail::sync_mail_language(&accounts, session.user.id, language).await;

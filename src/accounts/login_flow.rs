@@ -55,8 +55,8 @@ async fn begin(Origin(origin): Origin, headers: HeaderMap) -> Response {
     let token = hex::encode(rand::random::<[u8; 32]>());
     let agent = String::from_utf8_lossy(headers.get(USER_AGENT).map_or(&[], |agent| agent.as_bytes()));
     let client: String = agent.chars().filter(|c| !c.is_control()).take(CLIENT_CHARS_MAX).collect();
-    let (client, challenge) =
-        (Some(client.trim()).filter(|name| !name.is_empty()).unwrap_or("An app"), challenge(&token));
+    let client = Some(client.trim()).filter(|name| !name.is_empty()).unwrap_or("An app");
+    let challenge = challenge(&token);
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs([("response_type", "code"), ("client_id", client), ("redirect_uri", RETURN_PATH)])
         .extend_pairs([("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")])
@@ -82,7 +82,8 @@ async fn done(State(accounts): State<Accounts>, request: Request) -> Response {
 /// Returns a new app password once the user has signed in. Until then it responds with 404, which tells the app to poll
 /// again.
 async fn poll(State(accounts): State<Accounts>, address: PeerAddress, request: Request) -> Result<Response> {
-    let (server, query) = (origin(request.uri(), request.headers()), request.uri().query().map(str::to_owned));
+    let server = origin(request.uri(), request.headers());
+    let query = request.uri().query().map(str::to_owned);
     let form = match query {
         Some(query) => Form::parse(query.as_bytes()),
         None => Form::read(request.into_body()).await?,
@@ -91,8 +92,8 @@ async fn poll(State(accounts): State<Accounts>, address: PeerAddress, request: R
     let Some((_, (code, client))) = accounts.waiting_codes.0.remove(&challenge(verifier)) else {
         return Ok(StatusCode::NOT_FOUND.into_response());
     };
-    let (service, redeem) =
-        (&accounts.service, RedeemCode { code: &code, verifier, redirect_uri: Some(RETURN_PATH), client: &client });
+    let service = &accounts.service;
+    let redeem = RedeemCode { code: &code, verifier, redirect_uri: Some(RETURN_PATH), client: &client };
     let tokens = service.redeem_code(redeem, address.ip()).await?;
     let caller = service.caller(Proof::Bearer(tokens.access.expose()), address.ip()).await?;
     let made = service.create_app_password(&caller, &client).await;

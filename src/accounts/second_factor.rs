@@ -154,7 +154,8 @@ pub async fn begin(
 ) -> Result<Response> {
     request_body::refuse_other_sites(request.headers())?;
     let BeginFactorChange { user, password, otp, passkey } = request_body::json(request).await?;
-    let (password, second) = (Secret::new(password), second_step(origin, otp, passkey));
+    let password = Secret::new(password);
+    let second = second_step(origin, otp, passkey);
     let sign_in =
         SignIn { user, password, second, device: String::new(), client: String::new(), address: address.ip() };
     let begun = accounts.service.begin_factor_change(sign_in).await?;

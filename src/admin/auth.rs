@@ -186,7 +186,8 @@ impl Action {
     }
 
     pub fn done(&self, user: &str, access_key: &str, status: StatusCode) {
-        let (method, path) = (self.method.as_str(), self.path.as_str());
+        let method = self.method.as_str();
+        let path = self.path.as_str();
         // Watchers poll every second, and a backup makes a request for each large object. These requests appear only in
         // the access log.
         if status.is_success()
@@ -198,7 +199,8 @@ impl Action {
     }
 
     pub fn refused(&self, error: &AdminError) {
-        let (method, path) = (self.method.as_str(), self.path.as_str());
+        let method = self.method.as_str();
+        let path = self.path.as_str();
         tracing::warn!(target: "onggi::audit", method, path, code = error.code(), "admin request refused");
     }
 }

@@ -80,7 +80,8 @@ fn recovery_path(data_dir: &Path) -> PathBuf {
 
 /// Formats credentials as assignments, for a shell or an environment file.
 fn text(credentials: &KeyPair) -> String {
-    let (access_key, secret_key) = (&credentials.access_key, credentials.secret.expose());
+    let access_key = &credentials.access_key;
+    let secret_key = credentials.secret.expose();
     format!("{ACCESS_KEY_VARIABLE}={access_key}\n{SECRET_KEY_VARIABLE}={secret_key}\n")
 }
 
@@ -124,7 +125,8 @@ mod tests {
     #[test]
     fn what_is_recovered_takes_the_place_of_what_was_lost() {
         let directory = tempfile::tempdir().unwrap();
-        let (lost, new) = (create(directory.path()).unwrap(), KeyPair::generate());
+        let lost = create(directory.path()).unwrap();
+        let new = KeyPair::generate();
         assert!(pending_recovery(directory.path()).unwrap().is_none());
         recover(directory.path(), &new).unwrap();
         assert_eq!(read(&path(directory.path())).unwrap().unwrap().access_key, lost.access_key);

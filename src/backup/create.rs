@@ -85,9 +85,10 @@ impl Job<'_> {
     }
 
     async fn snapshot(&self, source: BackupSource, options: Options) -> Result<Snapshot> {
-        let (BackupSource { cluster, founded_ms, release, level, master_key_check, known_key_checks, .. }, is_full) =
-            (source, options.full);
-        let (mut time_ms, mut before) = (unix_ms(SystemTime::now()), HashMap::new());
+        let BackupSource { cluster, founded_ms, release, level, master_key_check, known_key_checks, .. } = source;
+        let is_full = options.full;
+        let mut time_ms = unix_ms(SystemTime::now());
+        let mut before = HashMap::new();
         match self.repository.names().await?.last() {
             None => {
                 eprintln!("a restore needs the master key, which is not in the backup: keep a copy of it elsewhere")
@@ -158,8 +159,10 @@ impl Job<'_> {
     }
 
     async fn user(&self, id: u64, owner: &Owner, stored: Stored) -> Result<UserPacks> {
-        let (is_full, stored) = (stored.is_full, Mutex::new(stored));
-        let (mut copied, mut unreadable) = (HashSet::new(), HashSet::new());
+        let is_full = stored.is_full;
+        let stored = Mutex::new(stored);
+        let mut copied = HashSet::new();
+        let mut unreadable = HashSet::new();
         for _ in 0..PASSES_MAX {
             let packs = self.packs(&format!("?user={id}"), &stored).await?;
             let mut blobs: HashMap<String, ReferencedBlob> = HashMap::new();
@@ -212,8 +215,9 @@ impl Job<'_> {
         });
         let store = async |(name, records, payloads): (String, Bytes, Bytes)| {
             if !records.is_empty() {
-                let (blobs, bytes, replace) =
-                    (blobs_in(&records)?, records.len() + payloads.len(), stored.lock().is_full);
+                let blobs = blobs_in(&records)?;
+                let bytes = records.len() + payloads.len();
+                let replace = stored.lock().is_full;
                 if self.repository.put_pack(&name, records, payloads, replace).await? {
                     self.report.add(bytes);
                 }
@@ -288,7 +292,8 @@ impl Job<'_> {
     }
 
     async fn report_lost(&self, user: &str, packs: &[String], lost: &HashSet<String>) -> Result<()> {
-        let (mut uploads, packs) = (BTreeMap::new(), if lost.is_empty() { &[][..] } else { packs });
+        let mut uploads = BTreeMap::new();
+        let packs = if lost.is_empty() { &[][..] } else { packs };
         let tell =
             |key: &[u8]| self.report.problem(format!("{user}: the cluster has lost the bytes of {}", describe(key)));
         for pack in packs {

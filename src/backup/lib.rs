@@ -229,7 +229,8 @@ struct Counts {
 
 impl Report {
     fn add(&self, bytes: usize) {
-        let (mut counts, mut line) = (self.counts.lock(), self.line.lock());
+        let mut counts = self.counts.lock();
+        let mut line = self.line.lock();
         counts.bytes += bytes as u64;
         if line.is_in_place() {
             line.show(output::bytes(counts.bytes));

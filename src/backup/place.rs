@@ -89,7 +89,8 @@ impl BackupLocation {
             Self::Folder(folder) => return on_file(folder, path, names_in).await,
             Self::Bucket { store, bucket, prefix } => (store, bucket, format!("{prefix}{path}/")),
         };
-        let (mut names, mut token) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut token = None;
         loop {
             let call = Call::bucket(Method::GET, bucket).query("list-type", "2").query("prefix", &prefix);
             let page = store

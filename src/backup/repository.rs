@@ -252,7 +252,8 @@ impl Repository {
         if old.is_empty() {
             return Ok(0);
         }
-        let (mut packs, mut blobs) = (HashSet::new(), HashSet::new());
+        let mut packs = HashSet::new();
+        let mut blobs = HashSet::new();
         for name in kept {
             let Snapshot { accounts, users, .. } = self.snapshot(name).await?;
             packs.extend(users.into_iter().flat_map(|user| user.packs).chain(accounts));

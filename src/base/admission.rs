@@ -200,7 +200,8 @@ impl ConnectionShare {
 
     /// Charges the connection to the party of a request, and lets `Stalls` find both.
     fn join(&self, ticket: &Arc<Ticket>, party: Party) -> bool {
-        let (admission, mut share) = (&ticket.admission, self.0.lock());
+        let admission = &ticket.admission;
+        let mut share = self.0.lock();
         if share.requests.is_empty() {
             admission.shares.stalls.watch(&ticket.connection);
         }

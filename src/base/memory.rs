@@ -99,7 +99,9 @@ impl MemoryPlan {
     /// Returns the settings that the limit lowers, each with its value in effect.
     pub fn lowered(&self, config: &Config) -> Vec<(&'static str, u64)> {
         let count = |count: NonZeroUsize| count.get() as u64;
-        let (gateway, storage, drive) = (&config.gateway, &config.storage, &config.drive);
+        let gateway = &config.gateway;
+        let storage = &config.storage;
+        let drive = &config.drive;
         let jobs = drive.thumbnail_jobs.map_or((0, 0), |jobs| (count(jobs), count(self.thumbnail_jobs(jobs).0)));
         let settings = [
             ("gateway.requests_max", count(gateway.requests_max), self.open_requests),
@@ -122,7 +124,8 @@ impl MemoryPlan {
         let cache = |set: ByteSize, default: ByteSize, share: u64| {
             if set == default { set.0.min(share.max(1 << 20)) } else { set.0 }
         };
-        let (storage, drive) = (StorageConfig::default(), DriveConfig::default());
+        let storage = StorageConfig::default();
+        let drive = DriveConfig::default();
         let share = limit_bytes / 16;
         let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes, share);
         let write_buffer_bytes = cache(config.storage.write_buffer_bytes, storage.write_buffer_bytes, share);
@@ -201,7 +204,8 @@ mod tests {
     #[test]
     fn the_lowest_limit_of_a_cgroup_and_its_parents_counts() {
         let service = "0::/system.slice/onggi.service\n";
-        let (own, parent) = ("system.slice/onggi.service/memory.max", "system.slice/memory.max");
+        let own = "system.slice/onggi.service/memory.max";
+        let parent = "system.slice/memory.max";
         assert_eq!(limit(service, &[(own, "max"), (parent, "max")]), None);
         assert_eq!(limit(service, &[(own, "500"), (parent, "900")]), Some(500));
         assert_eq!(limit(service, &[(own, "max"), (parent, "900")]), Some(900));
@@ -244,7 +248,8 @@ mod tests {
 
     #[test]
     fn thumbnails_and_peers_follow_the_limit_and_lowered_settings_are_named() {
-        let (config, two) = (Config::default(), NonZeroUsize::new(2).unwrap());
+        let config = Config::default();
+        let two = NonZeroUsize::new(2).unwrap();
         let [small, large] = [512 * MIB, 16_384 * MIB].map(|limit| MemoryPlan::divide(&config, limit, u64::MAX));
         assert_eq!(small.thumbnail_jobs(two), (NonZeroUsize::MIN, 90 * MIB));
         assert_eq!(large.thumbnail_jobs(two), (two, THUMBNAIL_BYTES_MAX));

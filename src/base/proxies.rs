@@ -173,7 +173,8 @@ mod tests {
 
     /// Formats a client; `?` marks an address that may not be the client's.
     fn shown(client: Client) -> String {
-        let (known, tls) = (if client.is_known { "" } else { "?" }, if client.over_tls { " tls" } else { "" });
+        let known = if client.is_known { "" } else { "?" };
+        let tls = if client.over_tls { " tls" } else { "" };
         format!("{}{known}{tls}", client.address)
     }
 

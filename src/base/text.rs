@@ -84,7 +84,8 @@ pub fn read_file(path: &Path) -> io::Result<String> {
 
 /// Returns the first line without its ending. Only in UTF-16 does this wait for the end of the input.
 pub fn first_line(input: impl BufRead, bytes_max: u64) -> io::Result<String> {
-    let (mut input, mut bytes) = (input.take(bytes_max), Vec::new());
+    let mut input = input.take(bytes_max);
+    let mut bytes = Vec::new();
     input.read_until(b'\n', &mut bytes)?;
     if bytes.contains(&0) || matches!(bytes.first(), Some(0xfe | 0xff)) {
         input.read_to_end(&mut bytes)?;

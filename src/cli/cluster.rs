@@ -57,7 +57,8 @@ pub async fn run(client: &AdminClient, command: ClusterCommand, json: bool) -> R
         },
         ClusterCommand::Rebalance { wait } => {
             let mut moves = status(client).await?.moves;
-            let (mut track, mut line) = (ProgressTracker::default(), Line::default());
+            let mut track = ProgressTracker::default();
+            let mut line = Line::default();
             while wait && moves.groups_left + moves.volumes_left > 0 {
                 line.show(format!(
                     "{}  {} left",

@@ -42,7 +42,8 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
 }
 
 async fn list(client: &AdminClient, json: bool) -> Result<()> {
-    let (mut lost, mut unchecked) = (Vec::new(), Vec::new());
+    let mut lost = Vec::new();
+    let mut unchecked = Vec::new();
     for user in client.get::<Users>("/lost/owners").await?.users {
         // One user's group may lack a majority, so the other users are checked anyway.
         if let Err(error) =

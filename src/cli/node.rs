@@ -51,7 +51,8 @@ pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Resu
         NodeCommand::Drain { id, host, wait, cancel } => {
             let state = if cancel { "active" } else { "draining" };
             let first = set_state(client, id, state, host).await?;
-            let (mut track, mut line) = (ProgressTracker::default(), Line::default());
+            let mut track = ProgressTracker::default();
+            let mut line = Line::default();
             loop {
                 let ClusterStatus { mut nodes, moves, .. } = client.get("/cluster").await?;
                 nodes.retain(|node| node.id == id || (host && node.host == first.host && node.state != "removed"));

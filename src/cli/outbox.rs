@@ -138,7 +138,8 @@ pub async fn verify(client: &AdminClient, bucket: &str, region: Option<String>, 
     if asked.is_empty() {
         bail!("no replication rule of {bucket} matches; run `onggi admin region status` to see all rules");
     }
-    let (mut line, mut verified) = (Line::default(), Vec::new());
+    let mut line = Line::default();
+    let mut verified = Vec::new();
     for outbox in asked {
         verified.push((destination_label(outbox), compare(client, outbox, &mut line).await?));
     }
@@ -167,7 +168,8 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
     let path = format!("/outboxes/{}/compare", segment(&outbox.bucket));
     let mut all = ComparedOutbox::default();
     loop {
-        let (region, destination) = (outbox.region.clone(), outbox.destination.clone());
+        let region = outbox.region.clone();
+        let destination = outbox.destination.clone();
         let page: ComparedOutbox =
             client.post(&path, &CompareOutbox { region, destination, after: all.next.take() }).await?;
         all.versions_seen += page.versions_seen;

@@ -191,7 +191,8 @@ fn description(plan: &Plan) -> String {
     };
     let row = |takeover: &recovery::Takeover| {
         let end = format!("{} of term {}", takeover.end.index, takeover.end.term);
-        let (group, node) = (takeover.group.to_string(), takeover.node.to_string());
+        let group = takeover.group.to_string();
+        let node = takeover.node.to_string();
         vec![group, node, end, numbers(&takeover.lost), numbers(&takeover.others)]
     };
     let rows: Vec<_> = plan.takeovers.iter().map(row).collect();

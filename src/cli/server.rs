@@ -77,7 +77,8 @@ pub struct ServerArguments {
 }
 
 pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
-    let (welcome, join_token) = (arguments.welcome, arguments.join_token.clone());
+    let welcome = arguments.welcome;
+    let join_token = arguments.join_token.clone();
     let replaced = arguments.replace_drive.clone();
     let inputs = arguments.inputs(&Config::keys(), std::env::vars().collect());
     serve(inputs, Options { welcome, join_token, replaced, ..Options::default() }).await
@@ -122,7 +123,9 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
-    let (restart, mut import, mut is_ready) = (node.restart(), node.import(), false);
+    let restart = node.restart();
+    let mut import = node.import();
+    let mut is_ready = false;
     let stopped_by = loop {
         tokio::select! {
             imported = &mut import, if !is_ready => match imported {
@@ -183,7 +186,8 @@ fn restart_process(node: &Node) -> anyhow::Error {
 }
 
 fn same_command() -> std::io::Result<Command> {
-    let (mut command, mut arguments) = (Command::new(std::env::current_exe()?), std::env::args_os());
+    let mut command = Command::new(std::env::current_exe()?);
+    let mut arguments = std::env::args_os();
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     Ok(command)
 }

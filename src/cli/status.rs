@@ -128,7 +128,8 @@ fn safety(status: &Status) -> String {
         ));
     }
     if safety.volumes_moving > 0 {
-        let (bytes, time) = (output::bytes(safety.bytes_moving), progress::duration(safety.seconds_left));
+        let bytes = output::bytes(safety.bytes_moving);
+        let time = progress::duration(safety.seconds_left);
         text.push_str(&format!("; copying {bytes} to other disks, about {time} left"));
     }
     text

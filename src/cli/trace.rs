@@ -39,8 +39,10 @@ pub async fn run(client: &AdminClient, TraceArguments { notable }: TraceArgument
 
 fn line(request: &Finished) -> String {
     let Finished { status, ms, operation, method, path, client, .. } = request;
-    let (user, error) = (request.user.as_deref().unwrap_or("-"), request.error_code.as_deref().unwrap_or(""));
-    let (time, host) = (output::time(request.time_ms), request.host.unwrap_or(0));
+    let user = request.user.as_deref().unwrap_or("-");
+    let error = request.error_code.as_deref().unwrap_or("");
+    let time = output::time(request.time_ms);
+    let host = request.host.unwrap_or(0);
     let line = format!("{time} host {host} {client} {user} {status} {ms:>5} ms {operation} {method} {path} {error}");
     line.trim_end().replace(char::is_control, "\u{fffd}")
 }

@@ -137,7 +137,8 @@ pub async fn run(client: &AdminClient, command: UserCommand, json: bool) -> Resu
 
 /// Polls the transfer of the files until it is complete. After an interruption, the same command continues it.
 async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> Result<()> {
-    let (path, request) = (format!("/users/{}/handover", segment(name)), HandOver { to });
+    let path = format!("/users/{}/handover", segment(name));
+    let request = HandOver { to };
     loop {
         let now: Handover = client.post(&path, &request).await?;
         if let Some(problem) = now.problem {
@@ -150,7 +151,8 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
             ));
         }
         if now.done {
-            let (to, folder) = (&request.to, &now.folder);
+            let to = &request.to;
+            let folder = &now.folder;
             return output::done(
                 json,
                 &say!(

@@ -104,7 +104,8 @@ pub fn working_data_dir(given: PathBuf) -> PathBuf {
 /// this thread.
 fn is_usable(data_dir: &Path) -> bool {
     const WAIT_MAX: Duration = Duration::from_secs(2);
-    let (data_dir, (tell, told)) = (data_dir.to_owned(), std::sync::mpsc::channel());
+    let data_dir = data_dir.to_owned();
+    let (tell, told) = std::sync::mpsc::channel();
     let look = move || tell.send(data_dir.join("drive.json").exists() && !has_failed(&data_dir));
     std::thread::Builder::new().spawn(look).is_ok() && told.recv_timeout(WAIT_MAX) == Ok(true)
 }

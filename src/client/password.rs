@@ -106,7 +106,8 @@ fn prompt_hidden(question: &str) -> Result<String> {
         "there is no terminal to ask for the password; use --password-stdin instead",
         "비밀번호를 물어볼 터미널이 없습니다. --password-stdin을 쓰세요",
     ))?;
-    let (silent, mut terminal) = (HiddenInput::begin(terminal)?, terminal);
+    let silent = HiddenInput::begin(terminal)?;
+    let mut terminal = terminal;
     terminal.write_all(question.as_bytes())?;
     let mut line = [0; BYTES_MAX];
     // One read returns one line, because the terminal is in canonical mode.

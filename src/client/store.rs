@@ -69,8 +69,8 @@ pub fn unless_missing<T>(answer: Result<T>) -> Result<Option<T>> {
 
 /// Runs a step with a time limit that allows for transferring about `bytes`, and retries it after transient errors.
 pub async fn with_retries<T>(bytes: u64, step: impl AsyncFn() -> Result<T>) -> Result<T> {
-    let (limit, mut pauses) =
-        (ANSWER_TIME_MAX + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN), PAUSES_S.into_iter());
+    let limit = ANSWER_TIME_MAX + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+    let mut pauses = PAUSES_S.into_iter();
     loop {
         let late = |_| Err(Broken(format!("not done within {} s", limit.as_secs())).into());
         match (tokio::time::timeout(limit, step()).await.unwrap_or_else(late), pauses.next()) {
@@ -166,7 +166,8 @@ impl Store {
             request.headers_mut().insert("content-length", call.body.len().into());
         }
         sign_request(&mut request, &self.keys, (call.service, &self.region), signed)?;
-        let (is_long, response) = (matches!(request.body(), Either::Right(_)), self.http.request(request));
+        let is_long = matches!(request.body(), Either::Right(_));
+        let response = self.http.request(request);
         let response = if is_long { response.await } else { self.with_timeout(response).await? };
         let response = response.map_err(|error| self.broken(&error))?;
         match response.status() {

@@ -136,7 +136,8 @@ mod tests {
     fn check(file: &str, accept: &str, expected: Expect) {
         let response = requested(file, &[("accept-encoding", accept)]);
         let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("-");
-        let (kind, encoding) = (header("content-type"), header("content-encoding"));
+        let kind = header("content-type");
+        let encoding = header("content-encoding");
         expected.assert_eq(&format!("{} {kind} {encoding} {}", response.status().as_u16(), header("cache-control")));
         assert!(header("content-security-policy").contains("default-src 'none'"));
         assert_eq!(header("x-content-type-options"), "nosniff");

@@ -164,7 +164,8 @@ impl DriveClient {
     /// Like `call`, but never retries, for an argument that contains a password or a code. In that case 401 does not
     /// mean that the token has expired, and a retry would count as another wrong guess.
     pub async fn call_once<T: DeserializeOwned>(&self, path: &str, argument: &impl Serialize) -> Result<T> {
-        let (body, token) = (Bytes::from(serde_json::to_vec(argument)?), self.sign_in().access_token);
+        let body = Bytes::from(serde_json::to_vec(argument)?);
+        let token = self.sign_in().access_token;
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static("application/json"))]);
         let response = error_for_status(self.attempt(&Method::POST, path, &headers, body, &token).await?).await?;
         decode(&read_whole_body(response).await?)

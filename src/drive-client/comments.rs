@@ -52,7 +52,8 @@ pub async fn write(client: &DriveClient, arguments: CommentArguments, json: bool
 }
 
 pub async fn list(client: &DriveClient, path: &str, json: bool) -> Result<()> {
-    let (mut comments, mut cursor) = (Vec::<Value>::new(), Value::Null);
+    let mut comments = Vec::<Value>::new();
+    let mut cursor = Value::Null;
     loop {
         let page: Value = client.call("/files/comments/list", &json!({ "path": path, "cursor": cursor })).await?;
         comments.extend(page["comments"].as_array().cloned().unwrap_or_default());

@@ -111,7 +111,8 @@ pub async fn relocate(client: &DriveClient, from: &str, to: &str, json: bool) ->
 
 pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
     let to = destination(client, from, to).await?;
-    let (argument, mut line) = (json!({ "from": from, "to": to }), Line::default());
+    let argument = json!({ "from": from, "to": to });
+    let mut line = Line::default();
     let entry = tokio::select! {
         entry = client.call::<Value>("/files/copy", &argument) => entry?,
         never = show_progress(client, &to, &mut line), if !json => match never {},

@@ -43,7 +43,9 @@ pub struct FileKeepsChanging;
 impl HashedFile {
     pub fn open(path: &Path) -> io::Result<Self> {
         let mut file = File::open(path)?;
-        let (mut block, mut blocks, mut bytes) = (Sha256::new(), Vec::new(), 0);
+        let mut block = Sha256::new();
+        let mut blocks = Vec::new();
+        let mut bytes = 0;
         let mut buffer = vec![0; READ_BYTES];
         loop {
             let read = file.read(&mut buffer)?;

@@ -51,7 +51,8 @@ pub async fn send(
     show(sent);
     let pieces = missing.into_iter().map(|piece| async {
         let _room = room.acquire().await?;
-        let (file, range) = (file.clone(), piece.clone());
+        let file = file.clone();
+        let range = piece.clone();
         let bytes = spawn_blocking(move || file.read(range)).await??;
         let progress = with_retries(|| session.put_piece(piece.start, bytes.clone())).await?;
         anyhow::Ok((piece, progress))
@@ -97,7 +98,9 @@ mod tests {
             let stored: Vec<Range<u64>> = stored.iter().map(|(first, end)| *first..*end).collect();
             missing(bytes, &stored).into_iter().map(|piece| (piece.start, piece.end)).collect::<Vec<_>>()
         };
-        let (first, second, last) = ((0, P), (P, 2 * P), (2 * P, 2 * P + 5));
+        let first = (0, P);
+        let second = (P, 2 * P);
+        let last = (2 * P, 2 * P + 5);
         assert_eq!(starts(2 * P + 5, &[]), [first, second, last]);
         assert_eq!(starts(2 * P + 5, &[second]), [first, last]);
         // Another program has stored a range that ends within a piece.

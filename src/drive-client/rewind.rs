@@ -49,7 +49,8 @@ impl Rewound {
 
 pub async fn rewind(client: &DriveClient, arguments: RewindArguments, json: bool) -> Result<()> {
     let RewindArguments { path, to, preview } = arguments;
-    let (mut sum, mut cursor) = (Rewound::default(), None);
+    let mut sum = Rewound::default();
+    let mut cursor = None;
     loop {
         let asked = json!({ "path": path, "to": to, "preview": preview, "cursor": cursor });
         let done: Rewound = client.call("/files/rewind", &asked).await?;
@@ -101,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_distance_becomes_a_date_and_a_date_stays() {
-        let (before, after) = (parse_past_time("2h").unwrap(), parse_future_time("7d").unwrap());
+        let before = parse_past_time("2h").unwrap();
+        let after = parse_future_time("7d").unwrap();
         assert!(before.ends_with('Z') && before < after, "{before} {after}");
         for date in ["2026-12-24T18:00:00Z", "1700000000", "tomorrow"] {
             assert_eq!((parse_future_time(date), parse_past_time(date)), (Ok(date.into()), Ok(date.into())));

@@ -39,8 +39,11 @@ struct Page {
 }
 
 pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool) -> Result<()> {
-    let (query, limit) = (arguments.words.join(" "), arguments.limit as usize);
-    let (mut hits, mut cursor, mut waits) = (Vec::<Value>::new(), None::<String>, 0);
+    let query = arguments.words.join(" ");
+    let limit = arguments.limit as usize;
+    let mut hits = Vec::<Value>::new();
+    let mut cursor = None::<String>;
+    let mut waits = 0;
     let is_indexing = loop {
         let asked = json!({
             "query": query,

@@ -112,7 +112,9 @@ async fn list(client: &DriveClient, json: bool) -> Result<()> {
     println!("{}", say!("app             {}", "인증 앱    {}", output::yes_no(factors["authenticator"] == true)));
     println!("{}", say!("recovery codes  {}", "복구 코드  {}", factors["recovery_codes"]));
     for passkey in factors["passkeys"].as_array().into_iter().flatten() {
-        let (name, origin, id) = (text(&passkey["name"]), text(&passkey["origin"]), text(&passkey["id"]));
+        let name = text(&passkey["name"]);
+        let origin = text(&passkey["origin"]);
+        let id = text(&passkey["id"]);
         println!("{}", say!("passkey         {name} at {origin}, ID {id}", "패스키     {name} ({origin}), ID {id}"));
     }
     Ok(())

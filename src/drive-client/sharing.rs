@@ -92,7 +92,8 @@ fn member_role(role: Role) -> Result<&'static str> {
 
 /// Lists the links of one entry, or all links.
 pub async fn list_links(client: &DriveClient, path: Option<String>, json: bool) -> Result<()> {
-    let (mut links, mut cursor) = (Vec::new(), Value::Null);
+    let mut links = Vec::new();
+    let mut cursor = Value::Null;
     loop {
         let page: Value = client.call("/links/list", &json!({ "path": path, "cursor": cursor })).await?;
         links.extend(page["links"].as_array().cloned().unwrap_or_default());

@@ -124,7 +124,9 @@ impl Sync {
 
     async fn run_once(mut self) -> Result<()> {
         let mut engine = self.open().await?;
-        let (mut counts, mut delay, mut tries) = (Counts::default(), RETRY_MIN, 1);
+        let mut counts = Counts::default();
+        let mut delay = RETRY_MIN;
+        let mut tries = 1;
         for pass in 1..=PASSES_MAX {
             match engine.pass().await {
                 Ok(outcome) => {
@@ -184,7 +186,8 @@ impl Sync {
     }
 
     async fn sync_on_changes(&mut self, mut engine: Engine, watch: &mut Watch) -> Result<Infallible> {
-        let (mut delay, mut at_rest) = (RETRY_MIN, Instant::now());
+        let mut delay = RETRY_MIN;
+        let mut at_rest = Instant::now();
         loop {
             let begun = Instant::now();
             let outcome = match engine.pass().await {

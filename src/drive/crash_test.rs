@@ -104,11 +104,13 @@ fn simulate<T: Send>(seed: u64, work: impl AsyncFnOnce() -> T + Send) -> T {
 }
 
 async fn run(script: &[Step]) -> Run {
-    let (disk, database) = (SimulatedDisk::new(DRIVE_BYTES, Fuse::never()), MemoryDatabase::default());
+    let disk = SimulatedDisk::new(DRIVE_BYTES, Fuse::never());
+    let database = MemoryDatabase::default();
     let node = Node::start(&disk, &database).await;
     let account = node.sign_up().await;
     let recorder = Recorder::begin(disk, database, node.records_of(&account));
-    let (mut person, mut trees) = (Person::new(&node, &account, ClientState::default()), Vec::new());
+    let mut person = Person::new(&node, &account, ClientState::default());
+    let mut trees = Vec::new();
     for (number, step) in script.iter().enumerate() {
         person.take(*step).await;
         recorder.answered(&person.notes);

@@ -124,7 +124,8 @@ pub struct TrashJson {
 impl EntryJson {
     pub fn new(actor: &Actor, entry: &Entry) -> Self {
         let name = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
-        let (id, created) = (text_form::entry_id(entry.record.id), text_form::time(entry.record.created_ms));
+        let id = text_form::entry_id(entry.record.id);
+        let created = text_form::time(entry.record.created_ms);
         let path = entry.path.clone();
         match &entry.record.kind {
             EntryKind::Folder(folder) => Self::Folder(FolderJson {

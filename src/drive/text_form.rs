@@ -123,7 +123,8 @@ impl UploadRange {
             return Some(Self::Query { total });
         }
         let (first, last) = range.split_once('-')?;
-        let (first, last) = (number(first.trim())?, number(last.trim())?);
+        let first = number(first.trim())?;
+        let last = number(last.trim())?;
         let fits = first <= last && last < u64::MAX && total.is_none_or(|total| last < total);
         fits.then_some(Self::Piece { first, last, total })
     }

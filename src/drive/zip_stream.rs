@@ -180,7 +180,8 @@ impl<W: Write> Blocks<'_, W> {
         let bytes = u16::try_from(self.unannounced).unwrap_or(u16::MAX);
         self.unannounced -= u64::from(bytes);
         self.room = bytes.into();
-        let ([low, high], is_last) = (bytes.to_le_bytes(), self.unannounced == 0);
+        let [low, high] = bytes.to_le_bytes();
+        let is_last = self.unannounced == 0;
         self.entry.write_all(&[is_last.into(), low, high, !low, !high])
     }
 

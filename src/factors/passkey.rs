@@ -198,7 +198,8 @@ mod tests {
     impl Said {
         fn new(kind: &str, counter: u32, change: fn(&mut Self)) -> Self {
             let client = json!({"type": kind, "origin": ORIGIN, "challenge": Passki::base64_encode(&CHALLENGE)});
-            let (id, handle) = (vec![3; 16], HANDLE.to_vec());
+            let id = vec![3; 16];
+            let handle = HANDLE.to_vec();
             let mut said =
                 Self { host: "drive.example", client, id, handle, flags: 1, counter, algorithm: 0x27, seed: 4 };
             change(&mut said);

@@ -115,7 +115,8 @@ impl Activity {
     pub fn expired(&self, bounds: ConnectionTimeouts, stopping: bool) -> bool {
         let since = |ms| self.opened.elapsed().saturating_sub(Duration::from_millis(ms));
         let quiet = since(self.last_ms.load(Ordering::Relaxed));
-        let (requests, waiting) = (self.requests.load(Ordering::Relaxed), self.waiting.load(Ordering::Relaxed));
+        let requests = self.requests.load(Ordering::Relaxed);
+        let waiting = self.waiting.load(Ordering::Relaxed);
         match (requests, waiting) {
             (0, _) => {}
             // Clients need not wait for changes on a node that is stopping, because another node reports them, too.
@@ -473,8 +474,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stop_does_not_wait_for_a_client_that_was_cut_off() {
-        let (activity, bounds) = (Activity::new(), bounds(60, 60));
-        let (_uploads, _works) = (activity.begin_request(), activity.begin_request());
+        let activity = Activity::new();
+        let bounds = bounds(60, 60);
+        let _uploads = activity.begin_request();
+        let _works = activity.begin_request();
         let _read = activity.begin_read();
         advance(STOP_STALL + Duration::from_millis(1)).await;
         assert!(!activity.expired(bounds, true), "the other request does not wait for the client");
@@ -491,7 +494,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_says_nothing_is_idle_and_who_begins_must_go_on() {
-        let (activity, bounds) = (Activity::new(), bounds(75, 60));
+        let activity = Activity::new();
+        let bounds = bounds(75, 60);
         let (mut client, server) = duplex(100);
         let mut server = ActiveStream::new(server, false, activity.clone());
         advance(Duration::from_secs(74)).await;
@@ -513,7 +517,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pings_are_no_activity_and_waiting_is_no_stall() {
-        let (activity, bounds) = (Activity::new(), bounds(75, 60));
+        let activity = Activity::new();
+        let bounds = bounds(75, 60);
         let (mut client, server) = duplex(100);
         let mut server = ActiveStream::new(server, true, activity.clone());
         let request = activity.begin_request();
@@ -535,7 +540,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_response_is_not_read_ahead_of_a_slow_client() {
-        let (activity, taken) = (Activity::new(), Arc::new(AtomicUsize::new(0)));
+        let activity = Activity::new();
+        let taken = Arc::new(AtomicUsize::new(0));
         let (mut client, server) = duplex(1024);
         let server = TokioIo::new(ActiveStream::new(server, false, activity.clone()));
         let counter = taken.clone();
@@ -564,7 +570,9 @@ mod tests {
 
     #[test]
     fn pings_and_settings_are_no_content() {
-        let (ping, settings, window) = (frame(6, &[0; 8]), frame(4, &[]), frame(8, &[0; 4]));
+        let ping = frame(6, &[0; 8]);
+        let settings = frame(4, &[]);
+        let window = frame(8, &[0; 4]);
         let mut frames = Frames::after_preface();
         assert!(!frames.have_content(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
         for other in [&ping, &settings, &window, &[&ping[..], &settings].concat()] {

@@ -165,10 +165,13 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
 ) -> Result<(), BoxError> {
     let activity = Activity::new();
     let io = TokioIo::new(ActiveStream::new(stream, http2, activity.clone()));
-    let (requests, others) = (activity.clone(), crowd.clone());
+    let requests = activity.clone();
+    let others = crowd.clone();
     let handle = service_fn(move |request: Request<Incoming>| {
         let guard = requests.begin_request();
-        let (service, activity, crowd) = (service.clone(), requests.clone(), others.clone());
+        let service = service.clone();
+        let activity = requests.clone();
+        let crowd = others.clone();
         // hyper keeps space for this future as long as the connection lives. Boxed, an idle connection does not hold
         // it.
         Box::pin(async move {

@@ -138,8 +138,8 @@ impl<A: Api> Service for Front<A> {
         // Admission has ended the request. The API blames the client for the broken body, which would keep the client
         // from trying again, so answer 503 instead.
         if response.status().is_client_error() && slot.as_ref().is_some_and(RequestSlot::was_ended) {
-            let (request, operation) =
-                (Request::new(RequestBody::default()), response.extensions_mut().remove::<OperationName>());
+            let request = Request::new(RequestBody::default());
+            let operation = response.extensions_mut().remove::<OperationName>();
             let cors = std::mem::take(response.headers_mut());
             response = with_note(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
             for (name, value) in cors.iter().filter(|(name, _)| name.as_str().starts_with("access-control-")) {

@@ -112,7 +112,10 @@ impl Listener {
         let mut connections = JoinSet::new();
         while let Some((stream, peer, permit)) = self.accept(&permits, &service, &stop).await {
             while connections.try_join_next().is_some() {}
-            let (tls, options, service, stop) = (self.tls.clone(), options.clone(), service.clone(), stop.clone());
+            let tls = self.tls.clone();
+            let options = options.clone();
+            let service = service.clone();
+            let stop = stop.clone();
             let listener = self.name;
             let crowd = ConnectionLimit { free: permits.clone(), connections_max: self.connections_max.get() };
             connections.spawn(async move {

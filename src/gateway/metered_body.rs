@@ -176,7 +176,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_body_over_the_limit_is_slow_and_whole() {
-        let (config, ana) = (Config::default(), UserId(2));
+        let config = Config::default();
+        let ana = UserId(2);
         let shares = Shares::new(&MemoryPlan::from_config(&config));
         let subject = RateSubject::User(ana);
         let limit = RateLimitRecord { subject, requests_per_second: None, bytes_per_second: Some(1000) };
@@ -186,7 +187,8 @@ mod tests {
         let slot = admission.admit(Activity::new(), arrival);
         ticket::with_ticket(slot.clone(), ticket::admit(Sender::User(ana))).await.unwrap();
 
-        let (whole, began) = ((0..100_000).map(|at: u32| at as u8).collect::<Bytes>(), Instant::now());
+        let whole = (0..100_000).map(|at: u32| at as u8).collect::<Bytes>();
+        let began = Instant::now();
         let mut body = MeteredBody::for_response(Full::new(whole.clone()), slot, true);
         let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!((first.len(), body.size_hint().exact(), body.is_end_stream()), (125, Some(99_875), false));

@@ -51,7 +51,8 @@ impl Api for S3Api {
 
 pub fn info(id: RequestId, connection: ConnectionInfo) -> RequestInfo {
     let client = connection.client;
-    let (tls, tls_version) = (connection.tls || client.over_tls, connection.tls_version);
+    let tls = connection.tls || client.over_tls;
+    let tls_version = connection.tls_version;
     RequestInfo { id: id.to_string().into(), tls, tls_version, source: client.known() }
 }
 

@@ -60,7 +60,8 @@ where
             let request = request.map(|body| body.map_err(Into::into).boxed());
             return (request, Self { left: None, is_held_back: false, is_stream, is_anonymous: false });
         }
-        let (home, is_anonymous) = (SharedBody::default(), !request.headers().contains_key(AUTHORIZATION));
+        let home = SharedBody::default();
+        let is_anonymous = !request.headers().contains_key(AUTHORIZATION);
         let unread = Self {
             left: Some(home.clone()),
             is_held_back: request.headers().contains_key(EXPECT),
@@ -111,7 +112,8 @@ async fn drain<B: Body<Data = Bytes> + Unpin>(body: B) -> bool {
         return false;
     }
     let all = async {
-        let (mut body, mut bytes) = (body, 0);
+        let mut body = body;
+        let mut bytes = 0;
         while let Some(frame) = body.frame().await {
             let Ok(frame) = frame else { return false };
             bytes += frame.data_ref().map_or(0, |data| data.len() as u64);

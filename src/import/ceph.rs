@@ -105,7 +105,8 @@ impl<'a> Ceph<'a> {
     /// Returns the Onggi user that corresponds to a Ceph user, and creates it if there is none.
     pub async fn user(&self, uid: &str) -> Result<User> {
         ensure!(self.has_user(uid), "Ceph has no user {uid}");
-        let (name, mark) = (uid.replacen('$', ".", 1), format!("Ceph user {uid}"));
+        let name = uid.replacen('$', ".", 1);
+        let mark = format!("Ceph user {uid}");
         let mut here = self.here.lock().await;
         let user = match here.get(&name) {
             Some((user, Some(known))) if known == uid => return Ok(user.clone()),

@@ -35,7 +35,8 @@ impl Directory {
             self.data.buckets().binary_search_by(|name| name.as_str().cmp(bucket)).is_ok(),
             "there is no such bucket"
         );
-        let (data, bucket) = (self.data.clone(), bucket.to_owned());
+        let data = self.data.clone();
+        let bucket = bucket.to_owned();
         spawn_blocking(move || data.settings(&bucket)).await?
     }
 
@@ -79,7 +80,8 @@ impl Walk {
     }
 
     fn read_ahead(mut keys: Keys) -> Self {
-        let (mut batch, mut versions) = (VecDeque::new(), 0);
+        let mut batch = VecDeque::new();
+        let mut versions = 0;
         while versions < BATCH_VERSIONS {
             let Some(key) = keys.next() else { return Self { keys: None, batch } };
             versions += match &key {

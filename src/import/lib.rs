@@ -156,7 +156,8 @@ pub fn from_directories<'a>(
     Box::pin(async move {
         let directory = Directory { data };
         let arguments = ImportArguments { with_lifecycle: true, with_users: true, jobs: JOBS, ..Default::default() };
-        let (from, report) = (Source::Directory(&directory), Report::with_observer(observer));
+        let from = Source::Directory(&directory);
+        let report = Report::with_observer(observer);
         Import { from, admin, to, ceph: None, own_ca: None, arguments, report }.import_all().await
     })
 }
@@ -195,7 +196,8 @@ async fn execute(
 
 impl Import<'_> {
     async fn import_all(mut self) -> Result<Counts> {
-        let (admin, to) = (self.admin, self.to);
+        let admin = self.admin;
+        let to = self.to;
         // Checks that `to` is this cluster: another store would accept the versions but drop their origin.
         let owner = users::Owner::fetch(to)
             .await
@@ -282,7 +284,8 @@ impl Import<'_> {
             let document = XmlWriter::root("VersioningConfiguration", |xml| xml.text("Status", status));
             to.bytes(bucket.target_call(Method::PUT).query("versioning", "").body(document)).await?;
         }
-        let ([encryption, others @ ..], failed_before) = (SETTINGS, self.report.failed());
+        let [encryption, others @ ..] = SETTINGS;
+        let failed_before = self.report.failed();
         self.copy_setting(bucket, encryption).await.context("its encryption")?;
         self.for_each_key(bucket, async |key, there, here| self.import_key(bucket, key, there, here).await).await?;
         let others = others.into_iter().filter(|setting| has_locks || *setting != "object-lock");
@@ -321,7 +324,8 @@ impl Import<'_> {
     }
 
     async fn copy_setting(&self, bucket: Bucket<'_>, setting: &str) -> Result<()> {
-        let (to, call) = (bucket.to, |method| bucket.target_call(method).query(setting, ""));
+        let to = bucket.to;
+        let call = |method| bucket.target_call(method).query(setting, "");
         let document = self.from.setting(bucket.source, setting).await?;
         let root = document.as_deref().and_then(parse_xml).unwrap_or_default();
         match document.filter(|_| root.name != LISTING) {
@@ -385,7 +389,8 @@ impl Import<'_> {
             // Lists the key again, so that nothing is deleted just because a listing was in an unusual order.
             there = Listing::new(from, bucket.source, bucket.has_versions).versions_of_key(key).await?;
         }
-        let ((pairs, surplus), mut outcome) = (pair_up(&there, &here), Ok(()));
+        let (pairs, surplus) = pair_up(&there, &here);
+        let mut outcome = Ok(());
         for Pair { entry, origin, is_here, may_be_here } in pairs {
             let version = Version { import: self, bucket, entry, origin };
             outcome =

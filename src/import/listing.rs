@@ -145,9 +145,11 @@ pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec
     // Null versions have the map key `None`.
     let hash_of = |entry: &Entry| entry.alias().map(|_| entry.hash()).or_else(|| id_of(entry).map(VersionId::random));
     let mut unpaired: HashMap<_, _> = here.iter().map(|entry| (hash_of(entry), entry)).collect();
-    let (mut pairs, mut next_clock) = (Vec::new(), 0);
+    let mut pairs = Vec::new();
+    let mut next_clock = 0;
     for entry in there {
-        let (is_null, hash) = (entry.id == NULL, entry.hash());
+        let is_null = entry.id == NULL;
+        let hash = entry.hash();
         let found = unpaired.remove(&(!is_null).then_some(hash));
         let new_id = VersionId::new(next_clock.max(entry.modified_ms << 16), hash);
         let version = found.and_then(id_of).unwrap_or(new_id);

@@ -72,7 +72,8 @@ impl SourceVersion<'_> {
 
     /// Returns a read request. For a null version it has `If-Match`, because the version may be replaced at any time.
     fn read(&self, method: Method) -> Call {
-        let (call, etag) = (self.call(method), self.entry.etag.as_deref().unwrap_or(""));
+        let call = self.call(method);
+        let etag = self.entry.etag.as_deref().unwrap_or("");
         if self.entry.id == NULL { call.header("if-match", format!("\"{etag}\"")) } else { call }
     }
 
@@ -135,7 +136,8 @@ impl SourceVersion<'_> {
                 Span::Part(number) => self.object()?.parts().nth(*number as usize - 1).ok_or(EtagUnverified)?,
                 Span::Range(range) => range.clone(),
             };
-            let (bytes, failure) = (range.end - range.start, Arc::new(OnceLock::new()));
+            let bytes = range.end - range.start;
+            let failure = Arc::new(OnceLock::new());
             let body = if bytes == 0 {
                 whole(Bytes::new())
             } else {
@@ -165,7 +167,8 @@ impl SourceVersion<'_> {
         if let Source::Store(store) = self.from {
             return digest(store, self.read(Method::GET)).await;
         }
-        let (mut body, mut digest) = (self.open(&Span::Whole).await?.body, Sha256::new());
+        let mut body = self.open(&Span::Whole).await?.body;
+        let mut digest = Sha256::new();
         while let Some(frame) = body.frame().await {
             digest.update(frame.map_err(|error| anyhow!("{error}"))?.into_data().unwrap_or_default());
         }
@@ -265,7 +268,8 @@ fn tags_in_header(header: &str) -> Pairs {
 
 /// Returns the SHA-256 of the response body to the request `read`.
 pub async fn digest(store: &Store, read: Call) -> Result<[u8; 32]> {
-    let (mut body, mut digest) = (store.send(read, None).await?.into_body(), Sha256::new());
+    let mut body = store.send(read, None).await?.into_body();
+    let mut digest = Sha256::new();
     while let Some(frame) = store.with_timeout(body.frame()).await? {
         digest.update(frame.map_err(|error| store.broken(&error))?.into_data().unwrap_or_default());
     }

@@ -46,7 +46,8 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
 /// Returns whether `document` differs from the built-in policy of this name, or there is no such built-in policy.
 pub fn is_custom(name: &str, document: &str) -> Result<bool> {
     let Some(built_in) = stored_built_in(name) else { return Ok(true) };
-    let (usual, wanted) = (parse_rules(&built_in)?, parse_rules(document)?);
+    let usual = parse_rules(&built_in)?;
+    let wanted = parse_rules(document)?;
     // The admin actions differ between MinIO's releases. Converting to the stored form adds some to every policy.
     let varies = rules(&to_original(&built_in)).iter().any(|rule| rule.is_of_admin);
     Ok(if varies { compare(&built_in, document)? != PolicyComparison::Same } else { usual != wanted })
@@ -78,7 +79,8 @@ fn compare(here: &str, wanted: &str) -> Result<PolicyComparison> {
         standing = to_original(&to_stored(&standing).unwrap_or_default());
     }
     let written = to_original(wanted);
-    let (here, wanted) = (rules(&standing), parse_rules(wanted)?);
+    let here = rules(&standing);
+    let wanted = parse_rules(wanted)?;
     Ok(if !here.is_subset(&wanted) {
         PolicyComparison::Other
     } else if is_of_earlier_release && rules(&written).difference(&here).all(|rule| rule.is_of_admin) {
@@ -187,7 +189,8 @@ mod tests {
 
     #[test]
     fn a_redefinition_replaces_a_built_in_policy_that_nobody_has_changed() {
-        let (usual, narrow) = (stored_built_in("readwrite").unwrap(), as_stored(&[of("Allow", &["s3:*"])]));
+        let usual = stored_built_in("readwrite").unwrap();
+        let narrow = as_stored(&[of("Allow", &["s3:*"])]);
         let changed = as_stored(&[of("Allow", &["s3:GetObject"])]);
         assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &usual).unwrap());
         let standings =

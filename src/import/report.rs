@@ -61,7 +61,8 @@ impl Report {
     }
 
     pub fn count(&self, change: impl FnOnce(&mut Counts)) {
-        let (mut counts, mut line) = (self.counts.lock(), self.line.lock());
+        let mut counts = self.counts.lock();
+        let mut line = self.line.lock();
         change(&mut counts);
         if let Some(observer) = &self.observer {
             observer.on_progress(&counts);

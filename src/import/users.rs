@@ -97,7 +97,8 @@ impl Owner {
     pub async fn fetch(store: &Store) -> Result<Self> {
         let answer = store.document(Call::iam("GetUser", &[])).await?;
         let text = |name| text_at_path(&answer, ["GetUserResult", "User", name]);
-        let (name, (arn, _)) = (text("UserName")?, text("Arn")?.rsplit_once(':').unwrap_or_default());
+        let name = text("UserName")?;
+        let (arn, _) = text("Arn")?.rsplit_once(':').unwrap_or_default();
         Ok(Self { name: name.to_owned(), arn: arn.to_owned() })
     }
 }
@@ -191,7 +192,8 @@ impl Export {
 }
 
 fn read<T: DeserializeOwned + Default>(zip: &[u8], name: &str) -> Result<T> {
-    let (archive, path) = (rawzip::ZipArchive::from_slice(zip)?, format!("iam-assets/{name}.json"));
+    let archive = rawzip::ZipArchive::from_slice(zip)?;
+    let path = format!("iam-assets/{name}.json");
     let mut entries = archive.entries();
     while let Some(entry) = entries.next_entry()? {
         if entry.file_path().as_ref() == path.as_bytes() {
@@ -298,7 +300,8 @@ impl Users<'_> {
             self.import.report.note(name, "the key has expired, and is left out");
             return Ok(());
         }
-        let (policy, expires_ms) = (to_stored(&account.session_policy), expires_s.map(|expires_s| expires_s * 1000));
+        let policy = to_stored(&account.session_policy);
+        let expires_ms = expires_s.map(|expires_s| expires_s * 1000);
         let mut key = CreateKey { policy, expires_ms, ..CreateKey::default() };
         let parent = self.export.users.get(&account.parent);
         match parent {

@@ -71,7 +71,8 @@ impl Version<'_> {
 
     /// Copies the version. `may_be_here` means that it may have been imported already, with another ETag.
     pub async fn copy(&self, may_be_here: bool) -> Result<()> {
-        let (report, to) = (&self.import.report, self.bucket.to);
+        let report = &self.import.report;
+        let to = self.bucket.to;
         if may_be_here && to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
             return self.update_existing().await;
         }
@@ -95,7 +96,8 @@ impl Version<'_> {
 
     /// Brings a version that was imported earlier up to date with the source.
     pub async fn update_existing(&self) -> Result<()> {
-        let (arguments, is_object) = (&self.import.arguments, self.entry.etag.is_some());
+        let arguments = &self.import.arguments;
+        let is_object = self.entry.etag.is_some();
         if is_object && arguments.check {
             ensure!(
                 self.has_same_bytes(self.target_call(Method::GET)).await?,
@@ -139,7 +141,8 @@ impl Version<'_> {
         if !proven.as_ref().is_err_and(needs_fallback) {
             return proven;
         }
-        let (bytes, step) = (self.entry.bytes, RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX)));
+        let bytes = self.entry.bytes;
+        let step = RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX));
         let is_in_directory = known_parts.is_some();
         match known_parts.filter(|parts| parts.len() > 1) {
             Some(parts) => {
@@ -215,7 +218,9 @@ impl Version<'_> {
         let begun = to.document(begin.query("uploads", "")).await?;
         let of_upload = |method| self.key(method).query("uploadId", begun.text("UploadId").unwrap_or(""));
         let upload = async {
-            let (mut etags, mut md5s, mut bytes) = (Vec::new(), Md5::new(), 0);
+            let mut etags = Vec::new();
+            let mut md5s = Md5::new();
+            let mut bytes = 0;
             for (number, span) in (1_u32..).zip(spans) {
                 let write = of_upload(Method::PUT).query("partNumber", &number.to_string());
                 let (more, etag) = self.copy_span(span, write).await?;
@@ -244,7 +249,8 @@ impl Version<'_> {
 
     /// Aborts the uploads that an interrupted run left behind, because their parts count towards the quota.
     async fn abort_earlier_uploads(&self) -> Result<()> {
-        let (to, key) = (self.bucket.to, &self.entry.key);
+        let to = self.bucket.to;
+        let key = &self.entry.key;
         let uploads =
             to.document(Call::bucket(Method::GET, self.bucket.name).query("uploads", "").query("prefix", key)).await?;
         for upload in
@@ -287,7 +293,9 @@ impl Version<'_> {
         if !self.bucket.has_locks || self.entry.etag.is_none() {
             return Ok(());
         }
-        let (arguments, original, to) = (&self.import.arguments, self.original(), self.bucket.to);
+        let arguments = &self.import.arguments;
+        let original = self.original();
+        let to = self.bucket.to;
         let (there, here) = tokio::try_join!(original.lock(), Lock::fetch(to, self.target_call(Method::GET)))?;
         if there.retention != here.retention && (arguments.delete || there.retention > here.retention) {
             let document = XmlWriter::root("Retention", |xml| {

@@ -74,7 +74,8 @@ impl Directory {
     /// Connects to the first server that works.
     pub fn connect(&self) -> BoxFuture<'_, Result<Connection>> {
         Box::pin(async move {
-            let (first, count) = (self.preferred.load(Ordering::Relaxed), self.config.servers.len());
+            let first = self.preferred.load(Ordering::Relaxed);
+            let count = self.config.servers.len();
             let mut problems = Vec::new();
             for tried in 0..count {
                 let server = (first + tried) % count;

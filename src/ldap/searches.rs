@@ -80,7 +80,8 @@ impl Connection {
         let config = directory.config();
         let mut found = self.search(config.user_bases(), wanted, person_attributes(config), 2).await?;
         if let [one, other, ..] = found.as_slice() {
-            let (one, other) = (quoted(&one.dn), quoted(&other.dn));
+            let one = quoted(&one.dn);
+            let other = quoted(&other.dn);
             return Err(Error::Unusable(format!("`ldap.user_filter` finds both {one} and {other}")));
         }
         found.pop().map(|entry| entry.into_person(config)).transpose()

@@ -76,7 +76,8 @@ impl MailComposer<'_> {
             )
         );
         if !is_asked_for {
-            let (english, korean) = ("Choose which mail you get:", "받을 메일을 선택할 수 있습니다:");
+            let english = "Choose which mail you get:";
+            let korean = "받을 메일을 선택할 수 있습니다:";
             paragraphs.push(vec![self.localized(english, korean), format!("{origin}/devices")]);
         }
         let text = |lines: &Vec<String>| {
@@ -110,7 +111,8 @@ impl MailComposer<'_> {
 
     /// Returns the lines for one note. The first line also serves as the subject.
     fn paragraph(&self, note: &Note) -> Vec<String> {
-        let (user, origin) = (self.user, self.origin);
+        let user = self.user;
+        let origin = self.origin;
         let unasked =
             || self.localized("If you did not ask for this, do nothing.", "요청한 적이 없다면 이 메일을 무시하세요.");
         match note {

@@ -61,7 +61,8 @@ impl Key {
     /// Decrypts a DARE stream. A package consists of the version, the cipher, its length minus one, the nonce of the
     /// stream, the payload and the tag.
     pub fn open_dare(self, mut stream: Stream) -> Stream {
-        let (mut count, mut has_ended) = (0_u32, false);
+        let mut count = 0_u32;
+        let mut has_ended = false;
         blocks(move || {
             let Some(header) = header::<DARE_HEADER_BYTES>(&mut stream)? else {
                 ensure!(has_ended || count == 0, "its encrypted data ends too early");
@@ -84,7 +85,8 @@ impl Key {
 
     pub fn open_sio(self, cipher: Cipher, nonce: &[u8], sealed: &[u8]) -> Result<Vec<u8>> {
         ensure!(!sealed.is_empty(), "its encrypted data ends too early");
-        let (last, mut opened) = ((sealed.len() - 1) / (SIO_PAYLOAD_BYTES + TAG_BYTES), Vec::new());
+        let last = (sealed.len() - 1) / (SIO_PAYLOAD_BYTES + TAG_BYTES);
+        let mut opened = Vec::new();
         for (at, fragment) in sealed.chunks(SIO_PAYLOAD_BYTES + TAG_BYTES).enumerate() {
             let associated = self.sio_associated(cipher, nonce, at == last)?;
             opened.extend(self.open(cipher, &sio_nonce(nonce, at + 1)?, &associated, fragment.to_vec())?);
@@ -93,7 +95,8 @@ impl Key {
     }
 
     pub fn seal_sio(self, cipher: Cipher, nonce: &[u8], text: &[u8]) -> Result<Vec<u8>> {
-        let (last, mut sealed) = (text.len().saturating_sub(1) / SIO_PAYLOAD_BYTES, Vec::new());
+        let last = text.len().saturating_sub(1) / SIO_PAYLOAD_BYTES;
+        let mut sealed = Vec::new();
         for at in 0..=last {
             let fragment = text[at * SIO_PAYLOAD_BYTES..text.len().min((at + 1) * SIO_PAYLOAD_BYTES)].to_vec();
             let associated = self.sio_associated(cipher, nonce, at == last)?;

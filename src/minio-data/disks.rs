@@ -49,7 +49,8 @@ pub fn holds_data(directory: &Path) -> bool {
 
 impl Layout {
     pub fn open(directories: &[DiskPath]) -> Result<Self> {
-        let (mut warnings, mut deployments) = (Vec::new(), BTreeSet::new());
+        let mut warnings = Vec::new();
+        let mut deployments = BTreeSet::new();
         let mut pools: BTreeMap<_, BTreeMap<String, &DiskPath>> = BTreeMap::new();
         for directory in directories {
             match read_format(directory) {
@@ -86,7 +87,8 @@ impl Layout {
     }
 
     fn with_buckets(is_plain: bool, pools: usize, sets: Vec<Set>, mut warnings: Vec<String>) -> Result<Self> {
-        let (mut folders, mut buckets) = (BTreeMap::<String, bool>::new(), Vec::new());
+        let mut folders = BTreeMap::<String, bool>::new();
+        let mut buckets = Vec::new();
         for set in &sets {
             set.folders()?.into_iter().for_each(|(name, is_bucket)| *folders.entry(name).or_default() |= is_bucket);
         }
@@ -114,7 +116,8 @@ impl Set {
     /// Returns each top-level folder, and whether it is a bucket. A disk that was absent may still have the folder of a
     /// deleted bucket.
     fn folders(&self) -> Result<Vec<(String, bool)>> {
-        let (mut holders, mut failed) = (BTreeMap::<String, usize>::new(), 0);
+        let mut holders = BTreeMap::<String, usize>::new();
+        let mut failed = 0;
         for disk in &self.disks {
             match folders_in(&disk.root) {
                 Ok(names) => names.into_iter().for_each(|name| *holders.entry(name).or_default() += 1),
@@ -131,7 +134,8 @@ fn folders_in(root: &DiskPath) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in root.entries()? {
         let entry = entry?;
-        let (name, is_folder) = (entry.name, matches!(entry.kind, FileKind::Folder | FileKind::LinkToFolder));
+        let name = entry.name;
+        let is_folder = matches!(entry.kind, FileKind::Folder | FileKind::LinkToFolder);
         if !name.starts_with('.') && name != "lost+found" && is_folder {
             ensure!(names.len() < BUCKETS_MAX, "it has more than {BUCKETS_MAX} folders");
             names.push(name);

@@ -15,7 +15,8 @@ pub fn expand(pattern: &str) -> Result<Vec<String>> {
     let invalid = || format!("{pattern}: write a range with three dots, like {{1...4}}");
     let (first, last) = range.split_once("...").with_context(invalid)?;
     let width = if first.starts_with('0') { first.len() } else { 0 };
-    let (first, last): (usize, usize) = (first.parse().with_context(invalid)?, last.parse().with_context(invalid)?);
+    let first: usize = first.parse().with_context(invalid)?;
+    let last: usize = last.parse().with_context(invalid)?;
     ensure!(first <= last, invalid());
     let endings = expand(after)?;
     let count = (last - first).saturating_add(1).saturating_mul(endings.len());

@@ -59,7 +59,9 @@ pub struct Shards {
 impl Code {
     /// Returns the code, and the number of a disk's shard. MinIO's `index` counts from 1.
     pub fn with_shard([data, parity, block_bytes, index]: [u64; 4]) -> Result<(Self, u8)> {
-        let (data, parity, index) = (u8::try_from(data)?, u8::try_from(parity)?, u8::try_from(index)?);
+        let data = u8::try_from(data)?;
+        let parity = u8::try_from(parity)?;
+        let index = u8::try_from(index)?;
         let is_sound = data > 0 && data.checked_add(parity).is_some_and(|all| (1..=all).contains(&index));
         ensure!(is_sound && (1..=BLOCK_BYTES_MAX).contains(&block_bytes), "its erasure code is impossible");
         Ok((Self { data, parity, block_bytes }, index - 1))
@@ -74,16 +76,19 @@ impl Shards {
 
     /// Returns a stream of a part's stored bytes, without the first `skipped` bytes.
     pub fn read(&self, part: Part, skipped: u64) -> Stream {
-        let (Code { data, block_bytes, .. }, mut at) = (self.code, skipped);
+        let Code { data, block_bytes, .. } = self.code;
+        let mut at = skipped;
         let mut places: Vec<_> =
             self.places.iter().map(|(number, place)| (*number, place.clone(), None::<bool>)).collect();
         blocks(move || {
             if at >= part.stored_bytes {
                 return Ok(None);
             }
-            let (block, within) = (at / block_bytes, at % block_bytes);
+            let block = at / block_bytes;
+            let within = at % block_bytes;
             let bytes = block_bytes.min(part.stored_bytes - (at - within));
-            let (step, length) = (block_bytes.div_ceil(data.into()), bytes.div_ceil(data.into()) as usize);
+            let step = block_bytes.div_ceil(data.into());
+            let length = bytes.div_ceil(data.into()) as usize;
             let mut shards: Vec<(u8, Vec<u8>)> = Vec::new();
             for (number, place, is_intact) in &mut places {
                 if shards.len() < usize::from(data) && shards.last().is_none_or(|(last, _)| *last != *number) {
@@ -91,7 +96,8 @@ impl Shards {
                     shards.extend(shard.map(|shard| (*number, shard)));
                 }
             }
-            let (intact, number) = (shards.len(), part.number);
+            let intact = shards.len();
+            let number = part.number;
             ensure!(
                 intact == usize::from(data),
                 "part {number} is damaged at byte {at}: {intact} of {data} needed shards are intact"
@@ -120,7 +126,8 @@ fn read_shard(
     if let ShardLocation::Legacy(folder, checksums) = place
         && let Some((algorithm, expected)) = checksums.get(&part)
     {
-        let (path, mut read) = (folder.join(format!("part.{part}")), vec![0; bytes]);
+        let path = folder.join(format!("part.{part}"));
+        let mut read = vec![0; bytes];
         let verify = || file_checksum(&path, *algorithm).is_ok_and(|checksum| checksum == *expected);
         if !*is_intact.get_or_insert_with(verify) {
             return None;
@@ -142,8 +149,9 @@ fn read_shard(
 
 fn file_checksum(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {
     let mut file = BufReader::with_capacity(256 << 10, path.open()?);
-    let (mut blake, mut highway, mut sha) =
-        (Blake2b512::new(), HighwayHasher::new(CHECKSUM_KEY), Context::new(&SHA256));
+    let mut blake = Blake2b512::new();
+    let mut highway = HighwayHasher::new(CHECKSUM_KEY);
+    let mut sha = Context::new(&SHA256);
     loop {
         let bytes = file.fill_buf()?;
         match algorithm {

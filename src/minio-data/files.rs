@@ -116,7 +116,9 @@ impl DiskPath {
             return Ok(Box::new(fs::read_dir(&self.path)?.map(|entry| Entry::from_dir_entry(&entry?))));
         };
         let (first, mut has_more) = remote.list(&self.path, 0)?;
-        let (path, mut skipped, mut page) = (self.path.clone(), first.len(), first.into_iter());
+        let path = self.path.clone();
+        let mut skipped = first.len();
+        let mut page = first.into_iter();
         Ok(Box::new(std::iter::from_fn(move || {
             if page.as_slice().is_empty() && std::mem::take(&mut has_more) {
                 match remote.list(&path, skipped) {
@@ -156,7 +158,8 @@ impl FileKind {
 
 impl Entry {
     fn from_dir_entry(entry: &DirEntry) -> io::Result<Self> {
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         let kind = if kind.is_symlink() && entry.path().is_dir() {
             FileKind::LinkToFolder
         } else {

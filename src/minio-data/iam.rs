@@ -49,7 +49,8 @@ pub struct ServiceAccount {
 
 impl MinioData {
     pub fn iam(&self) -> Result<Iam> {
-        let (mut iam, mut bytes) = (Iam::default(), 0);
+        let mut iam = Iam::default();
+        let mut bytes = 0;
         // The built-in policies have no file in MinIO.
         iam.policies.extend(BUILT_IN.into_iter().filter_map(|name| Some((name.to_owned(), built_in(name)?))));
         for kind in ["policies", "users", "groups", "service-accounts", "policydb/users", "policydb/groups"] {
@@ -81,7 +82,8 @@ impl Iam {
         // Older releases do not wrap the credentials or the policy in an outer object.
         let keys = json.get("credentials").unwrap_or(json);
         let is_enabled = !matches!(keys["status"].as_str(), Some("off" | "disabled"));
-        let (name, mapped) = (name.to_owned(), path.strip_suffix(".json").unwrap_or(path).to_owned());
+        let name = name.to_owned();
+        let mapped = path.strip_suffix(".json").unwrap_or(path).to_owned();
         match (kind, file) {
             ("policies", "policy.json") => drop(self.policies.insert(name, json.get("Policy").unwrap_or(json).clone())),
             ("users", "identity.json") => {

@@ -107,7 +107,8 @@ impl MinioData {
         let data = Self { layout: Arc::new(Layout::open(disks)?), secrets: Arc::new(secrets) };
         // `pool.bin` is only a cross-check, so damage in it is ignored.
         let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));
-        let (pools, found) = (pools.unwrap_or_default(), data.layout.pools);
+        let pools = pools.unwrap_or_default();
+        let found = data.layout.pools;
         ensure!(
             pools.len() <= found,
             "MinIO had {} pools, and only {found} are here: {}",
@@ -119,7 +120,8 @@ impl MinioData {
 
     /// Measures the data. It reads the metadata of every key, but no data.
     pub fn size(&self) -> Size {
-        let (data, mut size) = (Self { layout: self.layout.clone(), secrets: Arc::default() }, Size::default());
+        let data = Self { layout: self.layout.clone(), secrets: Arc::default() };
+        let mut size = Size::default();
         for bucket in data.buckets() {
             size.buckets += 1;
             // Errors are ignored here, because the import reports what cannot be read.

@@ -14,7 +14,8 @@ use crate::version::{Fields, Location, NULL, Part, Stored, Verdict, stored_bytes
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
 pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
-    let (path, is_folder) = (root.join(bucket).join(key), key.ends_with('/'));
+    let path = root.join(bucket).join(key);
+    let is_folder = key.ends_with('/');
     let Some(file) = unless_absent(fs::metadata(&path))? else {
         ensure!(!path.is_symlink(), "it is a link to nothing");
         return Ok(None);

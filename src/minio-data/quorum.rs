@@ -21,7 +21,9 @@ struct Votes {
 
 pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
     let folder = key.strip_suffix('/').map_or_else(|| key.to_owned(), |name| format!("{name}{SLASH}"));
-    let (mut writes, mut failed, mut unknown) = (BTreeMap::<Write, Votes>::new(), 0, set.missing());
+    let mut writes = BTreeMap::<Write, Votes>::new();
+    let mut failed = 0;
+    let mut unknown = set.missing();
     for disk in &set.disks {
         match xl_meta::read(&disk.root.join(bucket).join(&folder)) {
             Ok(Some(records)) => {

@@ -36,9 +36,11 @@ pub fn decompress(mut stream: Stream) -> Stream {
 fn decode(mut input: &[u8]) -> Option<Vec<u8>> {
     let digits = input.iter().take(4).position(|byte| *byte < 0x80)? + 1;
     let bytes = input.split_off(..digits)?.iter().rev().fold(0, |sum, byte| (sum << 7) | usize::from(byte & 0x7f));
-    let (mut block, mut offset) = (Vec::with_capacity(Some(bytes).filter(|bytes| *bytes <= BLOCK_BYTES_MAX)?), 0);
+    let mut block = Vec::with_capacity(Some(bytes).filter(|bytes| *bytes <= BLOCK_BYTES_MAX)?);
+    let mut offset = 0;
     while let Some(tag) = input.split_off_first() {
-        let (mut number, high) = (|bytes: usize| input.split_off(..bytes).map(little_endian), usize::from(tag >> 2));
+        let mut number = |bytes: usize| input.split_off(..bytes).map(little_endian);
+        let high = usize::from(tag >> 2);
         let length = match tag & 3 {
             0 => {
                 let length = if high < 60 { high } else { number(high - 59)? };

@@ -37,7 +37,9 @@ pub fn open(password: &str, sealed: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn derive(password: &str, head: &[u8; HEAD_BYTES]) -> Result<(Key, Cipher)> {
-    let (password, salt, mut key) = (password.as_bytes(), &head[..SALT_BYTES], Key([0; 32]));
+    let password = password.as_bytes();
+    let salt = &head[..SALT_BYTES];
+    let mut key = Key([0; 32]);
     match head[SALT_BYTES] {
         ARGON2_AES | ARGON2_CHACHA => {
             let argon2 = |costs| Argon2::new(Algorithm::Argon2id, Version::V0x13, costs);

@@ -84,7 +84,8 @@ impl Secrets {
         let opened = match kms_envelope(file) {
             Some((envelope, sealed)) => {
                 let context = BTreeMap::from([(SYSTEM.to_owned(), format!("{SYSTEM}/{path}"))]);
-                let (name, data_key) = (envelope["keyid"].as_str().unwrap_or(""), base64_in(&envelope["kmskey"])?);
+                let name = envelope["keyid"].as_str().unwrap_or("");
+                let data_key = base64_in(&envelope["kmskey"])?;
                 // Releases differ in whether the path includes the folder.
                 let key = self.unseal(name, &data_key, &BTreeMap::from([(SYSTEM.to_owned(), path.to_owned())]));
                 let key = key.or_else(|_| self.unseal(name, &data_key, &context))?;
@@ -114,7 +115,8 @@ fn base64_in(value: &Value) -> Result<Vec<u8>> {
 /// Serializes the context as Go's JSON encoder does. The context is authenticated as text, so every escape must be the
 /// same as MinIO's.
 fn to_go_json(context: &BTreeMap<String, String>) -> Result<String> {
-    let (json, mut text) = (serde_json::to_string(context)?, String::new());
+    let json = serde_json::to_string(context)?;
+    let mut text = String::new();
     let mut characters = json.chars();
     while let Some(character) = characters.next() {
         match character {

@@ -15,7 +15,8 @@ struct Disks(TempDir);
 
 impl Disks {
     fn from_zip(zip: &[u8]) -> Self {
-        let (disks, archive) = (Self(TempDir::new().unwrap()), rawzip::ZipArchive::from_slice(zip).unwrap());
+        let disks = Self(TempDir::new().unwrap());
+        let archive = rawzip::ZipArchive::from_slice(zip).unwrap();
         let mut entries = archive.entries();
         while let Some(entry) = entries.next_entry().unwrap() {
             let name = String::from_utf8(entry.file_path().as_ref().to_vec()).unwrap();
@@ -132,12 +133,14 @@ fn any_two_shards_give_the_object_and_its_ranges() {
     let expected: Vec<u8> = (1_048_000..1_049_000_u32).map(|at| (at % 251) as u8).collect();
     for (at, first) in ALL.iter().enumerate() {
         for second in &ALL[..at] {
-            let (version, mut read) = (latest(&disks.open(&[first, second]), "blocks"), Vec::new());
+            let version = latest(&disks.open(&[first, second]), "blocks");
+            let mut read = Vec::new();
             version.object().unwrap().read(1_048_000..1_049_000).read_to_end(&mut read).unwrap();
             assert_eq!(read, expected, "{first} {second}");
         }
     }
-    let (version, mut read) = (latest(&disks.open(&ALL), "sse-s3.log"), Vec::new());
+    let version = latest(&disks.open(&ALL), "sse-s3.log");
+    let mut read = Vec::new();
     assert_eq!(version.object().unwrap().parts().collect::<Vec<_>>(), [0..5 << 20, 5 << 20..(5 << 20) + 5000]);
     version.object().unwrap().read((5 << 20) + 7..(5 << 20) + 9).read_to_end(&mut read).unwrap();
     assert_eq!(read, [7, 8]);
@@ -159,7 +162,8 @@ fn a_disk_that_missed_changes_is_outvoted() {
 #[test]
 fn damage_is_repaired_block_by_block_or_else_named() {
     let disks = Disks::from_zip(RELEASES[0]);
-    let (data, second_block) = (disks.open(&ALL), (1 << 19) + 100);
+    let data = disks.open(&ALL);
+    let second_block = (1 << 19) + 100;
     let intact = bytes_of(&latest(&data, "blocks")).unwrap();
     for (disk, at) in ALL.into_iter().zip([100, 100, second_block, second_block]) {
         flip(&disks.shard(disk), at);
@@ -178,7 +182,8 @@ fn damage_is_repaired_block_by_block_or_else_named() {
 #[test]
 fn metadata_that_is_wrong_despite_its_checksum_does_not_panic() {
     let disks = Disks::from_zip(RELEASES[0]);
-    let (data, intact) = (disks.open(&ALL[..2]), fs::read(disks.path("d1/jars/sse-kms <&>é/xl.meta")).unwrap());
+    let data = disks.open(&ALL[..2]);
+    let intact = fs::read(disks.path("d1/jars/sse-kms <&>é/xl.meta")).unwrap();
     let end = 13 + u32::from_be_bytes(intact[9..13].try_into().unwrap()) as usize;
     for (at, byte) in (0..intact.len()).flat_map(|at| [(at, 0), (at, 0xdd)]) {
         let mut changed = intact.clone();
@@ -197,7 +202,8 @@ fn the_older_form_of_xl_meta_is_read() {
     for name in ALL.map(|disk| format!("{disk}/history/k/xl.meta")) {
         let file = fs::read(disks.path(&name)).unwrap();
         let end = 13 + u32::from_be_bytes(file[9..13].try_into().unwrap()) as usize;
-        let (mut rest, mut list) = (&file[16..end], b"\x81\xa8Versions\x93".to_vec());
+        let mut rest = &file[16..end];
+        let mut list = b"\x81\xa8Versions\x93".to_vec();
         for _ in 0..3 {
             xl_meta::value(&mut rest).unwrap();
             list.extend(xl_meta::value(&mut rest).unwrap().as_slice().unwrap());
@@ -282,7 +288,8 @@ fn a_large_folder_is_read_in_batches() {
 fn settings_and_users_are_read() {
     for disks in RELEASES.map(Disks::from_zip) {
         let data = disks.open(&ALL);
-        let (jars, history) = (data.settings("jars").unwrap(), data.settings("history").unwrap());
+        let jars = data.settings("jars").unwrap();
+        let history = data.settings("history").unwrap();
         assert_eq!((jars.quota_bytes, history.quota_bytes), (Some(1 << 30), None));
         assert!(jars.documents["lifecycle"].ends_with("</Rule></LifecycleConfiguration>"));
         assert_eq!(history.documents.into_keys().collect::<Vec<_>>(), ["object-lock", "versioning"]);
@@ -315,7 +322,8 @@ fn plain_files_are_read_with_users_that_the_root_credentials_encrypted() {
 
     let data = disks.open(&["d"]);
     assert_eq!(data.keys("jars").map(|key| key.unwrap().name).collect::<Vec<_>>(), ["a.html", "a/parts", "empty/"]);
-    let (parts, by_hand) = (latest(&data, "a/parts"), latest(&data, "a.html"));
+    let parts = latest(&data, "a/parts");
+    let by_hand = latest(&data, "a.html");
     let object = parts.object().unwrap();
     assert_eq!((&*object.etag, object.parts().collect::<Vec<_>>()), ("e-2", vec![0..3, 3..5]));
     assert_eq!((bytes_of(&parts).unwrap(), &*object.headers["x-amz-meta-a"]), (b"abcde".to_vec(), &b"b"[..]));

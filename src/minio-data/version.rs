@@ -158,9 +158,11 @@ impl Object {
         let compression = internal(&fields, "compression");
         let is_known = |name| matches!(name, "klauspost/compress/s2" | "golang/snappy/LZ77");
         ensure!(compression.is_none_or(is_known), "its compression is unknown: import it over S3");
-        let (is_compressed, (encryption, key)) = (compression.is_some(), unseal(&fields, name, secrets)?.unzip());
+        let is_compressed = compression.is_some();
+        let (encryption, key) = unseal(&fields, name, secrets)?.unzip();
         let has_part_keys = internal(&fields, "encrypted-multipart").is_some();
-        let (mut pieces, mut stored_start) = (Vec::new(), 0_u64);
+        let mut pieces = Vec::new();
+        let mut stored_start = 0_u64;
         for (part, range) in parts {
             let of_part =
                 |key: Key| if has_part_keys { key.derive(&[&(part.number as u32).to_le_bytes()]) } else { key };
@@ -190,8 +192,12 @@ impl Object {
         let first = self.pieces.partition_point(|piece| piece.range.end <= range.start);
         let pieces: Vec<_> =
             self.pieces[first..].iter().take_while(|piece| piece.range.start < range.end).cloned().collect();
-        let (mut pieces, location, is_compressed) = (pieces.into_iter(), self.location.clone(), self.is_compressed);
-        let (mut at, mut end, mut stream) = (range.start, range.start, Box::new(io::empty()) as Stream);
+        let mut pieces = pieces.into_iter();
+        let location = self.location.clone();
+        let is_compressed = self.is_compressed;
+        let mut at = range.start;
+        let mut end = range.start;
+        let mut stream = Box::new(io::empty()) as Stream;
         blocks(move || {
             if at >= range.end {
                 return Ok(None);

@@ -117,7 +117,8 @@ impl Walk {
         let mut has_parts = None;
         for entry in unless_absent(path.entries())?.into_iter().flatten() {
             let Entry { name, is_text, kind } = entry?;
-            let (is_folder, is_link) = (kind == FileKind::Folder, kind == FileKind::LinkToFolder);
+            let is_folder = kind == FileKind::Folder;
+            let is_link = kind == FileKind::LinkToFolder;
             if !is_folder && !is_link && !self.layout.is_plain {
                 let is_part =
                     name.starts_with("part.") && *has_parts.get_or_insert_with(|| self.has_parts(&folder.prefix));

@@ -95,7 +95,8 @@ fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> 
     let [_header_format, format, count]: [u64; 3] = [read_int(rest)?, read_int(rest)?, read_int(rest)?];
     ensure!(format <= 3, "its format is unknown");
     let next = |_| {
-        let (_summary, version) = (value(rest)?, value(rest)?);
+        let _summary = value(rest)?;
+        let version = value(rest)?;
         record(&value(&mut version.as_slice().context("a version is missing")?)?, folder, place)
     };
     (0..count).map(next).collect()
@@ -107,7 +108,8 @@ fn find_inline(file: &mut BufReader<DiskFile>, offsets: &mut BTreeMap<String, u6
     file.read_exact(&mut format)?;
     ensure!(format == [1]);
     for _ in 0..read_map_len(file)?.min(1 << 20) {
-        let (length, mut id) = (read_str_len(file)?, String::new());
+        let length = read_str_len(file)?;
+        let mut id = String::new();
         ensure!(length <= 36);
         file.take(length.into()).read_to_string(&mut id)?;
         let length = read_bin_len(file)?;
@@ -132,7 +134,8 @@ fn record(version: &Value, folder: &DiskPath, place: impl Fn(&str, &str) -> Shar
         _ => bail!("a version is of an unknown kind"),
     };
     let number = |name: &str| of[name].as_u64().with_context(|| format!("a version has no {name}"));
-    let (id, modified_ns) = (uuid(&of["ID"])?, of["MTime"].as_u64().unwrap_or(0));
+    let id = uuid(&of["ID"])?;
+    let modified_ns = of["MTime"].as_u64().unwrap_or(0);
     let pairs = ["MetaUsr", "MetaSys"].into_iter().filter_map(|name| of[name].as_map()).flatten();
     let field = |(name, value): &(Value, Value)| {
         Some((name.as_str()?.to_ascii_lowercase(), value.as_slice().unwrap_or_default().to_vec()))

@@ -60,12 +60,17 @@ pub async fn answer(
 ) -> Result<Reply> {
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or(""))?;
-    let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
+    let method = &head.method;
+    let uri = &head.uri;
+    let headers = &head.headers;
     let latest = inside.services.accounts.latest_time();
     let signed =
         SignedRequest { method, uri, headers, query: &query, target: &Target::Service, now: SystemTime::now(), latest };
-    let (mut principal, mut secret, token) = (None, None, session_token(headers, &query));
-    let (found, kept) = (&mut principal, &mut secret);
+    let mut principal = None;
+    let mut secret = None;
+    let token = session_token(headers, &query);
+    let found = &mut principal;
+    let kept = &mut secret;
     let look_up = |access_key| async move {
         *kept = look_up_secret(inside.services, access_key, token, found).await?;
         Ok(kept.clone())
@@ -79,14 +84,16 @@ pub async fn answer(
     if proven.presigned || !is_operator(&principal) {
         return Err(MinioError::denied());
     }
-    let (account, caller) = (principal.user, Caller::from_principal(inside.services, principal).await?);
+    let account = principal.user;
+    let caller = Caller::from_principal(inside.services, principal).await?;
     let body =
         request_body::RequestBody::new(body, proven.body).into_document(headers, DocumentChecksum::IfSent).await?;
     let call = Call { endpoints, inside, identity: &inside.services.identity, caller, account, secret, query, body };
     let name = uri.path().strip_prefix("/minio/admin/v3/").unwrap_or(uri.path());
     let reply = call.run(method.as_str(), name).await?;
     if method != http::Method::GET {
-        let (user, access_key) = (&call.caller.principal.name, &call.caller.principal.access_key);
+        let user = &call.caller.principal.name;
+        let access_key = &call.caller.principal.access_key;
         tracing::info!(target: "onggi::audit", %user, %access_key, action = name, query = uri.query(), "IAM changed");
     }
     Ok(reply)
@@ -195,7 +202,8 @@ impl Call<'_> {
 
     /// Returns all identities whose stored names have this prefix, without their policies.
     async fn list_identities(&self, kind: &'static str) -> Result<Vec<IamUserRecord>> {
-        let (mut all, mut next) = (Vec::new(), Some(String::new()));
+        let mut all = Vec::new();
+        let mut next = Some(String::new());
         while let Some(after) = next {
             let list = ListIdentities { kind, path_prefix: String::new(), after, limit: PAGE };
             let page = self.identity.list_identities(self.account, list).await?;
@@ -207,7 +215,8 @@ impl Call<'_> {
 
     /// Returns the members of a group, or the identities that a policy is attached to.
     async fn linked(&self, name: &str) -> Result<Vec<IamUserRecord>> {
-        let (mut all, mut next) = (Vec::new(), Some(String::new()));
+        let mut all = Vec::new();
+        let mut next = Some(String::new());
         while let Some(after) = next {
             let page = self.identity.list_linked(self.account, name, &after, PAGE).await?;
             all.extend(page.identities);

@@ -80,7 +80,8 @@ impl Hosts {
         let is_formed = data_dirs.iter().any(|data_dir| data_dir.join(FORMED_FILE).exists());
         let is_due = data_dirs.iter().any(|data_dir| data_dir.join(TAKEOVER_FILE).exists());
         let link = Arc::new(Link::new(list, Channel::new(root)?, authority, is_due, is_formed));
-        let (is_new, answered) = (AtomicBool::new(false), Mutex::default());
+        let is_new = AtomicBool::new(false);
+        let answered = Mutex::default();
         Ok(Self { link, hosts_may_fail, data_dirs, is_new, answered })
     }
 
@@ -90,12 +91,14 @@ impl Hosts {
 
     /// Waits until a member invites this host, or until this host may found the cluster.
     pub async fn find_cluster(&self, data_dir: &Path) -> Result<Option<Invitation>> {
-        let (client, file) = (self.link.client()?, data_dir.join(TOKEN_FILE));
+        let client = self.link.client()?;
+        let file = data_dir.join(TOKEN_FILE);
         let earlier = private_file::read(&file).with_context(|| format!("read {}", file.display()))?;
         let earlier_id = earlier.as_deref().and_then(|text| Some(JoinToken::parse(text).ok()?.token.to_string()));
         let others: Vec<&String> =
             self.link.list.origins.iter().filter(|origin| *origin != self.own_origin()).collect();
-        let (mut logged, mut were_all_new) = (Instant::now(), false);
+        let mut logged = Instant::now();
+        let mut were_all_new = false;
         self.is_new.store(true, Ordering::SeqCst);
         loop {
             let asked = others.iter().map(|other| self.link.channel.ask(&client, other, Question::State));
@@ -208,7 +211,8 @@ impl Hosts {
         root: &KeyPair,
         inside: ExtensionContext<'_>,
     ) -> onggi_services::Result<Option<Answer>> {
-        let (cluster, identity) = (&inside.services.cluster, &inside.services.identity);
+        let cluster = &inside.services.cluster;
+        let identity = &inside.services.identity;
         // The key is compared with the cluster's, because this host may still have a password that another host has
         // replaced.
         let known = existing(identity.credentials(&root.access_key).await)?;

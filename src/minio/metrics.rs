@@ -90,10 +90,12 @@ impl Page {
     }
 
     fn cluster(&mut self, survey: &Survey) {
-        let (stored, room) = (survey.sum(|counters| counters.bytes), survey.here.safety.room_bytes);
+        let stored = survey.sum(|counters| counters.bytes);
+        let room = survey.here.safety.room_bytes;
         let free: u64 = survey.statuses().map(|status| status.drive.free_bytes).sum();
         let used: u64 = survey.statuses().flat_map(|status| &status.drives).map(used_bytes).sum();
-        let (machines, (online, offline)) = (survey.statuses().count(), survey.disks());
+        let machines = survey.statuses().count();
+        let (online, offline) = survey.disks();
         self.gauge("cluster_capacity_raw_free_bytes", free);
         self.gauge("cluster_capacity_raw_total_bytes", free + used);
         self.gauge("cluster_capacity_usable_free_bytes", room);

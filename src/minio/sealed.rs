@@ -10,7 +10,8 @@ use tokio::sync::Semaphore;
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 pub async fn seal(secret: &Secret, text: Vec<u8>) -> Option<Vec<u8>> {
-    let (secret, permit) = (secret.clone(), ONE_AT_A_TIME.acquire().await.ok()?);
+    let secret = secret.clone();
+    let permit = ONE_AT_A_TIME.acquire().await.ok()?;
     let seal = move || {
         let _permit = permit;
         sealed::seal(secret.expose(), rand::random(), &text).ok()
@@ -21,7 +22,8 @@ pub async fn seal(secret: &Secret, text: Vec<u8>) -> Option<Vec<u8>> {
 /// Decrypts a body. Returns `None` if it was encrypted with another secret, changed or truncated.
 pub async fn open(secret: &Secret, body: &[u8]) -> Option<Vec<u8>> {
     let permit = ONE_AT_A_TIME.acquire().await.ok()?;
-    let (secret, body) = (secret.clone(), body.to_vec());
+    let secret = secret.clone();
+    let body = body.to_vec();
     let open = move || {
         let _permit = permit;
         sealed::open(secret.expose(), &body).ok()

@@ -173,7 +173,8 @@ impl Setup {
     /// Replaces root's key from the last start, if it differs. The new key is added last, so that its presence marks
     /// the change as complete.
     async fn set_root_key(&self, services: &Services) -> Result<()> {
-        let (identity, KeyPair { access_key, secret }) = (&services.identity, &self.root);
+        let identity = &services.identity;
+        let KeyPair { access_key, secret } = &self.root;
         if let Some(standing) = existing(identity.access_key(access_key).await)? {
             let is_roots = standing.key.user == UserId::ROOT && standing.rights.is_none();
             ensure!(is_roots, "the access key {access_key} belongs to another user");

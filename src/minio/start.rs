@@ -133,7 +133,8 @@ impl Start {
     /// Converts the arguments and variables. `inherited` receives the names of the variables that stand for settings in
     /// MinIO's configuration files.
     fn translate(arguments: Arguments, variables: Vec<(String, String)>, inherited: &mut Vec<String>) -> Result<Self> {
-        let (mut environment, mut settings) = (Environment::new(&variables)?, Settings::default());
+        let mut environment = Environment::new(&variables)?;
+        let mut settings = Settings::default();
         let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
         let patterns: Vec<&str> = match arguments.directories.is_empty() {
             true => volumes.split_whitespace().collect(),
@@ -298,7 +299,8 @@ fn listen(
     // MinIO has no third port, so any fixed port might be in use by another program.
     settings.set("the arguments", "cluster.peer_listen", ANY_LOCAL_PORT);
 
-    let (certificate, private_key) = (certs.join("public.crt"), certs.join("private.key"));
+    let certificate = certs.join("public.crt");
+    let private_key = certs.join("private.key");
     // If only one of the two files exists, or a file cannot be checked, that is a mistake and must not result in plain
     // HTTP.
     let is_asked_for = arguments.certs_dir.is_some();

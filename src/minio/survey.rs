@@ -36,7 +36,8 @@ impl SurveyCache {
         if let Some((_, survey)) = last.as_ref().filter(|(made, _)| made.elapsed() < CACHE_TIME) {
             return Ok(survey.clone());
         }
-        let (mut machines, mut buckets) = (Vec::new(), Vec::new());
+        let mut machines = Vec::new();
+        let mut buckets = Vec::new();
         for report in inside.system.ask_hosts(HostQuestion::Status).await {
             let status = if let Some(HostAnswer::Status(status)) = report.answer { Some(*status) } else { None };
             machines.push(Machine { address: report.web_address, disks: report.nodes.len(), status });

@@ -111,7 +111,8 @@ fn has_uploads(directory: &Path) -> bool {
 impl Takeover {
     /// Prepares the takeover of these directories, without changing them. Returns `None` if MinIO has never used them.
     pub fn find(directories: &[PathBuf], secrets: Secrets) -> Result<Option<Self>> {
-        let (record, trace) = (Record::read(directories), Trace::read(directories));
+        let record = Record::read(directories);
+        let trace = Trace::read(directories);
         let is_complete = record.as_ref().is_some_and(|record| record.is_complete);
         let data = match directories.iter().find(|directory| has_files(directory)) {
             _ if is_complete => None,
@@ -140,7 +141,8 @@ impl Takeover {
 
     /// Keeps only those `folders` of the first directory that were created for Onggi, and not by MinIO.
     pub fn exclude_minio_folders(&self, mut folders: Vec<NewBucket>) -> Vec<NewBucket> {
-        let (state, first) = (self.state.lock(), &self.directories[0]);
+        let state = self.state.lock();
+        let first = &self.directories[0];
         let Some(record) = state.record.as_ref().filter(|record| record.is_complete) else { return Vec::new() };
         folders.retain(|folder| {
             let is_empty = std::fs::read_dir(first.join(folder.name())).is_ok_and(|mut files| files.next().is_none());
@@ -166,10 +168,12 @@ impl Takeover {
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        let (mut warnings, record) = (Vec::new(), self.state.lock().record.clone());
+        let mut warnings = Vec::new();
+        let record = self.state.lock().record.clone();
         if let Some(record) = record.filter(|record| record.is_complete) {
             if record.done.failed > 0 {
-                let (failed, report) = (counted(record.done.failed, "item", "items"), record.report.display());
+                let failed = counted(record.done.failed, "item", "items");
+                let report = record.report.display();
                 warnings.push(format!(
                     "{failed} of MinIO's data could not be taken over: see {report}. {IMPORT_REST_ADVICE}"
                 ));
@@ -252,7 +256,8 @@ impl Takeover {
         let before = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
         let report = Mutex::new(Report::open(&self.report_file())?);
         let link = self.among.as_ref().map(|among| (among.link.clone(), among.link.outages()));
-        let (directories, state) = (self.directories.clone(), self.state.clone());
+        let directories = self.directories.clone();
+        let state = self.state.clone();
         let run = Arc::new(Run { directories, state, before, link, report });
         tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
@@ -279,7 +284,8 @@ impl Takeover {
         let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
         ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
         tracing::info!("found MinIO's data, and counts it before the takeover");
-        let (began_ns, size) = (record::now_ns(), survey(data.clone()).await?);
+        let began_ns = record::now_ns();
+        let size = survey(data.clone()).await?;
         let hosts = self.among.as_ref().map_or(1, |among| among.link.others().len() + 1);
         capacity::check(node, &size, hosts).await?;
         let record = Record {
@@ -312,8 +318,10 @@ async fn survey(data: MinioData) -> Result<Size> {
 impl State {
     fn progress(&self) -> Option<String> {
         let Some(record) = &self.record else { return Some("it takes over MinIO's data, and counts it".to_owned()) };
-        let (versions, bytes) = (self.done.versions, output::bytes(self.done.bytes));
-        let (all_versions, all_bytes) = (record.versions, output::bytes(record.bytes));
+        let versions = self.done.versions;
+        let bytes = output::bytes(self.done.bytes);
+        let all_versions = record.versions;
+        let all_bytes = output::bytes(record.bytes);
         (!record.is_complete).then(|| {
             format!("it takes over MinIO's data: {versions} of {all_versions} versions, {bytes} of {all_bytes}")
         })
@@ -358,7 +366,8 @@ impl Run {
 
 impl Observer for Run {
     fn on_progress(&self, counts: &Counts) {
-        let (mut report, mut state) = (self.report.lock(), self.state.lock());
+        let mut report = self.report.lock();
+        let mut state = self.state.lock();
         state.done = self.before.plus(counts);
         if report.progress_logged.elapsed() >= LOG_INTERVAL {
             report.progress_logged = Instant::now();

@@ -180,8 +180,8 @@ impl Watcher {
         if let Some(problem) = self.system.problems().into_iter().next() {
             return Err(S3Error::with_message(ErrorCode::ServiceUnavailable, problem));
         }
-        let (identity, before) =
-            (&self.services.identity, self.sender.principal.take().ok_or(ErrorCode::AccessDenied)?);
+        let identity = &self.services.identity;
+        let before = self.sender.principal.take().ok_or(ErrorCode::AccessDenied)?;
         let now = match before.limits.as_ref().and_then(|limits| limits.session_token.as_ref()) {
             Some(token) => identity.session_credentials(&before.access_key, token.expose()).await?,
             None => identity.credentials(&before.access_key).await?,

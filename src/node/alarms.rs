@@ -33,7 +33,8 @@ pub struct AlarmInputs {
 /// Returns the alarms that are firing, the most urgent first.
 pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
     use Severity::{Page, Ticket};
-    let (mut alarms, now_ms) = (Vec::new(), unix_ms(SystemTime::now()));
+    let mut alarms = Vec::new();
+    let now_ms = unix_ms(SystemTime::now());
     let mut fire = |is_firing: bool, severity: Severity, name: &str, text: &str| {
         alarms.extend(is_firing.then(|| Alarm { name: name.to_owned(), severity, text: text.to_owned() }));
     };

@@ -92,7 +92,8 @@ impl Api for S3Port {
                 }
                 None => match self.system.extension().filter(|extension| extension.streams(&request, &node.s3)) {
                     Some(extension) => {
-                        let (system, info) = (self.system.clone(), info(id, connection));
+                        let system = self.system.clone();
+                        let info = info(id, connection);
                         extension
                             .stream(
                                 request,
@@ -152,7 +153,8 @@ impl Api for WebPort {
                 return self.starting_response(id);
             }
         }
-        let (clock, is_for_operators) = (self.system.clock(), Self::is_for_operators(request.uri()));
+        let clock = self.system.clock();
+        let is_for_operators = Self::is_for_operators(request.uri());
         if clock.is_far_off() && !is_for_operators {
             return unavailable(&clock::warning(clock).unwrap_or_default(), id);
         }

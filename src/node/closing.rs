@@ -30,7 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[inline(never)]
 pub fn deliver_access_logs(host: &Host) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
-        let (nodes, region) = (host.roster().in_use(), options::s3(&host.parts().config).region);
+        let nodes = host.roster().in_use();
+        let region = options::s3(&host.parts().config).region;
         join_all(nodes.iter().map(|node| node.services.access_logs.deliver_all(&region))).await;
     })
 }
@@ -51,7 +52,8 @@ pub async fn stop_all(roster: &Roster, nodes: &LocalNodes) {
 
 /// Stops a node. Returns the node if it has stopped and no I/O call is still waiting for its disk.
 async fn stop(node: Arc<LocalNode>, nodes: LocalNodes, one_is_closed: &CancellationToken) -> Option<Arc<LocalNode>> {
-    let (stopping, poison) = (node.clone(), node.cluster.engine().disk().poison().clone());
+    let stopping = node.clone();
+    let poison = node.cluster.engine().disk().poison().clone();
     let stopped = spawn(async move { stopping.stop(&nodes).await });
     let hangs = async {
         one_is_closed.cancelled().await;

@@ -64,7 +64,8 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let data_dir = options.data_dir.clone();
     // The lock is held while the other nodes are asked, so that this node cannot be running in another process.
     let lock = disk::lock(&data_dir)?;
-    let (identity, entries) = (load_identity(&data_dir)?, PeerFiles::new(&data_dir).nodes()?);
+    let identity = load_identity(&data_dir)?;
+    let entries = PeerFiles::new(&data_dir).nodes()?;
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
     let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default())?;
     let connections = Jobs::default();
@@ -78,8 +79,8 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
         let environment = Environment::real();
         StorageEngine::replace_database(&options, &environment, &lost)?;
         // The old database is only a last resort, so it is deleted if the new database needs its space.
-        let (old, free) =
-            (rocks::replaced_database_bytes(&data_dir).unwrap_or(0), environment.fs.free_bytes(&data_dir)?);
+        let old = rocks::replaced_database_bytes(&data_dir).unwrap_or(0);
+        let free = environment.fs.free_bytes(&data_dir)?;
         if free < old.saturating_mul(2).saturating_add(options.reserve.store_bytes) {
             rocks::remove_replaced(&data_dir)?;
         }

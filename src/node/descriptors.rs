@@ -33,12 +33,14 @@ impl Budget {
     /// listener.
     pub fn for_process(disks: usize, wanted: NonZeroUsize) -> Result<Self> {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        let (soft, hard) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX).min(LIMIT_MAX));
+        let soft = current.unwrap_or(u64::MAX);
+        let hard = maximum.unwrap_or(u64::MAX).min(LIMIT_MAX);
         let is_raised = soft < hard && setrlimit(Resource::Nofile, Rlimit { current: Some(hard), maximum }).is_ok();
         let limit = if is_raised { hard } else { soft.min(LIMIT_MAX) } as usize;
         let budget = Self::divide(limit, disks, wanted)?;
         if budget.s3_connections < wanted {
-            let (s3, web) = (budget.s3_connections, budget.web_connections);
+            let s3 = budget.s3_connections;
+            let web = budget.web_connections;
             tracing::warn!(
                 limit,
                 s3,

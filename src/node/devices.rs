@@ -70,8 +70,10 @@ pub fn warnings<'a>(directories: impl Iterator<Item = (&'a Path, Option<Device>)
 fn find_mount<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
         let (of_mount, of_file_system) = line.split_once(" - ")?;
-        let (mut of_mount, mut of_file_system) = (of_mount.split(' '), of_file_system.split(' '));
-        let (number, point) = (of_mount.nth(2)?, of_mount.nth(1)?);
+        let mut of_mount = of_mount.split(' ');
+        let mut of_file_system = of_file_system.split(' ');
+        let number = of_mount.nth(2)?;
+        let point = of_mount.nth(1)?;
         let point = point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\");
         let mount = Mount { number, kind: of_file_system.next()?, source: of_file_system.next()? };
         path.starts_with(&point).then_some((point.len(), mount))

@@ -63,7 +63,8 @@ enum Kind {
 /// content counts as a new disk. A lost disk may also be named by its last directory, if that directory is no longer
 /// given.
 pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> {
-    let (all, replaced) = (absolute(given)?, absolute(replaced)?);
+    let all = absolute(given)?;
+    let replaced = absolute(replaced)?;
     refuse_duplicates(&all)?;
     let mut found = Directories::default();
     let mut members: Vec<(PathBuf, Member)> = Vec::new();
@@ -235,7 +236,9 @@ fn inspect(data_dir: &Path) -> Result<Kind> {
         let file = HostFile::load(data_dir)?;
         let host = file.as_ref().map_or(HostId::from_first_node(identity.node), HostFile::host);
         let (known, declared_lost) = file.map(|file| (file.disks, file.declared_lost)).unwrap_or_default();
-        let (node, disk, cluster) = (identity.node, identity.disk, identity.cluster);
+        let node = identity.node;
+        let disk = identity.disk;
+        let cluster = identity.cluster;
         return Ok(Kind::Member(Member { node, disk, cluster, host, known, declared_lost }));
     }
     if let Some(cluster) = files.join_begun()? {
@@ -274,7 +277,8 @@ fn refuse_mixed_clusters(members: &[(PathBuf, Member)]) -> Result<()> {
         return Ok(());
     };
     for (number, (path, member)) in members.iter().enumerate() {
-        let (path, first_path) = (path.display(), first_path.display());
+        let path = path.display();
+        let first_path = first_path.display();
         ensure!(
             member.cluster == first.cluster,
             "{path} belongs to another cluster than {first_path}: unmount it, or leave it out"
@@ -306,7 +310,9 @@ fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
             && let Some(expected) =
                 listed().find(|disk| Path::new(&disk.path) == path && disk.node > member.node.0 && !is_here(disk))
         {
-            let (disk, node, successor) = (path.display(), member.node.0, expected.node);
+            let disk = path.display();
+            let node = member.node.0;
+            let successor = expected.node;
             tracing::warn!(%disk, node, successor, "this disk was replaced: mount its successor. Emptying it and using `--replace-drive` instead LOSES any write that only the successor has");
         }
     }

@@ -63,7 +63,8 @@ fn is_transient(error: &anyhow::Error) -> bool {
 }
 
 async fn try_prepare(services: &Services, cluster_name: &str, data_dirs: &[PathBuf]) -> Result<RootKey> {
-    let (identity, data_dir) = (&services.identity, data_dirs.first().context("no disk is in use")?);
+    let identity = &services.identity;
+    let data_dir = data_dirs.first().context("no disk is in use")?;
     for left_in in data_dirs {
         let Some(credentials) = root_credentials::pending_recovery(left_in)? else { continue };
         if identity.initialize(cluster_name, &credentials).await.context("create user root")? == Initialized::Before {

@@ -70,7 +70,8 @@ struct Healer {
 
 impl Healer {
     fn new(host: Host, data_dir: PathBuf) -> Self {
-        let (pause, next_attempt) = (PAUSE_MIN, Instant::now());
+        let pause = PAUSE_MIN;
+        let next_attempt = Instant::now();
         Self {
             host,
             data_dir,
@@ -110,7 +111,8 @@ impl Healer {
     async fn recover_from_hang(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
         sleep(POLL_INTERVAL).await;
-        let (number, parts) = (node.number(), self.host.parts());
+        let number = node.number();
+        let parts = self.host.parts();
         // A takeover relies on this disk staying closed.
         let is_restarting = || parts.system.restart().is_cancelled();
         if is_restarting() {
@@ -194,7 +196,8 @@ impl Healer {
             }
             return true;
         };
-        let (number, parts) = (node.number(), self.host.parts());
+        let number = node.number();
+        let parts = self.host.parts();
         self.number = Some(number);
         // The reason is reported before the node is removed, so that a request which finds no node knows to wait.
         self.host.report_idle(&self.data_dir, idle);
@@ -325,7 +328,8 @@ impl Healer {
     }
 
     async fn maintain_files(&mut self, node: &Arc<LocalNode>) {
-        let (has_all_groups, is_only_voter) = (node.has_all_groups(), node.cluster.is_only_voter());
+        let has_all_groups = node.has_all_groups();
+        let is_only_voter = node.cluster.is_only_voter();
         // The marker is only removed once all groups are open, because a group that is not open yet may need it.
         if self.is_only_voter != Some(is_only_voter) && (is_only_voter || has_all_groups) {
             let data_dir = self.data_dir.clone();

@@ -167,10 +167,12 @@ impl Host {
             host.leave_out(&disk.data_dir, IdleReason::new(why));
         }
         let open = |disk: OpenDisk| {
-            let (parts, data_dir) = (host.parts.clone(), disk.data_dir.clone());
+            let parts = host.parts.clone();
+            let data_dir = disk.data_dir.clone();
             async move { (data_dir, LocalNode::open(&parts, disk).await) }
         };
-        let (mut arriving, mut last_error) = (Vec::new(), None);
+        let mut arriving = Vec::new();
+        let mut last_error = None;
         for (data_dir, node) in join_all(opened.into_iter().map(open)).await {
             match node {
                 Ok(node) => arriving.push(node),
@@ -206,8 +208,8 @@ impl Host {
         else {
             return Ok(BTreeSet::new());
         };
-        let (witness, reports) =
-            (Witness::new(first.engine.disk().identity().cluster, host), takeover::reports(opened).await);
+        let witness = Witness::new(first.engine.disk().identity().cluster, host);
+        let reports = takeover::reports(opened).await;
         split_brain::check(opened, &reports).await?;
         self.compare_logs(reports.clone());
         // A locked disk counts as one that may return, because the process that holds it might use it for a takeover of
@@ -237,7 +239,8 @@ impl Host {
             let host = self.clone();
             arrivals.spawn(async move { host.make_ready(node).await });
         }
-        let (mut last_error, mut placed) = (None, false);
+        let mut last_error = None;
+        let mut placed = false;
         loop {
             let patience = if placed { OTHERS_WAIT_MAX } else { Duration::MAX };
             match timeout(patience, arrivals.join_next()).await {
@@ -276,7 +279,8 @@ impl Host {
 
     /// Starts the node of a member's disk. The node becomes ready in the background, as it does at startup.
     pub async fn start_node(&self, disk: OpenDisk) -> Result<()> {
-        let (host, arriving) = (self.clone(), LocalNode::open(&self.parts, disk).await?);
+        let host = self.clone();
+        let arriving = LocalNode::open(&self.parts, disk).await?;
         self.parts.this_host.note_returned(arriving.node.number());
         self.parts.roster.add(arriving.node.clone());
         spawn(async move { host.make_ready(arriving).await });
@@ -382,7 +386,8 @@ impl Host {
         if !join::is_member(data_dir)? {
             let beside = self.parts.roster.serving().context("no node of this process is running")?;
             let membership = beside.cluster.membership().context("the node is not a member of a cluster")?;
-            let (config, bound) = (&self.parts.config, self.parts.bound);
+            let config = &self.parts.config;
+            let bound = self.parts.bound;
             if let Some(file) = self.host_file() {
                 // The next start must know that the disk belongs to this host, even if the process ends before every
                 // host file lists it.
@@ -412,7 +417,8 @@ impl Host {
             let file = self.host_file();
             // Written in a separate task, because access to a lost disk may block.
             if file != kept && writing.as_ref().is_none_or(Task::is_finished) {
-                let (data_dirs, authority) = (self.data_dirs_in_use(), self.parts.authority.clone());
+                let data_dirs = self.data_dirs_in_use();
+                let authority = self.parts.authority.clone();
                 kept = file.clone();
                 writing = Some(spawn_blocking(move || save_on_all_disks(file, authority, &data_dirs)));
             }
@@ -429,10 +435,12 @@ impl Host {
         let works = in_use.iter().any(|node| node.failure().is_none());
         for node in in_use.into_iter().filter(|_| works) {
             let Some(why) = node.failure().filter(|_| !node.is_recovering()) else { continue };
-            let (number, disk) = (node.number().0, node.data_dir.display().to_string());
+            let number = node.number().0;
+            let disk = node.data_dir.display().to_string();
             tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
             node.mark_failed(&self.parts.nodes, why);
-            let (nodes, lost) = (self.parts.nodes.clone(), node.number());
+            let nodes = self.parts.nodes.clone();
+            let lost = node.number();
             // After a hang, the process must not restart yet: the kernel does not let it while one of its threads waits
             // for a disk, and meanwhile it would answer nothing. So `healer` decides once the pending calls have ended.
             if !node.has_only_hung() {

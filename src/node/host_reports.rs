@@ -27,7 +27,8 @@ pub async fn ask_all(system: &HostSystem, here: Option<Arc<LocalNode>>, question
     for record in placement.nodes.values().filter(|record| record.state != NodeState::Removed) {
         hosts.entry(record.host).or_default().push(record);
     }
-    let (here, question) = (&here, &question);
+    let here = &here;
+    let question = &question;
     let reports = hosts.into_iter().map(|(host, nodes)| async move {
         let up = nodes.iter().find(|record| here.cluster.is_up(record.node));
         let answer = match up {

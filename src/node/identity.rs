@@ -178,7 +178,8 @@ fn check_not_removed(node: Option<&NodeRecord>) -> Result<()> {
 
 fn check_disk(node: &NodeIdentity, disk: &OpenDisk<'_>, data_dir: &Path) -> Result<()> {
     let data_dir = data_dir.display();
-    let (is_of_cluster, is_empty) = (node.cluster == disk.identity.cluster, disk.recorded.nodes.is_empty());
+    let is_of_cluster = node.cluster == disk.identity.cluster;
+    let is_empty = disk.recorded.nodes.is_empty();
     if !is_of_cluster && !is_empty {
         bail!(
             "{data_dir} mixes two clusters: the node in peer/ belongs to {}, the disk to {}",
@@ -187,7 +188,8 @@ fn check_disk(node: &NodeIdentity, disk: &OpenDisk<'_>, data_dir: &Path) -> Resu
         );
     }
     if !is_of_cluster || node.disk != disk.identity.disk {
-        let (number, what) = (node.node.0, if is_empty { "this disk is empty" } else { "this is another disk" });
+        let number = node.node.0;
+        let what = if is_empty { "this disk is empty" } else { "this is another disk" };
         bail!(
             "{data_dir} has the identity of node {number} but not its disk: {what}, and the node's data is not on it. \
              If the node's own disk still works, put it back. If it is lost, empty the directory, join as a new node, \

@@ -56,11 +56,12 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
 }
 
 async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, jobs: &Jobs) -> Result<SocketAddr> {
-    let (gateway, plan) = (&parts.config.gateway, MemoryPlan::from_config(&parts.config));
+    let gateway = &parts.config.gateway;
+    let plan = MemoryPlan::from_config(&parts.config);
     let listener = Listener::bind("import", SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), gateway).await;
     let listener = listener.context("listen on loopback")?.with_connections_max(plan.s3_connections).with_memory(&plan);
-    let (address, admission) =
-        (listener.address()?, Admission::new(gateway, listener.connections_max(), shares.clone()));
+    let address = listener.address()?;
+    let admission = Admission::new(gateway, listener.connections_max(), shares.clone());
     let observers = Arc::new(Observers { metrics: parts.metrics.clone(), recent: parts.system.recent() });
     let front = Front::new(port, gateway, admission, observers, parts.this_host.clone());
     jobs.spawn_vital("import listener", |stop| listener.run(front, stop));

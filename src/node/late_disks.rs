@@ -53,7 +53,8 @@ pub async fn classify(
     damage: &Arc<DamageLog>,
 ) -> Result<(Directories, Vec<LateDisk>)> {
     let read = |data_dir: PathBuf| {
-        let (path, damage) = (data_dir.clone(), damage.clone());
+        let path = data_dir.clone();
+        let damage = damage.clone();
         (data_dir, spawn_blocking(move || read_files(path, &damage)))
     };
     let classified = |ended: &[(PathBuf, ())]| {
@@ -88,7 +89,8 @@ pub async fn open(
     late: &mut Vec<LateDisk>,
 ) -> Result<PerDisk<Result<OpenDisk>>> {
     let open_one = |data_dir: &PathBuf| {
-        let (parts, path) = (parts.clone(), data_dir.clone());
+        let parts = parts.clone();
+        let path = data_dir.clone();
         (data_dir.clone(), spawn(async move { OpenDisk::open(&parts, &path).await }))
     };
     let is_enough = |ended: &[(PathBuf, Result<OpenDisk>)]| {
@@ -199,7 +201,8 @@ mod tests {
     fn a_start_goes_on_only_with_most_disks_and_without_a_takeover() {
         let directory = tempfile::tempdir().unwrap();
         let disks = ["a", "b", "c"].map(|name| directory.path().join(name));
-        let (usual, lost) = (Directories::default(), BTreeSet::from([NodeId(4)]));
+        let usual = Directories::default();
+        let lost = BTreeSet::from([NodeId(4)]);
         let of = |working: usize, given: usize| can_start_with(&disks[..working], &usual, given);
         assert_eq!([of(1, 2), of(2, 3), of(2, 4), of(3, 4)], [false, true, false, true]);
         assert!(!can_start_with(&disks, &Directories { declared_lost: lost.clone(), ..Directories::default() }, 4));

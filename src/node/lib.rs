@@ -208,10 +208,8 @@ impl Node {
         // Bind before any disk is touched: an address that is in use is the most common mistake.
         let s3 = bind("s3", config.s3.listen, config.s3.proxy_protocol, &config).await?;
         let web = bind("web", config.web.listen, config.web.proxy_protocol, &config).await?;
-        let (s3, web) = (
-            s3.with_connections_max(descriptors.s3_connections),
-            web.with_connections_max(descriptors.web_connections),
-        );
+        let s3 = s3.with_connections_max(descriptors.s3_connections);
+        let web = web.with_connections_max(descriptors.web_connections);
         let plan = MemoryPlan::from_config(&config);
         let s3 = s3.with_connections_max(plan.s3_connections).with_memory(&plan);
         let web = web.with_connections_max(plan.web_connections).with_memory(&plan);
@@ -230,7 +228,9 @@ impl Node {
         };
         let certificates = Certificates::load(source)?;
 
-        let (nodes, roster, this_host) = (LocalNodes::default(), Roster::default(), ThisHost::default());
+        let nodes = LocalNodes::default();
+        let roster = Roster::default();
+        let this_host = ThisHost::default();
         this_host.note_fast_disks(directories.fast_disks(|path| devices::kind_of(&config, path)));
         let system = Arc::new(HostSystem::new(
             roster.clone(),
@@ -304,8 +304,12 @@ impl Node {
         s3: Listener,
         shares: Arc<Shares>,
     ) -> Result<Started> {
-        let (mut config, bound, system) = (parts.config.clone(), parts.bound, parts.system.clone());
-        let (roster, metrics, this_host) = (parts.roster.clone(), parts.metrics.clone(), parts.this_host.clone());
+        let mut config = parts.config.clone();
+        let bound = parts.bound;
+        let system = parts.system.clone();
+        let roster = parts.roster.clone();
+        let metrics = parts.metrics.clone();
+        let this_host = parts.this_host.clone();
         let s3_port = S3Port { roster, system: system.clone(), metrics: metrics.clone(), is_private: false };
         let observers = Arc::new(Observers { metrics, recent: system.recent() });
         let admission = Admission::new(&config.gateway, s3.connections_max(), shares.clone());
@@ -317,7 +321,8 @@ impl Node {
                 jobs.spawn_vital("s3 listener", |stop| s3.run(front, stop));
             }
         };
-        let (members, new) = (directories.members.len(), directories.new.len());
+        let members = directories.members.len();
+        let new = directories.new.len();
         let mut gets_second_disk = config.cluster.join.is_empty() && members <= 1 && members + new > 1;
         if let (true, Some(first)) = (directories.members.is_empty(), directories.new.first()) {
             system.enter(Phase::Joining);

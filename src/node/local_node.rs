@@ -200,8 +200,8 @@ impl LocalNode {
     /// Opens the node on a disk, without waiting for other nodes.
     pub async fn open(parts: &HostParts, disk: OpenDisk) -> Result<StartingNode> {
         let OpenDisk { data_dir, engine } = disk;
-        let (master_key, of_services) =
-            (parts.master_key()?, options::services(&parts.config, parts.system.live_events())?);
+        let master_key = parts.master_key()?;
+        let of_services = options::services(&parts.config, parts.system.live_events())?;
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();
@@ -244,7 +244,8 @@ impl LocalNode {
         let services = Services::new(cluster.metadata(), cluster.data(), master_key, membership.clone(), of_services);
         let keys = services.encryption.key_ring();
         let s3 = S3Api::new(services.clone(), options::s3(&parts.config));
-        let (known, endpoints) = (KnownRegions::new(services.regions.clone()), options::endpoints(&parts.config));
+        let known = KnownRegions::new(services.regions.clone());
+        let endpoints = options::endpoints(&parts.config);
         let peering = Peering::new(known.clone(), endpoints.clone());
         let region_client = RegionClient::new(known.clone(), endpoints);
         let secrets = Arc::new(SecretBox::new(master_key));
@@ -262,7 +263,8 @@ impl LocalNode {
         let region = options::s3(&parts.config).region;
         let logs = (region.clone(), parts.config.s3.access_log_delay);
         let webhooks = Webhooks::new(options::target_endpoints(&parts.config), services.notifications.clone(), region)?;
-        let (callers, system) = (region_client.clone(), parts.system.clone());
+        let callers = region_client.clone();
+        let system = parts.system.clone();
         let ownership = options::s3(&parts.config).ownership;
         let admin = AdminApi::new(services.clone(), system, peering, callers, comparison, webhooks.clone(), ownership);
         let accounts = Accounts::new(&services, &parts.config.web.redirect_uris);

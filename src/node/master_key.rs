@@ -68,8 +68,8 @@ pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
     // This closure returns `None` for a key that has been replaced. It tries all copies of the latest record, because
     // one may be damaged.
     let keys_of = |key: &MasterKey| {
-        let (keys, mut last) =
-            (MasterKeys::from(&key.0), records.iter().filter(|record| Some(record.step) == last_step));
+        let keys = MasterKeys::from(&key.0);
+        let mut last = records.iter().filter(|record| Some(record.step) == last_step);
         let is_opened = last.clone().any(|record| keys.learn(record));
         if !is_opened && last.any(|record| record.has_replaced(&key.0)) {
             return None;
@@ -137,7 +137,8 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
     if std::env::var_os(VARIABLE).is_some() {
         return Ok(None);
     }
-    let (file, newest) = (path(data_dir), keys.newest());
+    let file = path(data_dir);
+    let newest = keys.newest();
     let there = spare_copies::read(&file).with_context(|| format!("read {}", file.display()))?;
     let parsed = there.as_deref().and_then(|text| parse(text).ok());
     let opens_all = || {
@@ -214,7 +215,9 @@ impl MasterKeyFollower {
     }
 
     async fn save(&self, record: &MasterKeysRecord) -> Result<()> {
-        let (node, keys, step) = (self.node.clone(), self.keys.clone(), record.step);
+        let node = self.node.clone();
+        let keys = self.keys.clone();
+        let step = record.step;
         let keep = move || {
             scrub(&node.data_dir, node.cluster.engine(), &keys)?;
             ensure!(saved_record(&node.data_dir).is_some_and(|kept| kept.step >= step), "its record cannot be read");
@@ -230,7 +233,8 @@ mod tests {
 
     #[test]
     fn the_key_that_opens_the_secrets_wins_against_any_majority() {
-        let (right, other) = ("0a".repeat(32), "1b".repeat(32));
+        let right = "0a".repeat(32);
+        let other = "1b".repeat(32);
         let chosen = |copies: &[&str]| {
             let copies: Vec<String> = copies.iter().map(|text| format!("{text}\n")).collect();
             choose(&copies, |key| key.0 == [0x0a; 32]).map(|key| hex::encode(key.0))

@@ -59,7 +59,9 @@ pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token
     let describe = |disk| describe(config, bound, disk);
     let joined =
         join::join(data_dir, &Invited::from_token(&token), describe, call).await.context("join the cluster")?;
-    let (node, cluster, nodes) = (joined.node.0, joined.cluster_name, joined.nodes.len());
+    let node = joined.node.0;
+    let cluster = joined.cluster_name;
+    let nodes = joined.nodes.len();
     tracing::info!(node, cluster, nodes, "joined");
     Ok(())
 }

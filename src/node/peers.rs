@@ -101,7 +101,8 @@ pub fn open(
     let limits = PeerLimits { bulk_bytes_max: memory.for_peers(usual.bulk_bytes_max), ..usual };
     let mesh = mesh(identity, addresses.clone(), limits)?;
     let jobs = Jobs::default();
-    let (mut changes, files) = (addresses.subscribe(), PeerFiles::new(data_dir));
+    let mut changes = addresses.subscribe();
+    let files = PeerFiles::new(data_dir);
     // `cluster.new_addresses` has changed the book already.
     if files.nodes().is_ok_and(|saved| !saved.is_empty() && saved != *changes.borrow()) {
         changes.mark_changed();

@@ -21,7 +21,8 @@ pub fn before_start(data_dirs: &[PathBuf], log: &DamageLog) {
 }
 
 pub async fn scrub(host: &Host, node: Arc<LocalNode>) {
-    let (log, data_dir) = (host.parts().system.damage_log(), node.data_dir.clone());
+    let log = host.parts().system.damage_log();
+    let data_dir = node.data_dir.clone();
     let data_dirs = host.data_dirs().unwrap_or_default();
     report(&data_dir, &log, first_start::scrub_root_credentials(&node.services, &data_dirs, &data_dir).await);
     let host = host.clone();

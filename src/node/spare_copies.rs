@@ -72,7 +72,8 @@ fn compare(data_dir: &Path, makes_copies: bool) -> io::Result<Vec<PathBuf>> {
     let mut restored = Vec::new();
     for name in SERVER_FILES.into_iter().chain([AUTHORITY_KEY]) {
         let path = data_dir.join(name);
-        let (file, copy) = (read(&path)?, read_copy(data_dir, name)?);
+        let file = read(&path)?;
+        let copy = read_copy(data_dir, name)?;
         let is_exchanged = name == AUTHORITY_KEY && file.as_deref().is_some_and(is_authority_key);
         match (file, copy) {
             (file, copy) if file == copy => {}
@@ -143,8 +144,10 @@ mod tests {
     #[test]
     fn whichever_of_file_and_copy_is_damaged_the_other_one_stays() {
         let directory = tempfile::tempdir().unwrap();
-        let (data_dir, name) = (directory.path(), "peer/node.json");
-        let (file, copy) = (data_dir.join(name), copy_path(data_dir, name));
+        let data_dir = directory.path();
+        let name = "peer/node.json";
+        let file = data_dir.join(name);
+        let copy = copy_path(data_dir, name);
         fs::create_dir(data_dir.join("rocks")).unwrap();
         write(data_dir, name, "node 2").unwrap();
         let good_copy = fs::read_to_string(&copy).unwrap();

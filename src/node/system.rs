@@ -74,8 +74,11 @@ impl HostSystem {
         extension: Option<Arc<dyn Extension>>,
     ) -> Self {
         let cluster_name = OnceLock::new();
-        let (phase, started, stopping) = (Mutex::new(Phase::Opening), Instant::now(), AtomicBool::new(false));
-        let (restart, recent) = (CancellationToken::new(), Arc::default());
+        let phase = Mutex::new(Phase::Opening);
+        let started = Instant::now();
+        let stopping = AtomicBool::new(false);
+        let restart = CancellationToken::new();
+        let recent = Arc::default();
         Self {
             roster,
             phase,
@@ -438,7 +441,8 @@ fn waiting_shards(safety: &onggi_cluster::placement::Safety) -> Option<String> {
 }
 
 fn unused_code(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let (data, used) = (safety.unused_data_shards?, safety.layout);
+    let data = safety.unused_data_shards?;
+    let used = safety.layout;
     Some(format!("`storage.code` is {data}+2, but new objects get {used} until {} disks or machines are up", data + 2))
 }
 
@@ -505,7 +509,9 @@ fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
 /// several, never count as slow.
 fn stuck_disk(node: &LocalNode) -> Option<String> {
     let waited = node.cluster.engine().disk().poison().write_wait();
-    let (disk, number, seconds) = (node.data_dir.display(), node.number().0, waited.as_secs());
+    let disk = node.data_dir.display();
+    let number = node.number().0;
+    let seconds = waited.as_secs();
     (waited >= STUCK_AFTER && !node.is_slow() && node.failure().is_none()).then(|| {
         format!(
             "the disk {disk} (node {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
@@ -553,7 +559,8 @@ fn sweep(clusters: &[ClusterStatus]) -> Sweep {
 /// Sums the free space. Failed disks count only if no other disk is left, and each file system counts once. `disks` has
 /// one entry for each of `nodes`.
 fn free_bytes(nodes: &[Arc<LocalNode>], disks: &[LocalDisk]) -> u64 {
-    let (all_failed, mut counted) = (disks.iter().all(|disk| disk.failure.is_some()), BTreeSet::new());
+    let all_failed = disks.iter().all(|disk| disk.failure.is_some());
+    let mut counted = BTreeSet::new();
     let counts = |(node, disk): &(&Arc<LocalNode>, &LocalDisk)| {
         (all_failed || disk.failure.is_none())
             && node.cluster.device().is_none_or(|device| counted.insert(device.file_system))

@@ -194,7 +194,8 @@ pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
 /// then use those nodes again.
 pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
     let counts_on_lost = |survivor: &Arc<LocalNode>| {
-        let (has_all_groups, groups) = (survivor.has_all_groups(), survivor.cluster.status().groups);
+        let has_all_groups = survivor.has_all_groups();
+        let groups = survivor.cluster.status().groups;
         !has_all_groups || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
     };
     while survivors.iter().any(|survivor| survivor.failure().is_some() || counts_on_lost(survivor)) {

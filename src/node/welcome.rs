@@ -56,7 +56,8 @@ impl Welcome {
     fn commands(&self) -> [String; 5] {
         let keys = match &self.credentials {
             Some(credentials) => {
-                let (access_key, secret_key) = (&credentials.access_key, credentials.secret.expose());
+                let access_key = &credentials.access_key;
+                let secret_key = credentials.secret.expose();
                 format!("AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} ")
             }
             None => String::new(),

@@ -86,7 +86,8 @@ impl RegionClient {
 
 impl RegionLink for RegionClient {
     fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
-        let (client, region) = (self.clone(), region.to_owned());
+        let client = self.clone();
+        let region = region.to_owned();
         Box::pin(async move {
             let RegionCall { method, head, body } = call;
             client.send(&region, method.name(), head, body.map(|body| body.pieces)).await

@@ -48,7 +48,8 @@ impl Endpoints {
         let found = lookup_host(host_port)
             .await
             .map_err(|cause| Error::caused_by(ErrorKind::Unavailable, format!("cannot resolve {url}"), cause))?;
-        let (mut allowed, mut fault) = (Vec::new(), None);
+        let mut allowed = Vec::new();
+        let mut fault = None;
         for address in found {
             match self.rejection_reason(address.ip()) {
                 None => allowed.push(address),
@@ -129,7 +130,8 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_near_is_not_called_and_private_networks_are() {
-        let (strict, open) = (endpoints(&[]), endpoints(&["0.0.0.0/0", "::/0"]));
+        let strict = endpoints(&[]);
+        let open = endpoints(&["0.0.0.0/0", "::/0"]);
         for near in [
             "127.0.0.1",
             "127.9.9.9",

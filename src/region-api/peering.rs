@@ -98,7 +98,8 @@ impl Peering {
                 Error::caused_by(ErrorKind::Conflict, context, error)
             })?;
         }
-        let (name, cluster) = (region.name.clone(), hex::encode(region.cluster));
+        let name = region.name.clone();
+        let cluster = hex::encode(region.cluster);
         let admitted = self.known.service.admit(token, region).await;
         match &admitted {
             Ok(()) => tracing::info!(target: "onggi::audit", region = name, cluster, %token, "region added"),

@@ -53,7 +53,8 @@ impl RegionApi {
     ) -> Result<Self> {
         let server_name = RegionTls::server_name(known.service.cluster_id())?.to_str().into();
         let permits = |most: usize| Arc::new(Semaphore::new(fit(most).max(PERMITS_MIN)));
-        let (room, reads) = (permits(CALLS_MAX), permits(READS_MAX));
+        let room = permits(CALLS_MAX);
+        let reads = permits(READS_MAX);
         Ok(Self { known, peering, answers, room, reads, server_name })
     }
 
@@ -99,7 +100,8 @@ impl RegionApi {
                 }
                 // The data counts towards the limit of the region and is held in memory until it is sent.
                 let permit = self.reads.clone().try_acquire_owned().map_err(overloaded)?;
-                let (answer, throttle) = (answer.await?, self.known.throttle(record, &latest));
+                let answer = answer.await?;
+                let throttle = self.known.throttle(record, &latest);
                 Ok(Body::from_stream(throttle.pace(stream::iter([Ok(answer)]), move |_| _ = &permit)))
             }
         }

@@ -78,7 +78,8 @@ impl Throttle {
 
     /// Reserves the sending of some bytes and returns when it may begin.
     fn reserve(&self, bytes: usize) -> Instant {
-        let (now, mut state) = (Instant::now(), self.state.lock());
+        let now = Instant::now();
+        let mut state = self.state.lock();
         let Some(bytes_per_second) = state.bytes_per_second else { return now };
         let cost = Duration::from_secs_f64(bytes as f64 / bytes_per_second.max(1) as f64);
         let begins = state.free_at.max(now.checked_sub(BURST).unwrap_or(now));
@@ -112,9 +113,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn all_that_goes_to_a_region_shares_its_limit_and_moves() {
         let throttles = Throttles::default();
-        let (start, longest) = (Instant::now(), Mutex::new(Duration::ZERO));
+        let start = Instant::now();
+        let longest = Mutex::new(Duration::ZERO);
         let calls = (0..32).map(|_| async {
-            let (last, longest) = (Mutex::new(start), &longest);
+            let last = Mutex::new(start);
+            let longest = &longest;
             let moves = move |at: Instant| {
                 let since = at - std::mem::replace(&mut *last.lock(), at);
                 let mut longest = longest.lock();

@@ -137,8 +137,9 @@ impl S3Api {
     }
 
     async fn handle_logged(&self, request: http::Request<Incoming>, info: RequestInfo) -> Reply {
-        let (facts, logs, region) =
-            (RequestFacts::from_request(&request, &info), &self.services.access_logs, &self.options.region);
+        let facts = RequestFacts::from_request(&request, &info);
+        let logs = &self.services.access_logs;
+        let region = &self.options.region;
         let host = host_of(request.uri(), request.headers());
         let site = website::bucket_for_host(host, &self.options.website_domains).map(str::to_ascii_lowercase);
         // Boxed, because the future of an operation is large and would enlarge every future that contains it.
@@ -209,15 +210,20 @@ impl S3Api {
         query: &Query,
         info: &RequestInfo,
     ) -> Result<(RequestSender, Secret)> {
-        let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
+        let method = &head.method;
+        let uri = &head.uri;
+        let headers = &head.headers;
         let latest = self.services.accounts.latest_time();
         let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now(), latest };
         if anonymous_body_integrity(&signed)?.is_some() {
             return Err(ErrorCode::AccessDenied.into());
         }
-        let (mut principal, mut secret) = (None::<Principal>, None::<Secret>);
+        let mut principal = None::<Principal>;
+        let mut secret = None::<Secret>;
         let token = session_token(headers, query);
-        let (services, found, kept) = (&self.services, &mut principal, &mut secret);
+        let services = &self.services;
+        let found = &mut principal;
+        let kept = &mut secret;
         let look_up = |access_key| async move {
             *kept = look_up_secret(services, access_key, token, found).await?;
             Ok(kept.clone())
@@ -244,7 +250,9 @@ impl S3Api {
     }
 
     async fn website_page(&self, bucket: &str, request: &http::Request<Incoming>, info: &RequestInfo) -> Result<Reply> {
-        let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+        let method = request.method();
+        let uri = request.uri();
+        let headers = request.headers();
         let bucket = BucketName::parse(bucket)?;
         let key = router::query::decode(uri.path().strip_prefix('/').unwrap_or(""))?;
         let site = SiteRequest { method, host: host_of(uri, headers), uri, tls: info.tls, key: &key };
@@ -306,7 +314,8 @@ impl S3Api {
         let path = request.uri().path().to_owned();
         let cors = match request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
             true => {
-                let (method, headers) = (request.method(), request.headers());
+                let method = request.method();
+                let headers = request.headers();
                 Box::pin(cors::response_headers(&self.services, &self.options, &route.target, method, headers)).await
             }
             false => HeaderMap::new(),
@@ -356,7 +365,8 @@ impl S3Api {
     /// Runs an operation for a user whom another API has authenticated. The same rules apply as for a signed request.
     pub async fn run_for(&self, user: Principal, request: http::Request<Bytes>, info: &RequestInfo) -> Result<Reply> {
         let route = router::route(request.method(), request.uri(), request.headers(), &[])?;
-        let (operation, (head, document)) = (route.operation, request.into_parts());
+        let operation = route.operation;
+        let (head, document) = request.into_parts();
         let body = RequestBody::new(Full::new(document).map_err(BoxError::from).boxed(), BodyIntegrity::Unsigned);
         let now = self.services.accounts.latest_time();
         let sender = condition_keys::sender(Some(user), info.origin(), None, &head.headers, now);
@@ -382,7 +392,8 @@ impl S3Api {
             Some(body) => (None, body, None, false),
             None => {
                 let mut principal = None;
-                let (services, found) = (&self.services, &mut principal);
+                let services = &self.services;
+                let found = &mut principal;
                 let token = session_token(&head.headers, &route.query);
                 let proven = self
                     .authenticator
@@ -412,7 +423,9 @@ impl S3Api {
         info: &RequestInfo,
     ) -> Result<Request> {
         let bucket_url = self.bucket_url(&route.target, &head.uri, &head.headers, info.tls);
-        let (headers, origin, facts) = (head.headers, sender.origin, sender.facts.clone());
+        let headers = head.headers;
+        let origin = sender.origin;
+        let facts = sender.facts.clone();
         let Admission { principal, restricted, .. } =
             authorize_and_count(&self.services, sender, &route, &headers, &info.id).await?;
         require_text(&headers)?;

@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn values_are_base64() {
-        let (algorithm, kind) = (ChecksumAlgorithm::Crc32, ChecksumType::FullObject);
+        let algorithm = ChecksumAlgorithm::Crc32;
+        let kind = ChecksumType::FullObject;
         let checksum = Checksum { algorithm, kind, value: vec![0xcb, 0xf4, 0x39, 0x26] };
         assert_eq!(text(&checksum, None), "y/Q5Jg==");
         assert_eq!(parse_value(algorithm, "y/Q5Jg=="), Some(checksum.value));

@@ -49,7 +49,9 @@ pub fn event_message(event: &Event, region: &str) -> Value {
 
 /// Builds the JSON message of an event. `rule` is the id of the notification rule that matched it.
 pub fn build_message(event: &BucketEvent, rule: &str, sequencer: u64, region: &str) -> Value {
-    let (name, bucket, key) = (&event.name, &event.bucket, &event.key);
+    let name = &event.name;
+    let bucket = &event.bucket;
+    let key = &event.key;
     let mut object = json!({"key": encoded(key), "sequencer": format!("{sequencer:016x}")});
     if let Some(bytes) = event.bytes {
         object["size"] = bytes.into();

@@ -142,7 +142,8 @@ impl IamApi {
         };
         let authorization = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or("");
         let authenticator = if authorization.contains("/sts/aws4_request") { &self.sts } else { &self.iam };
-        let (mut principal, services) = (None, &self.services);
+        let mut principal = None;
+        let services = &self.services;
         let found = &mut principal;
         let token = session_token(&headers, &query);
         authenticator.authenticate(signed, |access_key| look_up_secret(services, access_key, token, found)).await?;
@@ -162,7 +163,8 @@ fn reply_with(outcome: Result<(Option<Content>, Call)>, info: &RequestInfo) -> R
             return fault.into_reply(info);
         }
     };
-    let (action, namespace) = (call.action(), call.service().namespace());
+    let action = call.action();
+    let namespace = call.service().namespace();
     let mut xml = XmlWriter::document();
     xml.nest_with_attributes(&format!("{action}Response"), &format!(" xmlns=\"{namespace}\""), |xml| {
         if let Some(content) = content {

@@ -223,7 +223,8 @@ pub async fn get_object_retention(services: &Services, request: Request) -> Resu
 }
 
 pub async fn put_object_retention(services: &Services, request: Request) -> Result<Reply> {
-    let (target, version) = (request.object()?, request.version()?);
+    let target = request.object()?;
+    let version = request.version()?;
     let bypass = bypasses_governance(&request.headers)?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let retention = parse_retention(&document)?;
@@ -245,7 +246,8 @@ pub async fn get_object_legal_hold(services: &Services, request: Request) -> Res
 }
 
 pub async fn put_object_legal_hold(services: &Services, request: Request) -> Result<Reply> {
-    let (target, version) = (request.object()?, request.version()?);
+    let target = request.object()?;
+    let version = request.version()?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let is_on = parse_legal_hold(&document)?;
     let lock = ObjectLock { retention: None, legal_hold: Some(is_on) };
@@ -295,7 +297,8 @@ mod tests {
 
     #[test]
     fn half_a_lock_is_refused() {
-        let (mode, until) = ("x-amz-object-lock-mode", "x-amz-object-lock-retain-until-date");
+        let mode = "x-amz-object-lock-mode";
+        let until = "x-amz-object-lock-retain-until-date";
         for asked in [
             headers(&[(mode, "COMPLIANCE")]),
             headers(&[(until, YEAR_2100)]),

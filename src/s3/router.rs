@@ -61,7 +61,8 @@ pub fn route(method: &Method, uri: &Uri, headers: &HeaderMap, base_domains: &[St
 /// (RFC 9112 §3.2, RFC 9113 §8.3.1).
 fn require_one_host(uri: &Uri, headers: &HeaderMap) -> Result<()> {
     let mut headers = headers.get_all(HOST).iter();
-    let (header, another) = (headers.next(), headers.next());
+    let header = headers.next();
+    let another = headers.next();
     let contradicts = |authority: &Authority| header.is_some_and(|host| host != authority.as_str());
     if another.is_some() || uri.authority().is_some_and(contradicts) {
         return Err(S3Error::invalid_request("The request specifies more than one host."));

@@ -223,7 +223,8 @@ fn digest_mismatch_error(digest: Digest) -> S3Error {
         // Only the drive API accepts content hashes.
         Digest::ContentHash => S3Error::new(ErrorCode::BadDigest),
         Digest::Checksum(algorithm) => {
-            let (name, header) = (checksum::algorithm_name(algorithm), checksum::header_name(algorithm));
+            let name = checksum::algorithm_name(algorithm);
+            let header = checksum::header_name(algorithm);
             // The message names the header, because SDKs add the checksum of an empty body to presigned URLs, and that
             // mistake is hard to find.
             let message = format!("The {name} you specified did not match the calculated checksum. ({header})");

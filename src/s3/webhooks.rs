@@ -126,7 +126,8 @@ impl NotificationLink for Webhooks {
         target: Arc<NotificationTargetRecord>,
         event: Event,
     ) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        let (webhooks, message) = (self.clone(), event_message(&event, &self.region).to_string());
+        let webhooks = self.clone();
+        let message = event_message(&event, &self.region).to_string();
         async move { webhooks.deliver(&target, message).await }.boxed()
     }
 }

@@ -49,7 +49,8 @@ impl EncryptedDirectory {
 
     fn open(&self, name: &Path) -> io::Result<Reader> {
         let path = self.path.join(name);
-        let (file, mut salt) = (File::open(&path)?, [0; SALT_BYTES]);
+        let file = File::open(&path)?;
+        let mut salt = [0; SALT_BYTES];
         file.read_exact_at(&mut salt, 0)?;
         let sealed_bytes = (file.metadata()?.len() as usize).saturating_sub(SALT_BYTES);
         let last_bytes = (sealed_bytes % SEALED_BYTES).checked_sub(TAG_BYTES).ok_or_else(damaged)?;
@@ -197,10 +198,12 @@ impl FileHandle for Reader {
         if offset <= range.start && range.end <= offset + recent.as_slice().len() {
             return Ok(recent.slice(range.start - offset..range.end - offset));
         }
-        let (first, end) = (range.start / BLOCK_BYTES, range.end.div_ceil(BLOCK_BYTES));
+        let first = range.start / BLOCK_BYTES;
+        let end = range.end.div_ceil(BLOCK_BYTES);
         let mut blocks = vec![0; self.sealed_bytes.min(end * SEALED_BYTES) - first * SEALED_BYTES];
         File::open(&self.path)?.read_exact_at(&mut blocks, (SALT_BYTES + first * SEALED_BYTES) as u64)?;
-        let (offset, plain) = (first * BLOCK_BYTES, OwnedBytes::new(decrypt(&self.key, first, blocks)?));
+        let offset = first * BLOCK_BYTES;
+        let plain = OwnedBytes::new(decrypt(&self.key, first, blocks)?);
         if end - first <= 2 {
             *self.recent.lock() = (offset, plain.clone());
         }
@@ -257,7 +260,8 @@ mod tests {
     fn any_range_is_read_back_and_any_change_is_noticed() {
         let folder = tempfile::tempdir().unwrap();
         let with = |key, purpose| EncryptedDirectory::new(folder.path().to_owned(), &[key; 32], purpose);
-        let (directory, name) = (with(1, "a"), Path::new("file"));
+        let directory = with(1, "a");
+        let name = Path::new("file");
         for length in [0, 1, BLOCK_BYTES, 3 * BLOCK_BYTES + 5] {
             let data: Vec<u8> = b"plain words".iter().copied().cycle().take(length).collect();
             directory.atomic_write(name, &data).unwrap();
@@ -272,7 +276,8 @@ mod tests {
         assert!(with(2, "a").atomic_read(name).is_err() && with(1, "b").atomic_read(name).is_err());
         let sealed = fs::read(folder.path().join(name)).unwrap();
         assert!(!sealed.windows(5).any(|window| window == b"plain"));
-        let (mut flipped, mut swapped) = (sealed.clone(), sealed.clone());
+        let mut flipped = sealed.clone();
+        let mut swapped = sealed.clone();
         flipped[SEALED_BYTES] ^= 1;
         swapped[SALT_BYTES..SALT_BYTES + 2 * SEALED_BYTES].rotate_left(SEALED_BYTES);
         for changed in [flipped, swapped, sealed[..SALT_BYTES + SEALED_BYTES].to_vec()] {

@@ -108,7 +108,8 @@ impl Indexes {
     }
 
     pub fn for_drive(self: &Arc<Self>, drive: u64, key: &[u8; 32]) -> Index {
-        let (path, purpose) = (self.folder.join(drive.to_string()), format!("{drive} {EDITION}"));
+        let path = self.folder.join(drive.to_string());
+        let purpose = format!("{drive} {EDITION}");
         Index { all: self.clone(), directory: EncryptedDirectory::new(path, key, &purpose) }
     }
 
@@ -182,7 +183,8 @@ impl Index {
 
     fn try_read(&self, select: &Select<'_>) -> tantivy::Result<Found> {
         let Some(index) = self.open()? else { return Ok(Found::default()) };
-        let (state, mut documents) = (index.load_metas()?, Vec::new());
+        let state = index.load_metas()?;
+        let mut documents = Vec::new();
         for meta in &state.segments {
             let segment = self.segment(&index, meta)?;
             let selected = select(&segment)?;
@@ -190,7 +192,9 @@ impl Index {
                 continue;
             }
             let columns = segment.fast_fields();
-            let (entries, stamps, times) = (columns.u64(ENTRY)?, columns.u64(STAMP)?, columns.u64(MODIFIED)?);
+            let entries = columns.u64(ENTRY)?;
+            let stamps = columns.u64(STAMP)?;
+            let times = columns.u64(MODIFIED)?;
             let document = |id: DocId| {
                 Some(Document { entry: entries.first(id)?, stamp: stamps.first(id)?, modified_ms: times.first(id)? })
             };
@@ -273,7 +277,8 @@ impl Index {
         }
         segments.sort_by_key(|(bytes, ..)| *bytes);
         let worn = segments.iter().position(|(_, _, is_worn)| *is_worn);
-        let (mut chosen, mut smaller_bytes) = (worn.map(|at| &segments[at..=at]), 0_u64);
+        let mut chosen = worn.map(|at| &segments[at..=at]);
+        let mut smaller_bytes = 0_u64;
         for (at, (bytes, ..)) in segments.iter().enumerate() {
             let fits = smaller_bytes + bytes <= self.all.merged_bytes_max;
             if at + 1 >= MERGED_SEGMENTS_MIN && *bytes <= smaller_bytes && fits {
@@ -304,7 +309,8 @@ fn schema() -> Schema {
 fn matching_doc_ids(segment: &SegmentReader, query: &Query) -> tantivy::Result<Vec<DocId>> {
     let inverted = segment.inverted_index(segment.schema().get_field(TERMS)?)?;
     // For each document, how many of the query's terms it has before the first that it lacks.
-    let (mut counts, mut wanted) = (vec![0_u32; segment.max_doc() as usize], 0_u32);
+    let mut counts = vec![0_u32; segment.max_doc() as usize];
+    let mut wanted = 0_u32;
     for term in query.terms() {
         let mut terms = inverted.terms().range().ge(term.text.as_bytes()).into_stream()?;
         while terms.advance() && term.matches(terms.key()) {
@@ -327,7 +333,8 @@ fn matching_doc_ids(segment: &SegmentReader, query: &Query) -> tantivy::Result<V
 
 fn doc_ids_for_entries(segment: &SegmentReader, entries: &[u64]) -> tantivy::Result<Vec<DocId>> {
     let field = segment.schema().get_field(ENTRY)?;
-    let (inverted, mut ids) = (segment.inverted_index(field)?, Vec::new());
+    let inverted = segment.inverted_index(field)?;
+    let mut ids = Vec::new();
     for entry in entries {
         let term = Term::from_field_u64(field, *entry);
         if let Some(postings) = inverted.read_block_postings(&term, IndexRecordOption::Basic)? {

@@ -41,7 +41,8 @@ const MEMBERS: [&str; 16] = [
 
 /// Returns the text of an office file. For a file that is damaged or too large, it returns as much as can be read.
 pub fn text(zip: &[u8]) -> String {
-    let (mut text, mut bytes_left) = (String::new(), UNPACKED_BYTES_MAX);
+    let mut text = String::new();
+    let mut bytes_left = UNPACKED_BYTES_MAX;
     let Ok(archive) = ZipArchive::from_slice(zip) else { return text };
     'all: for beginning in MEMBERS {
         let mut members = archive.entries();
@@ -53,7 +54,8 @@ pub fn text(zip: &[u8]) -> String {
                 continue;
             }
             let Ok(packed) = archive.get_entry(member.wayfinder()) else { continue };
-            let (packed, limit) = (packed.data(), bytes_left.min(MEMBER_BYTES_MAX));
+            let packed = packed.data();
+            let limit = bytes_left.min(MEMBER_BYTES_MAX);
             let xml = if member.compression_method() == CompressionMethod::STORE {
                 Cow::Borrowed(&packed[..packed.len().min(limit)])
             } else {
@@ -77,7 +79,9 @@ fn append(xml: &str, is_open_document: bool, text: &mut String) {
     let has_text = |name: &str| if is_open_document { matches!(name, "p" | "h") } else { matches!(name, "t" | "v") };
     let mut reader = Reader::from_str(xml);
     // The number of open elements that contain text, and the depth inside a skipped element.
-    let (mut with_text, mut skipped, mut is_shared_string) = (0_usize, 0_usize, false);
+    let mut with_text = 0_usize;
+    let mut skipped = 0_usize;
+    let mut is_shared_string = false;
     while text.len() < TEXT_BYTES_MAX {
         match reader.read_event() {
             Ok(Event::Eof) | Err(_) => return,

@@ -14,8 +14,8 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
     }
     if bytes.contains(&0) {
         // Exports and logs may be padded with zeros. Binary files have other control characters, too.
-        let (wide, controls) =
-            (detect_utf_16(bytes), bytes.iter().filter(|byte| matches!(**byte, 1..=8 | 14..=26)).count());
+        let wide = detect_utf_16(bytes);
+        let controls = bytes.iter().filter(|byte| matches!(**byte, 1..=8 | 14..=26)).count();
         if wide.is_some() || controls * 100 > bytes.len() {
             return wide;
         }
@@ -35,7 +35,8 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
 fn detect_utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     let units = bytes.as_chunks::<2>().0;
     let zeros = |half: usize| units.iter().filter(|unit| unit[half] == 0).count();
-    let (first, second) = (zeros(0), zeros(1));
+    let first = zeros(0);
+    let second = zeros(1);
     let is_text = !units.contains(&[0, 0]) && first.max(second) > (units.len() / 10).max(4 * first.min(second));
     is_text.then_some(if first > second { UTF_16BE } else { UTF_16LE })
 }
@@ -56,7 +57,8 @@ mod tests {
 
     #[test]
     fn the_encodings_that_people_save() {
-        let (korean, western) = ("3월 회의록을 보냅니다, 똠방각하", "Ärger über Größe im café");
+        let korean = "3월 회의록을 보냅니다, 똠방각하";
+        let western = "Ärger über Größe im café";
         let little = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
         let big = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>();
         for written in [korean, western] {

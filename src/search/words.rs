@@ -87,7 +87,8 @@ fn each_term(word: &str, script: Script, visit: &mut dyn FnMut(&str)) {
 
 /// Returns the distinct terms of a text, each followed by a space.
 pub fn terms(text: &str) -> String {
-    let (mut seen, mut terms) = (HashSet::<String>::new(), String::new());
+    let mut seen = HashSet::<String>::new();
+    let mut terms = String::new();
     let mut add = |term: &str| {
         if seen.len() < TERMS_MAX && !seen.contains(term) {
             seen.insert(term.to_owned());
@@ -154,7 +155,8 @@ impl Query {
     /// Returns the line with the first word of the query, or `None` unless the text has all words. This is stricter
     /// than the index, which does not know whether two pairs of characters are adjacent.
     pub fn line_in(&self, text: &str) -> Option<String> {
-        let (mut missing, mut place) = (self.words.iter().enumerate().collect::<Vec<_>>(), 0);
+        let mut missing = self.words.iter().enumerate().collect::<Vec<_>>();
+        let mut place = 0;
         for run in runs(text) {
             each_word(run, &mut |word, _| {
                 missing.retain(|(number, (sought, script))| {
@@ -182,7 +184,8 @@ fn line_at(text: &str, place: usize) -> String {
     let (before, after) = text.split_at(place);
     let before = before.rsplit(is_break).next().unwrap_or_default();
     let after = after.split(is_break).next().unwrap_or_default();
-    let (mut lead, mut rest) = (before.to_owned(), after.to_owned());
+    let mut lead = before.to_owned();
+    let mut rest = after.to_owned();
     if let Some((start, _)) = before.char_indices().nth_back(LEAD_CHARS_MAX) {
         let cut = &before[start..];
         lead = format!("…{}", cut.split_once(' ').map_or(cut, |(_, whole_words)| whole_words));

@@ -89,7 +89,8 @@ impl BucketService {
             .metadata
             .read_bucket(principal, name, |view, owner, bucket| bucket::query::bucket_policy(view, owner, bucket.id))
             .await?;
-        let (bucket, access) = (in_bucket.bucket, in_bucket.found.unwrap_or_default());
+        let bucket = in_bucket.bucket;
+        let access = in_bucket.found.unwrap_or_default();
         let has_all = (bucket.object_lock.is_some() || !new.object_lock)
             && (access.ownership == new.ownership || new.ownership == Ownership::Unset)
             && (access.acl == new.acl || new.acl.is_none())
@@ -116,7 +117,8 @@ impl BucketService {
     /// Limits the size of a bucket of any user; `None` removes the limit. For operators.
     pub async fn set_quota(&self, name: &BucketName, quota_bytes: Option<u64>) -> Result<()> {
         let in_bucket = self.metadata.read_bucket_of(self.owner(name).await?, name, |_, _, _| Ok(())).await?;
-        let (owner, bucket) = (in_bucket.owner, in_bucket.bucket.id);
+        let owner = in_bucket.owner;
+        let bucket = in_bucket.bucket.id;
         let setting = BucketSetting::Quota(quota_bytes);
         self.metadata.require_level(setting.needed_level()).await?;
         self.metadata.commit(owner, OwnerChange::SetBucketSetting { bucket, setting }).await.map(drop)

@@ -89,6 +89,7 @@ impl ClusterService {
 
 fn read_layout(view: &dyn MetadataView) -> onggi_cluster::Result<Layout> {
     let name = account::query::cluster(view)?.map(|cluster| cluster.name).unwrap_or_default();
-    let (nodes, groups) = (membership::query::nodes(view)?, membership::query::groups(view)?);
+    let nodes = membership::query::nodes(view)?;
+    let groups = membership::query::groups(view)?;
     Ok(Layout { name, nodes, groups, volumes: volume::volumes(view)? })
 }

@@ -79,8 +79,9 @@ pub struct DriveService {
 impl DriveService {
     pub(super) fn new(metadata: MetadataAccess, data: DataClient, master_key: &MasterKeys) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
-        let (notifier, late_hashes, places) =
-            (ChangeNotifier::default(), LateHashes::default(), FolderPermits::default());
+        let notifier = ChangeNotifier::default();
+        let late_hashes = LateHashes::default();
+        let places = FolderPermits::default();
         let thumbnail_box = Arc::new(SecretBox::new(master_key.derived("onggi thumbnails v1")));
         Self { metadata, data, content, notifier, late_hashes, places, thumbnail_box }
     }
@@ -136,7 +137,8 @@ impl DriveService {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
-        let (owner, names) = (actor.principal.owner_key(), bucket_names(&actor.principal));
+        let owner = actor.principal.owner_key();
+        let names = bucket_names(&actor.principal);
         self.metadata
             .read_owner(owner, move |view| {
                 for name in &names {
@@ -179,7 +181,8 @@ impl DriveService {
         if let TreeChange::Move { from: At::Path(path), .. } | TreeChange::Copy { from: At::Path(path), .. } = &change {
             actor.audit_path(&path.iter().fold(String::new(), |text, name| format!("{text}/{}", name.name)));
         }
-        let (author, quota_bytes) = (actor.author(), actor.principal.quota_bytes);
+        let author = actor.author();
+        let quota_bytes = actor.principal.quota_bytes;
         let change = match (&actor.member, top) {
             (Some(_), Some(_)) => return Err(Error::Refused(Refusal::RoleForbids)),
             (Some(member), None) => {

@@ -388,7 +388,8 @@ mod tests {
     #[test]
     fn only_unavailable_takes_the_turn_of_the_log() {
         let is_logged = |error: Error| {
-            let (throttle, mut is_turn_left) = (LogThrottle::default(), false);
+            let throttle = LogThrottle::default();
+            let mut is_turn_left = false;
             error.log_if_unavailable_with(&throttle);
             throttle.log(|_| is_turn_left = true);
             !is_turn_left

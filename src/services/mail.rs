@@ -230,7 +230,8 @@ impl Notice {
                 (MailKind::Uploads, folder, note)
             }
             Self::Mention { by, file, text, link } => {
-                let (text, link) = (sanitize_line(&text, TEXT_CHARS_MAX), sanitize_link(&link));
+                let text = sanitize_line(&text, TEXT_CHARS_MAX);
+                let link = sanitize_link(&link);
                 let note = Note::Mention { by: name(&by), file: name(&file), text, link };
                 (MailKind::Mentions, by, note)
             }

@@ -228,9 +228,11 @@ impl MetadataAccess {
 
     /// Returns the owner key under which the user has the bucket, if there is such a bucket.
     fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
-        let (is_drive, name) = (name.is_drive(), name.as_str().to_owned());
+        let is_drive = name.is_drive();
+        let name = name.as_str().to_owned();
         Box::pin(async move {
-            let (now, sought) = (Instant::now(), name.clone());
+            let now = Instant::now();
+            let sought = name.clone();
             let key = match is_drive {
                 true => user.owner_key(),
                 false => self.read_system(move |view| bucket::query::key_of_name(view, user, &sought)).await?,

@@ -144,7 +144,9 @@ impl ObjectService {
     ) -> Result<Written> {
         let InBucket { owner, bucket, found: rules } = admitted;
         let mut encryption = options.encryption.or_bucket_default(&bucket);
-        let (acl, storage_class, origin) = (options.acl, options.storage_class, options.origin);
+        let acl = options.acl;
+        let storage_class = options.storage_class;
+        let origin = options.origin;
         let mut of_version = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
         let place = TargetBucket { user: principal.user, bucket: &bucket };
         let own_key = self.encryption.key_for_new_object(&encryption, place, &mut of_version).await?;
@@ -200,7 +202,8 @@ impl ObjectService {
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
         self.metadata.require_condition(condition).await?;
         let incoming = self.metadata.incoming_body(principal, Some(&target.bucket), bytes).await;
-        let (key, condition) = (target.key.as_str().to_owned(), condition.clone());
+        let key = target.key.as_str().to_owned();
+        let condition = condition.clone();
         let admitted = self
             .metadata
             .read_bucket(principal, &target.bucket, move |view, owner, bucket| {
@@ -347,11 +350,15 @@ impl ObjectService {
             self.encryption.keys.claim(sealed_key).await?;
         }
         let target_key = target.key.as_str().to_owned();
-        let (bucket, source, target) = (in_bucket.bucket.id, options.source.into_string(), target.key.into_string());
-        let (source_condition, target_condition) = (options.source_condition, options.target_condition);
+        let bucket = in_bucket.bucket.id;
+        let source = options.source.into_string();
+        let target = target.key.into_string();
+        let source_condition = options.source_condition;
+        let target_condition = options.target_condition;
         self.metadata.require_condition(&target_condition).await?;
         let watched = |key: &str| self.live.key_if_watched(&in_bucket.bucket, key).filter(|_| source != target);
-        let (watched_source, watched_target) = (watched(&source), watched(&target));
+        let watched_source = watched(&source);
+        let watched_target = watched(&target);
         let random = fresh::random();
         let rename = match token {
             Some(token) => OwnerChange::RenameObjectOnce {
@@ -425,7 +432,9 @@ impl ObjectService {
                 random: fresh::random(),
             })
             .collect();
-        let (owner, bucket, mut results) = (in_bucket.owner, in_bucket.bucket.id, Vec::with_capacity(deletes.len()));
+        let owner = in_bucket.owner;
+        let bucket = in_bucket.bucket.id;
+        let mut results = Vec::with_capacity(deletes.len());
         // A command that is full, because its objects have many parts, leaves the rest to the next one.
         while !deletes.is_empty() {
             let change = OwnerChange::DeleteObjects { bucket, deletes: deletes.clone(), bypass_governance };
@@ -454,7 +463,8 @@ impl ObjectService {
     ) -> Result<()> {
         let found = self.find(principal, target, version).await?;
         self.metadata.require_level(Level(2)).await?;
-        let (key, version) = (found.key.into_string(), found.version);
+        let key = found.key.into_string();
+        let version = found.version;
         let change = OwnerChange::SetObjectAcl { bucket: found.bucket.id, key, version, acl };
         self.metadata.commit(found.owner, change).await.map(drop)
     }

@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn an_entry_is_good_for_a_moment() {
-        let (cache, start) = (ShortCache::<String, u32>::default(), Instant::now());
+        let cache = ShortCache::<String, u32>::default();
+        let start = Instant::now();
         cache.put(start, "a".to_owned(), 1);
         assert_eq!(cache.get("a", start + AGE_MAX / 2), Some(1));
         assert_eq!(cache.get("a", start + AGE_MAX), None);
@@ -62,7 +63,8 @@ mod tests {
 
     #[test]
     fn it_does_not_grow_without_end() {
-        let (cache, start) = (ShortCache::<String, u32>::default(), Instant::now());
+        let cache = ShortCache::<String, u32>::default();
+        let start = Instant::now();
         (0..2 * ENTRIES_MAX).for_each(|number| cache.put(start, number.to_string(), 1));
         assert!((ENTRIES_MAX / 2..=ENTRIES_MAX).contains(&cache.entries.len()), "{}", cache.entries.len());
     }

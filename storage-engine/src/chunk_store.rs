@@ -134,7 +134,8 @@ impl ChunkStore {
         }
         // If the lock is taken, a sync is already in progress.
         let Ok(turn) = appended.extent.queue.clone().try_lock_owned() else { return };
-        let (store, appended) = (self.store.clone(), appended.clone());
+        let store = self.store.clone();
+        let appended = appended.clone();
         spawn_blocking(move || {
             // A failure poisons the disk, and so reaches everybody who waits for these chunks.
             let _ = match is_sync_due {

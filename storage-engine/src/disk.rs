@@ -206,7 +206,8 @@ impl Identity {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (disk, cluster) = (hex(&self.disk), hex(&self.cluster));
+        let disk = hex(&self.disk);
+        let cluster = hex(&self.cluster);
         write!(f, "{{\n  \"format\": {FORMAT},\n  \"drive\": \"{disk}\",\n  \"cluster\": \"{cluster}\"\n}}\n")
     }
 }

@@ -70,7 +70,8 @@ impl StorageEngine {
             let rotates = options.rotates.or_else(|| disk::is_rotational(directory)).unwrap_or(false);
             (options.rocks.rotates, options.log_store.rotates, options.chunk_store.rotates) =
                 (rotates, rotates, rotates);
-            let (poison, lock) = (disk.poison().clone(), disk.lock.clone());
+            let poison = disk.poison().clone();
+            let lock = disk.lock.clone();
             let rocks = Rocks::open_with_lock(&directory.join("rocks"), &options.rocks, poison, lock)?;
             if let Some(journal) = rocks.journal_space() {
                 disk.health().set_journal(journal);

@@ -468,7 +468,8 @@ mod tests {
         let sizes = [0, 1, IN_PLACE_BYTES_MAX, IN_PLACE_BYTES_MAX + 1, BATCH_BYTES, 4 * BATCH_BYTES + 17];
         let mut bodies = tokio::task::JoinSet::new();
         for (number, size) in sizes.into_iter().cycle().take(48).enumerate() {
-            let (mut md5, body) = (Md5Stream::with_hashers(hashers.clone()), bytes(size, number as u64));
+            let mut md5 = Md5Stream::with_hashers(hashers.clone());
+            let body = bytes(size, number as u64);
             bodies.spawn(async move {
                 for piece in body.chunks(1000 + number * 30_011) {
                     md5.update(body.slice_ref(piece)).await.expect("hashes");

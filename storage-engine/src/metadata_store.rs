@@ -82,7 +82,8 @@ impl MetadataStore {
         let from = after.map_or(vec![TABLE_FREED], |blob| [freed_key(blob), vec![0]].concat());
         let list = move |rocks: &Rocks| {
             let range = KeyRange::new(&from[..], &[TABLE_FREED + 1][..]);
-            let (mut scan, mut blobs) = (rocks.scan(ColumnFamily::ChunkIndex, &range, Direction::Forward), Vec::new());
+            let mut scan = rocks.scan(ColumnFamily::ChunkIndex, &range, Direction::Forward);
+            let mut blobs = Vec::new();
             while blobs.len() < limit
                 && let Some((key, _)) = scan.next_entry()?
             {

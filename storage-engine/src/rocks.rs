@@ -110,7 +110,8 @@ impl Rocks {
 
     /// Writes the whole batch or nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
-        let (deletes, bytes) = (batch.deletes, batch.bytes());
+        let deletes = batch.deletes;
+        let bytes = batch.bytes();
         let (changes, for_overlay) = batch.into_checked_changes(durability);
         self.inner.poison.check()?;
         match &self.inner.degraded {

@@ -81,7 +81,8 @@ pub const KINDS: [Kind; 13] = [
 impl Fault {
     pub fn any(kind: Kind, random: &mut StdRng, fleet: &Fleet) -> Self {
         let nodes = fleet.members.len();
-        let (node, step) = (random.random_range(1..=nodes), random.random_range(1..nodes));
+        let node = random.random_range(1..=nodes);
+        let step = random.random_range(1..nodes);
         match kind {
             Kind::Kill => Self::Kill(node),
             Kind::KillAll => Self::KillAll,

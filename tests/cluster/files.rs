@@ -47,7 +47,8 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
     let mut fleet = block_in_place(|| Fleet::three_nodes(FleetOptions::PLAIN));
     let client = Client::sign_up(&fleet, "ana").await;
     let begin = client.latest_cursor().await;
-    let (stop, steps) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let steps = Arc::new(AtomicUsize::new(0));
     let follower = tokio::spawn(follow(client.clone(), begin.clone(), stop.clone()));
     let workers: Vec<JoinHandle<Ledger>> = (0..WORKERS)
         .map(|number| {

@@ -151,7 +151,8 @@ impl Load {
             let begun = Instant::now();
             loop {
                 bucket.abort_uploads(&endpoints[0]).await;
-                let (counted, listed) = (bucket.counters(fleet), bucket.recount(&endpoints[0]).await);
+                let counted = bucket.counters(fleet);
+                let listed = bucket.recount(&endpoints[0]).await;
                 if counted == listed {
                     println!("{}: {counted:?}", bucket.name);
                     break;
@@ -164,8 +165,11 @@ impl Load {
     }
 
     fn worker(&self, number: u32, bucket: TestBucket, endpoints: Endpoints, seed: u64) -> Worker {
-        let (random, clients, versions) = (StdRng::seed_from_u64(seed), HashMap::new(), Vec::new());
-        let (round, steps) = (self.round.clone(), self.steps.clone());
+        let random = StdRng::seed_from_u64(seed);
+        let clients = HashMap::new();
+        let versions = Vec::new();
+        let round = self.round.clone();
+        let steps = self.steps.clone();
         Worker { number, bucket, endpoints, clients, random, round, steps, versions }
     }
 }

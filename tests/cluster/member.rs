@@ -85,8 +85,11 @@ impl Member {
             Some(disk) => disk.path().join("data"),
             None => of_this(&format!("-data-{at}")),
         };
-        let (data_dirs, log) = ((0..count).map(data_dir).collect(), of_this(".log"));
-        let (running, is_paused, has_failed_disk) = (None, false, false);
+        let data_dirs = (0..count).map(data_dir).collect();
+        let log = of_this(".log");
+        let running = None;
+        let is_paused = false;
+        let has_failed_disk = false;
         Self { number, site, disks, clock, data_dirs, log, s3, peer, web, running, is_paused, has_failed_disk }
     }
 

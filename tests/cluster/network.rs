@@ -34,7 +34,8 @@ pub struct Network {
 impl Network {
     /// Returns `None` and prints a message if this machine does not allow it.
     pub fn new() -> Option<Self> {
-        let (process, number) = (std::process::id(), NETWORKS.fetch_add(1, Ordering::Relaxed));
+        let process = std::process::id();
+        let number = NETWORKS.fetch_add(1, Ordering::Relaxed);
         let name = format!("og{}{}", process % 1_000_000, (b'a' + number % 26) as char);
         let subnet = format!("10.{}.{}", 64 + number % 64, process % 256);
         let network = Self { name, subnet, nodes: Mutex::default(), cuts: Mutex::default(), relays: Mutex::default() };
@@ -69,7 +70,8 @@ impl Network {
 
     /// Drops packets from `from` to `to`, but not those in the other direction.
     pub fn cut(&self, from: usize, to: usize) {
-        let (space, address) = (self.space(from), self.address(to));
+        let space = self.space(from);
+        let address = self.address(to);
         let cut =
             ip(&["-n", &space, "neigh", "replace", &address, "lladdr", NOBODY, "dev", DEVICE, "nud", "permanent"]);
         assert!(cut, "cannot cut {from} → {to}");
@@ -91,7 +93,8 @@ impl Network {
     }
 
     fn try_add(&self, node: usize) -> bool {
-        let (space, outside) = (self.space(node), format!("{}{node}", self.name));
+        let space = self.space(node);
+        let outside = format!("{}{node}", self.name);
         let address = format!("{}/24", self.address(node));
         self.nodes.lock().unwrap().insert(node);
         ip(&["netns", "add", &space])

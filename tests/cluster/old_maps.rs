@@ -45,7 +45,8 @@ async fn a_node_that_slept_over_a_split_reads_nothing_old() {
 
         let mut reads = JoinSet::new();
         for bucket in buckets.iter().flat_map(|bucket| vec![bucket; READS]) {
-            let (bucket, address) = (bucket.clone(), fleet.members[asleep].s3.clone());
+            let bucket = bucket.clone();
+            let address = fleet.members[asleep].s3.clone();
             reads.spawn(async move { (bucket.name.clone(), read(&bucket, &address).await) });
         }
         tokio::time::sleep(ARRIVAL).await;
@@ -69,7 +70,8 @@ fn splittable(fleet: &Fleet) -> Option<u64> {
 }
 
 fn split_group(fleet: &Fleet, group: u64) {
-    let (begun, count) = (Instant::now(), fleet.groups().len());
+    let begun = Instant::now();
+    let count = fleet.groups().len();
     while fleet.groups().len() == count {
         assert!(begun.elapsed() < WAIT_MAX, "group {group} is not split");
         // Refused while the split is running.

@@ -64,14 +64,16 @@ impl Proof {
 
     pub fn heal(&mut self, harm: &str) {
         let (begun, before) = self.mark;
-        let (harmed, meanwhile) = (begun.elapsed(), self.load.count() - before);
+        let harmed = begun.elapsed();
+        let meanwhile = self.load.count() - before;
         block_in_place(|| self.fleet.heal());
         println!("{harm} for {harmed:.1?}, {meanwhile} operations meanwhile");
     }
 
     /// Runs `work` on the fleet while clients continue.
     pub fn under_load<T>(&mut self, what: &str, work: impl FnOnce(&mut Fleet) -> T) -> T {
-        let (begun, before) = (Instant::now(), self.load.count());
+        let begun = Instant::now();
+        let before = self.load.count();
         let done = block_in_place(|| work(&mut self.fleet));
         self.load.assert_alive();
         println!("{what}: {:.1?}, {} operations meanwhile", begun.elapsed(), self.load.count() - before);

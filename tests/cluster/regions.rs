@@ -78,7 +78,8 @@ impl Region {
     fn write(&self, seed: u64, stop: &Arc<AtomicBool>, writers: &mut JoinSet<()>) {
         for writer in 0..WRITERS {
             let clients: Vec<Client> = (0..self.fleet.members.len()).map(|member| self.client(member)).collect();
-            let (acknowledged, stop) = (self.acknowledged.clone(), stop.clone());
+            let acknowledged = self.acknowledged.clone();
+            let stop = stop.clone();
             let mut random = StdRng::seed_from_u64(seed + writer);
             writers.spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
@@ -93,17 +94,23 @@ impl Region {
 
     /// Returns one line for each version and delete marker, sorted by key and id.
     async fn versions(&self) -> Vec<String> {
-        let (mut all, client) = (Vec::new(), patient(&self.client(0)));
+        let mut all = Vec::new();
+        let client = patient(&self.client(0));
         let mut pages = client.list_object_versions().bucket(BUCKET).max_keys(1_000);
         loop {
             let page = pages.clone().send().await.unwrap();
             let versions = page.versions().iter().map(|version| {
-                let (key, id) = (version.key().unwrap(), version.version_id().unwrap());
-                let (etag, size, latest) = (version.e_tag().unwrap(), version.size(), version.is_latest());
+                let key = version.key().unwrap();
+                let id = version.version_id().unwrap();
+                let etag = version.e_tag().unwrap();
+                let size = version.size();
+                let latest = version.is_latest();
                 format!("{key} {id} {etag} {size:?} {:?} {latest:?}", version.last_modified().unwrap())
             });
             let markers = page.delete_markers().iter().map(|marker| {
-                let (key, id, latest) = (marker.key().unwrap(), marker.version_id().unwrap(), marker.is_latest());
+                let key = marker.key().unwrap();
+                let id = marker.version_id().unwrap();
+                let latest = marker.is_latest();
                 format!("{key} {id} deleted {:?} {latest:?}", marker.last_modified().unwrap())
             });
             all.extend(versions.chain(markers));
@@ -120,7 +127,9 @@ impl Region {
     /// Checks that the content of a version matches its ETag. `version` is a line of `versions`.
     async fn assert_readable(&self, version: &str) {
         let mut words = version.split(' ');
-        let (key, id, etag) = (words.next().unwrap(), words.next().unwrap(), words.next().unwrap());
+        let key = words.next().unwrap();
+        let id = words.next().unwrap();
+        let etag = words.next().unwrap();
         let read = patient(&self.client(0)).get_object().bucket(BUCKET).key(key).version_id(id).send().await.unwrap();
         let bytes = read.body.collect().await.unwrap().into_bytes();
         assert_eq!(format!("\"{}\"", hex::encode(Md5::digest(&bytes))), etag, "{version}");
@@ -210,10 +219,12 @@ fn peer(here: &Fleet, name: &str, there: &Fleet, own_name: &str) {
 }
 
 async fn assert_same(here: &Region, there: &Region) {
-    let (ours, theirs) = (here.versions().await, there.versions().await);
+    let ours = here.versions().await;
+    let theirs = there.versions().await;
     let differing = ours.iter().zip(&theirs).find(|(ours, theirs)| ours != theirs);
     assert_eq!((differing, ours.len()), (None, theirs.len()));
-    let (ours, theirs) = (here.bucket.counters(&here.fleet), there.bucket.counters(&there.fleet));
+    let ours = here.bucket.counters(&here.fleet);
+    let theirs = there.bucket.counters(&there.fleet);
     assert_eq!(ours, theirs);
     for (number, version) in here.versions().await.iter().enumerate() {
         // Reading every version would take too long.
@@ -246,7 +257,8 @@ async fn regions_of(fleets: Vec<Fleet>) -> Vec<Region> {
 /// Writes to all regions under faults, and checks that they have the same versions afterwards. `meanwhile` runs in each
 /// round before the fault.
 async fn prove(regions: &mut [Region], random: &mut StdRng, meanwhile: impl Fn(&[Region], usize)) {
-    let (stop, mut writers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
+    let stop = Arc::new(AtomicBool::new(false));
+    let mut writers = JoinSet::new();
     for region in regions.iter() {
         region.write(random.random(), &stop, &mut writers);
     }

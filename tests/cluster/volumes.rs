@@ -97,7 +97,8 @@ async fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
     let user = User::create(&fleet).await;
     let mut stored = Stored::new();
     for number in 0..3 * OBJECTS {
-        let (key, body) = (number.to_string(), pattern(OBJECT_BYTES, number as u64));
+        let key = number.to_string();
+        let body = pattern(OBJECT_BYTES, number as u64);
         user.store(&key, &body).await;
         stored.insert(key, body);
     }
@@ -160,7 +161,8 @@ impl User {
     async fn store_each_size(&self, round: u64) -> Stored {
         let mut stored = Stored::new();
         for (seed, bytes) in (10 * round..).zip(SIZES) {
-            let (key, body) = (format!("round-{round}/{bytes}"), pattern(bytes, seed));
+            let key = format!("round-{round}/{bytes}");
+            let body = pattern(bytes, seed);
             self.store(&key, &body).await;
             stored.insert(key, body);
         }
@@ -180,7 +182,8 @@ impl User {
                 break;
             }
             let bytes = SIZES[number as usize % 2];
-            let (key, body) = (format!("writer-{writer}/{number}"), pattern(bytes, writer * 1_000_000 + number));
+            let key = format!("writer-{writer}/{number}");
+            let body = pattern(bytes, writer * 1_000_000 + number);
             if self.put(&key, &body).await.is_some() {
                 stored.insert(key, body);
             }

@@ -136,7 +136,8 @@ async fn each_version_has_its_own_list() {
         let put = client.put_object().bucket(&bucket).key("k").acl(acl).body(pattern(300, 1).into());
         put.send().await.unwrap().version_id.unwrap()
     };
-    let (public, private) = (put(ObjectCannedAcl::PublicRead).await, put(ObjectCannedAcl::Private).await);
+    let public = put(ObjectCannedAcl::PublicRead).await;
+    let private = put(ObjectCannedAcl::Private).await;
     let path = format!("/{bucket}/k");
     let read = async |version: &str| get(&*server().await, &path, &[("versionId", version)]).await.status;
     assert_eq!((read(&public).await, read(&private).await), (200, 403));
@@ -153,7 +154,8 @@ async fn each_version_has_its_own_list() {
 #[tokio::test]
 async fn grants_name_users_and_groups() {
     let (client, bucket) = test_bucket().await;
-    let (other, id) = (other_client().await, other_id().await);
+    let other = other_client().await;
+    let id = other_id().await;
     let put = client.put_object().bucket(&bucket).key("k").body(pattern(300, 1).into());
     put.grant_read(format!("id=\"{id}\"")).grant_read_acp(format!("uri=\"{ALL_USERS}\"")).send().await.unwrap();
     assert_eq!(code(&other.get_object().bucket(&bucket).key("k").send().await), "ok");
@@ -180,7 +182,8 @@ async fn grants_name_users_and_groups() {
 #[tokio::test]
 async fn another_account_with_full_control_of_a_bucket_has_what_lists_give() {
     let (client, bucket) = test_bucket().await;
-    let (other, id) = (other_client().await, other_id().await);
+    let other = other_client().await;
+    let id = other_id().await;
     assert_eq!(put(&client, &bucket, "k", None).await, "ok");
     let grant = client.put_bucket_acl().bucket(&bucket).grant_full_control(format!("id={id}"));
     grant.send().await.unwrap();
@@ -232,7 +235,8 @@ async fn who_writes_an_object_owns_it_unless_it_is_given_away() {
 #[tokio::test]
 async fn a_policy_that_lets_others_write_does_not_let_them_publish() {
     let (client, bucket) = test_bucket().await;
-    let (other, account) = (other_client().await, other_account().await);
+    let other = other_client().await;
+    let account = other_account().await;
     set_policy(&client, &bucket, json!([allow(&account, json!("s3:PutObject"), keys(&bucket, "*"))])).await;
     let publish = || other.put_object_acl().bucket(&bucket).key("k").acl(ObjectCannedAcl::PublicRead).send();
     for closed in [ObjectCannedAcl::Private, ObjectCannedAcl::BucketOwnerRead, ObjectCannedAcl::BucketOwnerFullControl]
@@ -302,7 +306,8 @@ async fn with_an_enforced_owner_lists_are_refused() {
 
 #[tokio::test]
 async fn a_bucket_is_open_from_the_beginning() {
-    let (client, bucket) = (client().await, unique("open"));
+    let client = client().await;
+    let bucket = unique("open");
     let create = || client.create_bucket().bucket(&bucket).acl(BucketCannedAcl::PublicRead).send();
     create().await.unwrap();
     create().await.expect("repeating the same request is no error");

@@ -93,7 +93,8 @@ async fn buckets_are_listed_in_pages() {
 #[tokio::test]
 async fn location_is_what_was_said() {
     let client = client().await;
-    let (here, there) = (unique("here"), unique("there"));
+    let here = unique("here");
+    let there = unique("there");
     client.create_bucket().bucket(&here).send().await.unwrap();
     let configuration =
         CreateBucketConfiguration::builder().location_constraint(BucketLocationConstraint::EuNorth1).build();

@@ -195,7 +195,8 @@ async fn a_composite_checksum_is_of_the_parts() {
         .await
         .unwrap();
     assert_eq!(attributes.e_tag(), head.e_tag().map(|etag| etag.trim_matches('"')));
-    let (of_head, of_attributes) = (head.checksum_sha256().unwrap(), attributes.checksum().unwrap().checksum_sha256());
+    let of_head = head.checksum_sha256().unwrap();
+    let of_attributes = attributes.checksum().unwrap().checksum_sha256();
     assert_eq!(of_head.strip_suffix("-2"), of_attributes, "only GetObjectAttributes omits the number of parts");
     assert_eq!(attributes.object_size(), Some(bodies.iter().map(Vec::len).sum::<usize>() as i64));
     let parts = attributes.object_parts().unwrap();

@@ -39,7 +39,9 @@ async fn to_delete_the_name_of_a_folder_deletes_nothing() {
 
 #[tokio::test]
 async fn a_private_file_stays_private_until_the_metadata_says_otherwise() {
-    let (client, drive, key) = (client().await, "root--drive", unique("private"));
+    let client = client().await;
+    let drive = "root--drive";
+    let key = unique("private");
     // Another test may have created it.
     let _ = client.create_bucket().bucket(drive).send().await;
     let put = || client.put_object().bucket(drive).key(&key);

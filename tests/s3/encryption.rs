@@ -56,7 +56,8 @@ macro_rules! with_source_key {
 /// A client over TLS, and a new bucket.
 async fn tls_bucket() -> (Arc<Server>, Client, String) {
     let server = server().await;
-    let (client, bucket) = (server.tls_client(), unique("sealed"));
+    let client = server.tls_client();
+    let bucket = unique("sealed");
     client.create_bucket().bucket(&bucket).send().await.unwrap();
     (server, client, bucket)
 }
@@ -81,12 +82,14 @@ async fn an_encrypted_object_reads_like_any_other() {
     let (client, bucket) = test_bucket().await;
     // Inline, one chunk, several chunks.
     for bytes in [1, 20_000, 300_000, 9 << 20] {
-        let (key, body) = (format!("k{bytes}"), pattern(bytes, 3));
+        let key = format!("k{bytes}");
+        let body = pattern(bytes, 3);
         let put = client.put_object().bucket(&bucket).key(&key).server_side_encryption(Encryption::Aes256);
         let put = put.body(body.clone().into()).send().await.unwrap();
         assert_eq!(put.server_side_encryption(), Some(&Encryption::Aes256));
         assert_eq!(read(&client, &bucket, &key).await, (body.clone(), Some(Encryption::Aes256)));
-        let (from, to) = (bytes / 3, bytes - 1);
+        let from = bytes / 3;
+        let to = bytes - 1;
         let range = client.get_object().bucket(&bucket).key(&key).range(format!("bytes={from}-{to}")).send().await;
         assert_eq!(range.unwrap().body.collect().await.unwrap().to_vec(), body[from..], "{bytes}");
     }
@@ -121,7 +124,8 @@ async fn upload(client: &Client, bucket: &str, key: &str, marker: &[u8], encrypt
     let created = created.set_server_side_encryption(encryption.clone()).send().await.unwrap();
     assert_eq!(created.server_side_encryption(), encryption.as_ref());
     let id = created.upload_id().unwrap();
-    let (mut whole, mut parts) = (Vec::new(), CompletedMultipartUpload::builder());
+    let mut whole = Vec::new();
+    let mut parts = CompletedMultipartUpload::builder();
     for (number, bytes) in [(1, PART_BYTES), (2, 1_000)] {
         let body: Vec<u8> = marker.iter().copied().cycle().take(bytes).collect();
         whole.extend_from_slice(&body);
@@ -162,7 +166,8 @@ async fn nothing_encrypted_can_be_read_on_the_disk() {
         let whole = upload(&client, "jars", name, &parts, encryption.clone()).await;
         assert!(read(&client, "jars", name).await == (whole, encryption), "{name}");
     }
-    let (sealed, secret) = (server.tls_client(), key(0xC7));
+    let sealed = server.tls_client();
+    let secret = key(0xC7);
     for (size, repeats) in [("small", 1), ("large", 20_000)] {
         let put = sealed
             .put_object()
@@ -186,7 +191,8 @@ async fn an_object_with_a_customer_key_needs_it() {
     let right = key(1);
     // Empty, inline, one chunk, several chunks.
     for bytes in [0, 20_000, 300_000, 9 << 20] {
-        let (name, body) = (format!("k{bytes}"), pattern(bytes, 3));
+        let name = format!("k{bytes}");
+        let body = pattern(bytes, 3);
         let put = with_key!(client.put_object().bucket(&bucket).key(&name), Some(&right));
         let put = put.body(body.clone().into()).send().await.unwrap();
         assert_eq!((put.sse_customer_algorithm(), put.sse_customer_key_md5()), (Some("AES256"), Some(&*right.md5)));
@@ -200,7 +206,8 @@ async fn an_object_with_a_customer_key_needs_it() {
         assert_eq!((got.e_tag().unwrap().trim_matches('"'), got.server_side_encryption()), (&*etag, None));
         assert!(got.body.collect().await.unwrap().to_vec() == body, "{bytes}");
         if bytes > 0 {
-            let (from, to) = (bytes / 3, bytes - 2);
+            let from = bytes / 3;
+            let to = bytes - 2;
             let range = with_key!(get(), Some(&right)).range(format!("bytes={from}-{to}")).send().await.unwrap();
             assert!(range.body.collect().await.unwrap().to_vec() == body[from..=to], "{bytes}");
         }
@@ -292,7 +299,8 @@ async fn copies_change_how_objects_are_encrypted() {
                 let get = || with_key!(client.get_object().bucket(&bucket).key(name), to.key().as_ref());
                 let all = get().send().await.unwrap().body.collect().await.unwrap().to_vec();
                 assert!(all == *whole, "{what}: {name}");
-                let (start, end) = (65_000, 131_100);
+                let start = 65_000;
+                let end = 131_100;
                 let range = get().range(format!("bytes={start}-{end}")).send().await.unwrap();
                 assert!(range.body.collect().await.unwrap().to_vec() == whole[start..=end], "{what}: {name}");
             }
@@ -309,7 +317,8 @@ async fn copies_change_how_objects_are_encrypted() {
 #[tokio::test]
 async fn parts_need_the_key_of_their_upload() {
     let (_server, client, bucket) = tls_bucket().await;
-    let (right, wrong) = (key(1), key(2));
+    let right = key(1);
+    let wrong = key(2);
     let begun = with_key!(client.create_multipart_upload().bucket(&bucket).key("k"), Some(&right));
     let begun = begun.storage_class(StorageClass::ReducedRedundancy).send().await.unwrap();
     assert_eq!(begun.sse_customer_key_md5(), Some(&*right.md5));

@@ -67,7 +67,8 @@ async fn a_signed_form_uploads_what_its_policy_allows() {
         ];
         post(host, path, &fields, ("n.txt", content)).await
     };
-    let (path, host) = (format!("/{bucket}"), server.address.to_string());
+    let path = format!("/{bucket}");
+    let host = server.address.to_string();
     let created = post_to(&host, &path, "in/${filename}", "hello").await;
     assert!(created.starts_with("HTTP/1.1 201") && created.contains("<Key>in/n.txt</Key>"), "{created}");
     assert!(created.contains(&format!("<Location>http://{host}/{bucket}/in/n.txt</Location>")), "{created}");
@@ -135,7 +136,8 @@ async fn a_form_without_a_policy_may_do_what_everybody_may() {
 #[tokio::test]
 async fn a_form_locks_what_it_uploads() {
     let server = server().await;
-    let (client, bucket) = (client().await, unique("locked"));
+    let client = client().await;
+    let bucket = unique("locked");
     client.create_bucket().bucket(&bucket).object_lock_enabled_for_bucket(true).send().await.unwrap();
     let checksum = ("x-amz-checksum-sha256", "LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=");
     let hold = ("x-amz-object-lock-legal-hold", "ON");
@@ -159,7 +161,8 @@ async fn a_form_locks_what_it_uploads() {
 async fn a_form_stays_small() {
     let (_client, bucket) = test_bucket().await;
     let server = server().await;
-    let (value, name) = ("${filename}".repeat(1000), "n".repeat(10_000));
+    let value = "${filename}".repeat(1000);
+    let name = "n".repeat(10_000);
     let fields = [("key", "k"), ("x-amz-meta-a", value.as_str())];
     let refused = post(&server.address.to_string(), &format!("/{bucket}"), &fields, (&name, "")).await;
     assert_eq!(code(&refused), "MaxPostPreDataLengthExceededError");

@@ -97,7 +97,8 @@ async fn a_repeated_completion_answers_with_the_imported_id() {
 
 #[tokio::test]
 async fn only_an_administrator_sets_an_id() {
-    let (client, bucket) = (other_client().await, unique("bucket"));
+    let client = other_client().await;
+    let bucket = unique("bucket");
     client.create_bucket().bucket(&bucket).send().await.unwrap();
     enable_versioning(&client, &bucket).await;
     for id in [OLD, MARKER] {

@@ -11,7 +11,8 @@ async fn each_page_says_where_the_next_one_begins() {
         client.put_object().bucket(&bucket).key(key).send().await.unwrap();
     }
     let expected = ["a", "b/", "c c", "é/", "옹기"];
-    let (mut listed, mut token) = (Vec::new(), None);
+    let mut listed = Vec::new();
+    let mut token = None;
     loop {
         let page = client.list_objects_v2().bucket(&bucket).delimiter("/").max_keys(2).set_continuation_token(token);
         let page = page.send().await.unwrap();
@@ -27,7 +28,8 @@ async fn each_page_says_where_the_next_one_begins() {
     }
     assert_eq!(listed, expected);
 
-    let (mut listed, mut marker) = (Vec::new(), None);
+    let mut listed = Vec::new();
+    let mut marker = None;
     loop {
         let page = client.list_objects().bucket(&bucket).delimiter("/").max_keys(2).set_marker(marker);
         let page = page.send().await.unwrap();

@@ -23,7 +23,8 @@ async fn logs(client: &Client, target: &str, lines: usize) -> (Vec<String>, Vec<
     let begun = Instant::now();
     loop {
         server().await.services.access_logs.deliver("us-east-1", Duration::ZERO).await;
-        let (mut keys, mut records) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut records = Vec::new();
         for object in client.list_objects_v2().bucket(target).send().await.unwrap().contents() {
             let key = object.key().unwrap();
             let log = client.get_object().bucket(target).key(key).send().await.unwrap();
@@ -41,7 +42,8 @@ async fn logs(client: &Client, target: &str, lines: usize) -> (Vec<String>, Vec<
 
 /// Splits a record as tools do: at spaces that are not between quotation marks or brackets.
 fn fields(record: &str) -> Vec<String> {
-    let (mut fields, mut end) = (vec![String::new()], None);
+    let mut fields = vec![String::new()];
+    let mut end = None;
     for character in record.chars() {
         match (end, character) {
             (None, ' ') => fields.push(String::new()),
@@ -103,7 +105,8 @@ async fn requests_are_recorded_in_the_format_of_amazon() {
 #[tokio::test]
 async fn logs_go_to_buckets_of_the_same_owner() {
     let (client, bucket) = test_bucket().await;
-    let (locked, of_other) = (unique("locked"), unique("others"));
+    let locked = unique("locked");
+    let of_other = unique("others");
     client.create_bucket().bucket(&locked).object_lock_enabled_for_bucket(true).send().await.unwrap();
     let other = other_client().await;
     other.create_bucket().bucket(&of_other).send().await.unwrap();

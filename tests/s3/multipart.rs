@@ -141,7 +141,9 @@ async fn uploads_are_listed_by_key_with_prefixes() {
     for key in ["a/1", "a/2", "b", "b", "c/1"] {
         expected.push((key.to_owned(), begin(&client, &bucket, key).await));
     }
-    let (mut listed, mut key, mut upload) = (Vec::new(), None, None);
+    let mut listed = Vec::new();
+    let mut key = None;
+    let mut upload = None;
     loop {
         let page = client.list_multipart_uploads().bucket(&bucket).max_uploads(1);
         let page = page.set_key_marker(key).set_upload_id_marker(upload).send().await.unwrap();

@@ -24,7 +24,8 @@ fn in_days(days: u32) -> DateTime {
 }
 
 async fn locked_bucket() -> (SharedClient, String) {
-    let (client, bucket) = (client().await, unique("locked"));
+    let client = client().await;
+    let bucket = unique("locked");
     client.create_bucket().bucket(&bucket).object_lock_enabled_for_bucket(true).send().await.unwrap();
     (client, bucket)
 }
@@ -192,7 +193,8 @@ async fn copies_and_uploads_in_parts_are_locked_too() {
 #[tokio::test]
 async fn a_copy_from_a_drive_is_locked_whatever_its_checksum() {
     let (client, bucket) = locked_bucket().await;
-    let (drive, key) = ("root--drive", unique("composite"));
+    let drive = "root--drive";
+    let key = unique("composite");
     client.create_bucket().bucket(drive).send().await.ok();
     let create = client.create_multipart_upload().bucket(drive).key(&key).checksum_algorithm(ChecksumAlgorithm::Sha256);
     let upload = create.send().await.unwrap().upload_id().unwrap().to_owned();

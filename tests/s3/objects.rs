@@ -135,7 +135,8 @@ async fn readers_see_one_version_or_the_next_while_it_is_overwritten() {
     let (client, bucket) = test_bucket().await;
     client.put_object().bucket(&bucket).key("k").body(vec![0; 1000].into()).send().await.unwrap();
     let writer = {
-        let (client, bucket) = (client.clone(), bucket.clone());
+        let client = client.clone();
+        let bucket = bucket.clone();
         tokio::spawn(async move {
             for round in 1..60 {
                 client.put_object().bucket(&bucket).key("k").body(vec![round; 1000].into()).send().await.unwrap();

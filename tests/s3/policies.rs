@@ -186,7 +186,8 @@ async fn headers_are_neither_conditions_nor_proofs() {
 #[tokio::test]
 async fn another_user_writes_where_they_may() {
     let (client, bucket, _server) = jars().await;
-    let (outsider, account) = (other_client().await, other_account().await);
+    let outsider = other_client().await;
+    let account = other_account().await;
     let actions = json!(["s3:PutObject", "s3:DeleteObject"]);
     set_policy(&client, &bucket, json!([allow(&account, actions, keys(&bucket, "open/*"))])).await;
     put(&outsider, &bucket, "open/b").await;
@@ -228,7 +229,8 @@ async fn another_user_writes_where_they_may() {
 #[tokio::test]
 async fn other_accounts_are_not_told_what_is_the_owners() {
     let (client, bucket, server) = jars().await;
-    let (outsider, account) = (other_client().await, other_account().await);
+    let outsider = other_client().await;
+    let account = other_account().await;
     let lock = || {
         let locked = outsider.put_object().bucket(&bucket).key("closed/b").body(pattern(1, 1).into());
         locked.object_lock_legal_hold_status(ObjectLockLegalHoldStatus::On).send()
@@ -263,7 +265,9 @@ async fn other_accounts_are_not_told_what_is_the_owners() {
 #[tokio::test]
 async fn a_copy_reads_in_the_name_of_who_asks() {
     let (client, bucket, _server) = jars().await;
-    let (outsider, account, own) = (other_client().await, other_account().await, unique("own"));
+    let outsider = other_client().await;
+    let account = other_account().await;
+    let own = unique("own");
     outsider.create_bucket().bucket(&own).send().await.unwrap();
     let both = json!([keys(&bucket, "open/*")]);
     set_policy(&client, &bucket, json!([allow(&account, json!(["s3:GetObject", "s3:PutObject"]), both)])).await;
@@ -312,7 +316,8 @@ async fn the_quota_of_the_owner_counts_and_a_disabled_owner_admits_nobody() {
     let user = identity.create_user(user).await.unwrap();
     let key = identity.create_access_key(user, "").await.unwrap();
     let owner = client_with(&server.endpoint(), &key.access_key, key.secret.expose());
-    let (outsider, bucket) = (other_client().await, unique("small-bucket"));
+    let outsider = other_client().await;
+    let bucket = unique("small-bucket");
     owner.create_bucket().bucket(&bucket).send().await.unwrap();
     set_policy(&owner, &bucket, json!([allow("*", json!(["s3:PutObject", "s3:GetObject"]), keys(&bucket, "*"))])).await;
     let put = async |key: &str, bytes| {
@@ -346,7 +351,8 @@ async fn who_began_an_upload_may_look_at_it_and_abort_it() {
     let abort = async |upload: &str| {
         code(&outsider.abort_multipart_upload().bucket(&bucket).key("k").upload_id(upload).send().await)
     };
-    let (own, of_owner) = (begin(&outsider).await, begin(&client).await);
+    let own = begin(&outsider).await;
+    let of_owner = begin(&client).await;
     assert_eq!((look(&of_owner).await, abort(&of_owner).await), ("AccessDenied".to_owned(), "AccessDenied".to_owned()));
     assert_eq!(look(&own).await, "ok");
 

@@ -356,7 +356,9 @@ async fn shut_out(server: &Server) -> Vec<(&'static str, KeyPair)> {
         let user = NewUser { name: name.to_owned(), admin: true, quota_bytes: None };
         identity.create_user(user).await.unwrap()
     };
-    let (enabled, disabled, deleted) = (user("enabled").await, user("disabled").await, user("deleted").await);
+    let enabled = user("enabled").await;
+    let disabled = user("disabled").await;
+    let deleted = user("deleted").await;
     let key = async |user| identity.create_access_key(user, "").await.unwrap();
     let keys = [
         ("disabled key", key(enabled).await),

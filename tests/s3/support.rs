@@ -180,7 +180,8 @@ pub async fn other_client() -> SharedClient {
 
 /// A client of the root user, and a bucket that no other test uses.
 pub async fn test_bucket() -> (SharedClient, String) {
-    let (client, bucket) = (client().await, unique("bucket"));
+    let client = client().await;
+    let bucket = unique("bucket");
     client.create_bucket().bucket(&bucket).send().await.unwrap();
     (client, bucket)
 }

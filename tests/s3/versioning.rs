@@ -109,7 +109,9 @@ async fn versions_are_listed_in_pages() {
         expected.push((key.to_owned(), put.version_id().unwrap().to_owned()));
     }
     expected[..3].reverse();
-    let (mut listed, mut key, mut version) = (Vec::new(), None, None);
+    let mut listed = Vec::new();
+    let mut key = None;
+    let mut version = None;
     loop {
         let page = client.list_object_versions().bucket(&bucket).max_keys(2);
         let page = page.set_key_marker(key).set_version_id_marker(version).send().await.unwrap();

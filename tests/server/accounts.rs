@@ -28,7 +28,8 @@ async fn a_sign_in_lives_from_refresh_to_refresh() {
     assert_eq!((first.status, first.header("cache-control")), (StatusCode::OK, "no-store"), "{}", first.text());
     assert_eq!((first.text_of("token_type"), &first.json()["expires_in"]), ("bearer".into(), &14400.into()));
     assert_eq!(first.text_of("account_id").len(), 40);
-    let (access, token) = (first.text_of("access_token"), first.text_of("refresh_token"));
+    let access = first.text_of("access_token");
+    let token = first.text_of("refresh_token");
     let sessions = get(&node, Proof::Bearer(&access), "/account/sessions").await.json();
     let session = &sessions["sessions"][0];
     assert_eq!((&session["device"], &session["current"]), (&json!("laptop"), &json!(true)), "{sessions}");
@@ -37,7 +38,8 @@ async fn a_sign_in_lives_from_refresh_to_refresh() {
     assert_eq!(refresh(&node, &made_up).await.status, StatusCode::BAD_REQUEST);
     form(&node, "/oauth2/revoke", &[("token", &made_up)]).await;
     let second = refresh(&node, &token).await;
-    let (newer_access, newer) = (second.text_of("access_token"), second.text_of("refresh_token"));
+    let newer_access = second.text_of("access_token");
+    let newer = second.text_of("refresh_token");
     assert_ne!((&newer_access, &newer), (&access, &token));
     assert!(is_in(&node, Proof::Bearer(&access)).await, "an access token is valid for four hours");
     assert!(is_in(&node, Proof::Bearer(&newer_access)).await);
@@ -110,7 +112,8 @@ async fn an_app_password_works_until_it_is_revoked() {
     let access = sign_in(&node, "ana", PASSWORD).await.text_of("access_token");
     let owner = Proof::Bearer(&access);
     let made = call(&node, owner, Method::POST, "/account/app_passwords", Some(json!({"name": "backup"}))).await;
-    let (id, password) = (made.text_of("id"), made.text_of("password"));
+    let id = made.text_of("id");
+    let password = made.text_of("password");
     assert!(is_in(&node, Proof::Basic("ana", &password)).await);
     assert!(!is_in(&node, Proof::Basic("bob", &password)).await, "under another name");
     assert!(!is_in(&node, Proof::Basic("ana", PASSWORD)).await, "the account's password is only for signing in");
@@ -138,7 +141,8 @@ async fn an_access_key_that_a_user_made_opens_their_buckets_until_it_is_deleted(
     let page = Page::open(&node, "ana", PASSWORD).await;
     let owner = page.proof();
     let made = call(&node, owner, Method::POST, "/account/access_keys", Some(json!({"name": "backup"}))).await;
-    let (access_key, secret_key) = (made.text_of("access_key"), made.text_of("secret_key"));
+    let access_key = made.text_of("access_key");
+    let secret_key = made.text_of("secret_key");
     let account = get(&node, owner, "/account").await;
     assert_eq!(account.text_of("s3"), node.s3, "the S3 address is shown");
     let bucket = async |method| {
@@ -168,7 +172,8 @@ async fn a_page_has_a_cookie_and_shows_that_it_is_ours() {
     for attribute in ["Path=/", "Secure", "HttpOnly", "SameSite=Strict"] {
         assert!(attributes.contains(attribute), "{attributes}");
     }
-    let (cookie, csrf) = (opened.cookie(), opened.text_of("csrf"));
+    let cookie = opened.cookie();
+    let csrf = opened.text_of("csrf");
     assert!(!opened.text().contains(&cookie), "scripts never see the cookie");
     let shown = get(&node, Proof::Page(&cookie, None), "/console/session").await;
     assert_eq!((shown.text_of("user"), shown.text_of("csrf")), ("ana".into(), csrf.clone()));
@@ -197,9 +202,12 @@ async fn a_page_has_a_cookie_and_shows_that_it_is_ours() {
 async fn a_new_password_ends_what_was_got_with_the_old_one() {
     let node = Node::start(&[]);
     create_user(&node, "ana");
-    let (one, other) = (sign_in(&node, "ana", PASSWORD).await, sign_in(&node, "ana", PASSWORD).await);
-    let (one, other) = (one.text_of("access_token"), other.text_of("access_token"));
-    let (asking, elsewhere) = (Proof::Bearer(&one), Proof::Bearer(&other));
+    let one = sign_in(&node, "ana", PASSWORD).await;
+    let other = sign_in(&node, "ana", PASSWORD).await;
+    let one = one.text_of("access_token");
+    let other = other.text_of("access_token");
+    let asking = Proof::Bearer(&one);
+    let elsewhere = Proof::Bearer(&other);
     let made = call(&node, asking, Method::POST, "/account/app_passwords", Some(json!({"name": "a"}))).await;
     let app_password = made.text_of("password");
     let change = async |old: &str, new: &str| {
@@ -237,7 +245,8 @@ async fn whoever_is_disabled_is_soon_out_everywhere() {
     let (_, [first, second, third]) = three_nodes(&directory);
     create_user(&first, "ana");
     let signed_in = sign_in(&second, "ana", PASSWORD).await;
-    let (access, token) = (signed_in.text_of("access_token"), signed_in.text_of("refresh_token"));
+    let access = signed_in.text_of("access_token");
+    let token = signed_in.text_of("refresh_token");
     let proof = Proof::Bearer(&access);
     let made = call(&third, proof, Method::POST, "/account/app_passwords", Some(json!({"name": "a"}))).await;
     let password = made.text_of("password");
@@ -290,7 +299,8 @@ async fn whoever_is_wrong_too_often_has_to_wait() {
 #[tokio::test]
 async fn nothing_that_opens_a_door_is_on_the_drive_or_in_the_log() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, log) = (directory.path().join("data"), directory.path().join("log"));
+    let data_dir = directory.path().join("data");
+    let log = directory.path().join("log");
     let mut command = crate::node::server(&data_dir);
     command.args(["--log", "trace,openraft=error"]).stderr(fs::File::create(&log).unwrap());
     command.env("ONGGI_ROOT_ACCESS_KEY", crate::node::ACCESS_KEY);

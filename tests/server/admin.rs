@@ -20,7 +20,8 @@ async fn a_user_lives_from_creation_to_deletion() {
     assert!(table.starts_with("NAME") && table.contains("\nana ") && table.contains("1MiB"), "{table}");
 
     let key = node.admin_json(&["key", "create", "ana", "--description", "laptop"]);
-    let (access_key, secret_key) = (key["access_key"].as_str().unwrap(), key["secret_key"].as_str().unwrap());
+    let access_key = key["access_key"].as_str().unwrap();
+    let secret_key = key["secret_key"].as_str().unwrap();
     let as_ana = async |method, path: &str, body: &[u8]| {
         let request = signed(method, &format!("{}{path}", node.s3), body, access_key, secret_key);
         send(&[], request).await.unwrap().status()
@@ -63,7 +64,8 @@ async fn only_admins_get_in() {
     let node = Node::start(&[]);
     node.admin_ok(&["user", "create", "guest"]);
     let key = node.admin_json(&["key", "create", "guest"]);
-    let (access_key, secret_key) = (key["access_key"].as_str().unwrap(), key["secret_key"].as_str().unwrap());
+    let access_key = key["access_key"].as_str().unwrap();
+    let secret_key = key["secret_key"].as_str().unwrap();
     for (access_key, secret_key) in
         [(access_key, secret_key), (crate::node::ACCESS_KEY, "wrong-secret"), ("nobody", "12345678")]
     {
@@ -101,7 +103,8 @@ async fn an_admin_gets_in_by_the_web_page() {
 async fn the_first_password_ends_with_the_first_key() {
     let node = Node::start(&[]);
     let new = node.admin_json(&["key", "create", "root"]);
-    let (access_key, secret) = (new["access_key"].as_str().unwrap(), new["secret_key"].as_str().unwrap());
+    let access_key = new["access_key"].as_str().unwrap();
+    let secret = new["secret_key"].as_str().unwrap();
     let page = Page::open(&node, "root", crate::node::SECRET_KEY).await;
     let path = format!("/account/access_keys/{}", crate::node::ACCESS_KEY);
     let refused = call(&node, page.proof(), Method::DELETE, &path, None).await;
@@ -251,7 +254,8 @@ async fn every_route_is_for_admins() {
 async fn a_body_that_is_not_the_signed_one_is_refused() {
     let node = Node::start(&[]);
     let url = format!("{}/admin/v1/users", node.web);
-    let (access_key, secret_key) = (crate::node::ACCESS_KEY, crate::node::SECRET_KEY);
+    let access_key = crate::node::ACCESS_KEY;
+    let secret_key = crate::node::SECRET_KEY;
     let signed = signed_for("onggi-admin", Method::POST, &url, br#"{"name":"ana"}"#, access_key, secret_key);
     let forged = signed.map(|_| br#"{"name":"eve"}"#.as_slice().to_vec().into());
     assert_eq!(send(&[&node.authority()], forged).await.unwrap().status(), StatusCode::BAD_REQUEST);

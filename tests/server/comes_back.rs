@@ -67,7 +67,8 @@ fn after_it_was_removed() {
 async fn from_an_old_copy_of_its_disk() {
     let directory = TempDir::new().unwrap();
     let (places, [first, _second, mut third]) = three_nodes(&directory);
-    let (data_dir, old) = (&places[2].data_dir, directory.path().join("copy"));
+    let data_dir = &places[2].data_dir;
+    let old = directory.path().join("copy");
     // A leader elected in between asks every replica anew for its log, and cannot notice the loss. Then try again.
     for attempt in 0..10 {
         assert!(third.terminate().success());

@@ -13,7 +13,8 @@ async fn a_group_is_split_between_its_two_users_who_notice_nothing() {
 
     node.admin_ok(&["user", "create", "ann"]);
     let key = node.admin_json(&["key", "create", "ann"]);
-    let (access_key, secret_key) = (key["access_key"].as_str().unwrap(), key["secret_key"].as_str().unwrap());
+    let access_key = key["access_key"].as_str().unwrap();
+    let secret_key = key["secret_key"].as_str().unwrap();
     let as_ann = async |method, path: &str, body: &[u8]| {
         let request = signed(method, &format!("{}{path}", node.s3), body, access_key, secret_key);
         send(&[], request).await.unwrap().status()

@@ -132,7 +132,9 @@ fn answer(node: &Node, attack: &Attack) -> Option<String> {
     let mut stream = TcpStream::connect(node.s3.trim_start_matches("http://")).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut writer = stream.try_clone().unwrap();
-    let (start, repeated, times) = (attack.start.clone(), attack.repeated.clone(), attack.times);
+    let start = attack.start.clone();
+    let repeated = attack.repeated.clone();
+    let times = attack.times;
     let writing = thread::spawn(move || {
         let _ = writer.write_all(&start);
         // Sends until the server closes the connection.

@@ -117,7 +117,8 @@ async fn streams_that_wait_for_scarce_memory_hold_up_no_other() {
     let (mut requests, connection) = handshake(TokioExecutor::new(), stream).await.unwrap();
     let _connection = tokio::spawn(connection);
     // Six of these fit into the buffers.
-    let (url, no_rules) = (format!("{}/bucket?lifecycle=", node.s3), vec![b' '; 4 << 20]);
+    let url = format!("{}/bucket?lifecycle=", node.s3);
+    let no_rules = vec![b' '; 4 << 20];
     let signed: Vec<_> = (0..9).map(|_| signed(Method::PUT, &url, &no_rules, ACCESS_KEY, SECRET_KEY)).collect();
     let sent: Vec<_> = signed.into_iter().map(|request| requests.send_request(request)).collect();
     for response in timeout(PATIENCE, futures::future::join_all(sent)).await.unwrap() {

@@ -45,7 +45,8 @@ fn a_node_alone_is_on_record_as_a_cluster_of_one() {
 fn tokens_are_shown_once_listed_and_revoked() {
     let node = Node::start(&[]);
     let created = node.admin_json(&["token", "create", "--expires", "30m", "--zone", "rack-2"]);
-    let (id, token) = (created["id"].as_str().unwrap(), created["token"].as_str().unwrap());
+    let id = created["id"].as_str().unwrap();
+    let token = created["token"].as_str().unwrap();
     assert!(token.starts_with("onggi-join-"), "{created}");
     let text = node.admin_ok(&["token", "create"]);
     assert!(text.contains("onggi server --join ") && text.contains("ONGGI_JOIN_TOKEN=onggi-join-"), "{text}");
@@ -156,7 +157,8 @@ fn a_loopback_address_does_not_go_on_record_among_other_machines() {
         let place = |name: &str, address: &str| {
             Place::new(&directory, &format!("{name} at {address}")).with_flags(&["--set", &advertise(address)])
         };
-        let (first, second) = (place("first", of_the_first), place("second", of_the_second));
+        let first = place("first", of_the_first);
+        let second = place("second", of_the_second);
         let member = first.start();
         let token = member.admin_json(&["token", "create"])["token"].as_str().unwrap().to_owned();
         let error = second.join_error(&first.peer, &token);
@@ -169,7 +171,8 @@ fn a_loopback_address_does_not_go_on_record_among_other_machines() {
 #[test]
 fn a_token_that_has_expired_is_said_to() {
     let directory = TempDir::new().unwrap();
-    let (first, second) = (Place::new(&directory, "first"), Place::new(&directory, "second"));
+    let first = Place::new(&directory, "first");
+    let second = Place::new(&directory, "second");
     let member = first.start();
     let token = member.admin_json(&["token", "create", "--expires", "1s"])["token"].as_str().unwrap().to_owned();
     member.wait_until("it expires", &["token", "list"], |list| list["tokens"][0]["state"] == "expired");

@@ -78,7 +78,8 @@ fn every_metric_that_wakes_somebody_has_an_alert() {
 #[test]
 fn alerts_fire_when_they_should_and_not_otherwise() {
     let directory = tempfile::tempdir().unwrap();
-    let (rules, tests) = (directory.path().join("alerts.yaml"), directory.path().join("tests.yaml"));
+    let rules = directory.path().join("alerts.yaml");
+    let tests = directory.path().join("tests.yaml");
     std::fs::write(&tests, ALERT_TESTS.replace("RULES", rules.to_str().unwrap())).unwrap();
     let run = |alerts: &str| {
         std::fs::write(&rules, alerts).unwrap();

@@ -20,7 +20,8 @@ pub struct Place {
 
 impl Place {
     pub fn new(directory: &TempDir, name: &str) -> Self {
-        let (peer, web) = (free_address(), free_address());
+        let peer = free_address();
+        let web = free_address();
         Self { data_dir: directory.path().join(name), peer, web, flags: Vec::new(), clock: None }
     }
 
@@ -98,7 +99,8 @@ impl Place {
 pub fn three_nodes(directory: &TempDir) -> ([Place; 3], [Node; 3]) {
     let places = ["first", "second", "third"].map(|name| Place::new(directory, name));
     let first = places[0].start();
-    let (second, third) = (places[1].join(&first), places[2].join(&first));
+    let second = places[1].join(&first);
+    let third = places[2].join(&first);
     wait_for_copies(&first, 3);
     (places, [first, second, third])
 }

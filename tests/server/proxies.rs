@@ -40,7 +40,8 @@ fn lines(log: &Path) -> Vec<Value> {
 #[tokio::test]
 async fn the_access_log_names_who_asked() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, log) = (directory.path().join("data"), directory.path().join("log"));
+    let data_dir = directory.path().join("data");
+    let log = directory.path().join("log");
     let mut command = server(&data_dir);
     command.args(BALANCER).args(["--log-format", "json"]).stderr(File::create(&log).unwrap());
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);

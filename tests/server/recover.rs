@@ -71,7 +71,8 @@ async fn root_gets_a_new_key_and_password_through_any_node() {
     assert!(said.status.success(), "{}", error_of(&said));
     let kept = std::fs::read_to_string(places[2].data_dir.join("root-recovery")).unwrap();
     let value = |name: &str| kept.lines().find_map(|line| line.strip_prefix(name)).unwrap().to_owned();
-    let (access_key, secret) = (value("ONGGI_ROOT_ACCESS_KEY="), value("ONGGI_ROOT_SECRET_KEY="));
+    let access_key = value("ONGGI_ROOT_ACCESS_KEY=");
+    let secret = value("ONGGI_ROOT_SECRET_KEY=");
     assert!(!String::from_utf8_lossy(&said.stdout).contains(&secret), "the secret is not printed");
 
     let third = places[2].start();
@@ -94,7 +95,8 @@ async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
     let places = ["first", "second", "third", "fourth", "fifth"].map(|name| Place::new(&directory, name));
     let first = places[0].start();
     first.s3_client().create_bucket().bucket("kept").send().await.unwrap();
-    let (second, third) = (places[1].join(&first), places[2].join(&first));
+    let second = places[1].join(&first);
+    let third = places[2].join(&first);
     wait_for_copies(&first, 3);
     for (number, bytes) in SIZES.into_iter().enumerate() {
         put(&second, &number.to_string(), &pattern(bytes, number as u64)).await;
@@ -110,7 +112,8 @@ async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
     std::fs::remove_dir_all(file("first")).unwrap();
     std::fs::remove_dir_all(file("second")).unwrap();
 
-    let (report, plan) = (file("report.json"), file("plan.json"));
+    let report = file("report.json");
+    let plan = file("plan.json");
     report_of(&file("third"), &report);
     let unheard = refusal(&["plan", "--lost", "2"], &[&report]);
     assert!(unheard.contains("node 1 votes in group 0, but has no report and is not named in --lost"), "{unheard}");
@@ -133,7 +136,8 @@ async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
         third.admin_ok(&["node", "drain", lost]);
         third.admin_ok(&["node", "remove", lost]);
     }
-    let (fourth, fifth) = (places[3].join(&third), places[4].join(&third));
+    let fourth = places[3].join(&third);
+    let fifth = places[4].join(&third);
     wait_for_copies(&third, 3);
     third.kill();
     for node in [&fourth, &fifth] {

@@ -52,7 +52,8 @@ async fn more_requests_than_are_worked_on() {
 
 /// Reads a whole response, and returns its head in lower case.
 fn answer(stream: &mut TcpStream) -> String {
-    let (mut head, mut byte) = (Vec::new(), [0]);
+    let mut head = Vec::new();
+    let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") {
         stream.read_exact(&mut byte).expect("a response");
         head.push(byte[0]);

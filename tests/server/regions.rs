@@ -47,7 +47,8 @@ fn refused(node: &Node, command: &[&str], expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_clusters_become_regions_of_each_other_until_one_forgets_the_other() {
-    let (berlin, paris) = (cluster("Berlin"), cluster("paris"));
+    let berlin = cluster("Berlin");
+    let paris = cluster("paris");
     let token = token(&berlin);
     assert!(token.starts_with("onggi-region-"));
     let add = ["region", "add", "de", &berlin.web, "--token", &token];
@@ -87,7 +88,9 @@ async fn is_reached(node: &Node) {
 
 #[test]
 fn a_token_is_for_one_region_for_a_while() {
-    let (home, other, third) = (cluster("home"), cluster("other"), cluster("third"));
+    let home = cluster("home");
+    let other = cluster("other");
+    let third = cluster("third");
     let used = token(&home);
     let add = |node: &Node, token: &str, more: &[&str], expected: &str| {
         refused(node, &[&["region", "add", "h", &home.web, "--token", token], more].concat(), expected);
@@ -109,7 +112,8 @@ fn a_token_is_for_one_region_for_a_while() {
 
 #[test]
 fn a_server_does_not_call_itself_unless_it_is_told_to() {
-    let (open, strict) = (cluster("open"), Node::start(&["--cluster-name", "strict"]));
+    let open = cluster("open");
+    let strict = Node::start(&["--cluster-name", "strict"]);
     let key = "`regions.allowed_networks`";
     refused(&strict, &["region", "add", "o", &open.web, "--token", &token(&open)], key);
     // `strict` would have to call the address that `open` names.
@@ -125,7 +129,8 @@ fn a_server_does_not_call_itself_unless_it_is_told_to() {
 async fn strangers_get_nothing_and_browsers_the_page() {
     let home = cluster("home");
     let RegionToken(token) = RegionToken::parse(&token(&home)).unwrap();
-    let (cluster, authority) = (token.cluster, token.credentials.authority.clone());
+    let cluster = token.cluster;
+    let authority = token.credentials.authority.clone();
     let name = RegionTls::server_name(cluster).unwrap();
 
     let mut roots = RootCertStore::empty();

@@ -16,7 +16,8 @@ const MASTER_KEY: &str = "c0ffee11c0ffee22c0ffee33c0ffee44c0ffee55c0ffee66c0ffee
 #[tokio::test]
 async fn secrets_are_nowhere_but_where_they_are_kept() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, log) = (directory.path().join("data"), directory.path().join("log"));
+    let data_dir = directory.path().join("data");
+    let log = directory.path().join("log");
     let mut command = server(&data_dir);
     command.args(["--log", "trace,openraft=error"]).stderr(File::create(&log).unwrap());
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
@@ -45,13 +46,15 @@ async fn secrets_are_nowhere_but_where_they_are_kept() {
 #[tokio::test]
 async fn secrets_of_the_first_start_are_in_two_files() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, log) = (directory.path().join("data"), directory.path().join("log"));
+    let data_dir = directory.path().join("data");
+    let log = directory.path().join("log");
     let mut command = server(&data_dir);
     command.args(["--log", "trace,openraft=error"]).stderr(File::create(&log).unwrap());
     let node = Node::run(command, &data_dir);
     let credentials = fs::read_to_string(data_dir.join("root-credentials")).unwrap();
     let value = |name: &str| credentials.lines().find_map(|line| line.strip_prefix(name)).unwrap().to_owned();
-    let (access_key, secret) = (value("ONGGI_ROOT_ACCESS_KEY="), value("ONGGI_ROOT_SECRET_KEY="));
+    let access_key = value("ONGGI_ROOT_ACCESS_KEY=");
+    let secret = value("ONGGI_ROOT_SECRET_KEY=");
     let request = signed(Method::PUT, &format!("{}/bucket", node.s3), b"", &access_key, &secret);
     assert_eq!(send(&[], request).await.unwrap().status(), StatusCode::OK);
     assert!(node.terminate().success());
@@ -110,7 +113,8 @@ async fn use_everything(node: &Node) -> ShownSecrets {
     let mut answers = String::new();
     node.admin_ok(&["user", "create", "ana"]);
     let key = node.admin_json(&["key", "create", "ana"]);
-    let (access_key, secret) = (key["access_key"].as_str().unwrap(), key["secret_key"].as_str().unwrap());
+    let access_key = key["access_key"].as_str().unwrap();
+    let secret = key["secret_key"].as_str().unwrap();
     let token = node.admin_json(&["token", "create", "--zone", "rack"]);
     node.admin_ok(&["token", "list"]);
     for command in [

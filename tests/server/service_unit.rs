@@ -21,7 +21,8 @@ async fn the_command_of_the_users_unit_syncs_a_new_home() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     ana.put("/a.txt", "", b"a").await.ok();
-    let (machine, home) = (Machine::for_user(&node, "ana", "laptop"), tempfile::tempdir().unwrap());
+    let machine = Machine::for_user(&node, "ana", "laptop");
+    let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join(".config")).unwrap();
     std::fs::rename(machine.home(), home.path().join(".config/onggi-drive")).unwrap();
     let line = SYNC_UNIT.lines().find_map(|line| line.strip_prefix("ExecStart=")).unwrap();

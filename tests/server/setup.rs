@@ -38,7 +38,8 @@ tags = { env = "prod" }
 #[tokio::test]
 async fn what_is_declared_holds_once_the_node_is_ready() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, file) = (directory.path().join("data"), directory.path().join("setup.toml"));
+    let data_dir = directory.path().join("data");
+    let file = directory.path().join("setup.toml");
     let mut command = server(&data_dir);
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
     command.env("ONGGI_SETUP", DOCUMENT);
@@ -78,7 +79,8 @@ async fn what_is_declared_holds_once_the_node_is_ready() {
 #[test]
 fn a_fault_in_the_setup_stops_the_start() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, file) = (directory.path().join("data"), directory.path().join("setup.toml"));
+    let data_dir = directory.path().join("data");
+    let file = directory.path().join("setup.toml");
     for (text, expected) in [
         ("[buckets.logs]\nversionning = true", "line 2, `versionning`: unknown key"),
         ("[buckets.logs]\nnotifications = 'hook'", "line 1, `logs`: there is no webhook hook"),

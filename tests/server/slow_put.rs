@@ -45,7 +45,8 @@ fn begin(node: &Node, path: &str, body: &[u8], (access_key, secret_key): (&str, 
 
 /// Waits for the response and returns its status line.
 pub fn status_line(stream: &mut TcpStream) -> String {
-    let (mut answer, mut some) = (Vec::new(), [0; 1024]);
+    let mut answer = Vec::new();
+    let mut some = [0; 1024];
     while !answer.windows(2).any(|end| end == b"\r\n") {
         match stream.read(&mut some) {
             Ok(bytes @ 1..) => answer.extend_from_slice(&some[..bytes]),

@@ -48,7 +48,8 @@ async fn has(client: &Client, bucket: &str, key: &str, bytes: usize) -> bool {
 
 /// Lists the buckets in pages of three.
 async fn listed(client: &Client, prefix: &str) -> Vec<String> {
-    let (mut names, mut token) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut token = None;
     loop {
         let list = client.list_buckets().prefix(prefix).max_buckets(3).set_continuation_token(token);
         let page = list.send().await.unwrap();
@@ -105,7 +106,8 @@ async fn a_user_in_two_groups_lists_copies_keeps_the_quota_is_restored_and_delet
     let node = start(&directory.path().join("old"), "always");
     node.admin_ok(&["user", "create", "ann", "--quota", "1MiB"]);
     let key = node.admin_json(&["key", "create", "ann"]);
-    let (access_key, secret_key) = (key["access_key"].as_str().unwrap(), key["secret_key"].as_str().unwrap());
+    let access_key = key["access_key"].as_str().unwrap();
+    let secret_key = key["secret_key"].as_str().unwrap();
     let ann = patient(&client_with(&node.s3, access_key, secret_key));
     for bucket in BUCKETS {
         ann.create_bucket().bucket(bucket).send().await.unwrap();

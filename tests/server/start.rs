@@ -19,7 +19,8 @@ async fn the_first_credentials_are_in_a_file_and_not_in_a_log() {
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let kept = std::fs::read_to_string(&file).unwrap();
     let value = |name: &str| kept.lines().find_map(|line| line.strip_prefix(name)).unwrap().to_string();
-    let (access_key, secret_key) = (value("ONGGI_ROOT_ACCESS_KEY="), value("ONGGI_ROOT_SECRET_KEY="));
+    let access_key = value("ONGGI_ROOT_ACCESS_KEY=");
+    let secret_key = value("ONGGI_ROOT_SECRET_KEY=");
     // Standard output is not a terminal here, like that of a service.
     assert!(
         node.greeting.contains(file.to_str().unwrap()) && !node.greeting.contains(&secret_key),
@@ -57,8 +58,9 @@ fn a_welcome_has_the_credentials() {
 #[test]
 fn sighup_reads_again_what_can_be_and_names_the_rest() {
     let directory = TempDir::new().unwrap();
-    let (data_dir, file, log) =
-        (directory.path().join("data"), directory.path().join("onggi.toml"), directory.path().join("log"));
+    let data_dir = directory.path().join("data");
+    let file = directory.path().join("onggi.toml");
+    let log = directory.path().join("log");
     std::fs::write(&file, "[observability]\nlog = \"warn\"\n").unwrap();
     let mut command = server(&data_dir);
     command.arg("--config").arg(&file).stderr(std::fs::File::create(&log).unwrap());

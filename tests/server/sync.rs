@@ -25,7 +25,8 @@ const ARRIVES_MAX: Duration = Duration::from_secs(120);
 async fn both_sides_follow_each_other() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
-    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
+    let one = Machine::for_user(&node, "ana", "one");
+    let two = Machine::for_user(&node, "ana", "two");
     one.write("A/B/deep.txt", b"deep");
     one.write("Ä.txt", b"accents");
     one.write("zero", b"");
@@ -68,7 +69,8 @@ async fn both_sides_follow_each_other() {
 async fn who_changes_the_same_loses_nothing() {
     let node = Node::start(&[]);
     let _ana = Client::for_user(&node, "ana").await;
-    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
+    let one = Machine::for_user(&node, "ana", "one");
+    let two = Machine::for_user(&node, "ana", "two");
     for name in ["both.txt", "gone.txt", "same.txt"] {
         one.write(name, b"first");
     }
@@ -210,7 +212,8 @@ async fn it_waits_for_a_drive_that_does_not_answer_yet() {
 async fn a_changed_byte_of_a_large_file_sends_little() {
     let node = Node::start(&[]);
     let _ana = Client::for_user(&node, "ana").await;
-    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
+    let one = Machine::for_user(&node, "ana", "one");
+    let two = Machine::for_user(&node, "ana", "two");
     let mut contents = random_bytes(1, 48 << 20);
     one.write("large.bin", &contents);
     one.sync();
@@ -227,8 +230,10 @@ async fn a_changed_byte_of_a_large_file_sends_little() {
 async fn changes_arrive_while_both_watch() {
     let node = Node::start(&[]);
     let _ana = Client::for_user(&node, "ana").await;
-    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
-    let (_first, _second) = (one.watch(), two.watch());
+    let one = Machine::for_user(&node, "ana", "one");
+    let two = Machine::for_user(&node, "ana", "two");
+    let _first = one.watch();
+    let _second = two.watch();
     let arrives = |what: &dyn Fn() -> bool, name: &str| {
         let begun = Instant::now();
         while !what() {

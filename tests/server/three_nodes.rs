@@ -41,7 +41,8 @@ async fn one_node_with_data_becomes_three_and_survives_a_kill() {
         stored.insert(format!("before/{number}"), body);
     }
 
-    let (second, third) = (places[1].join(&first), places[2].join(&first));
+    let second = places[1].join(&first);
+    let third = places[2].join(&first);
     wait_for_copies(&first, 3);
     for node in [&first, &second, &third] {
         verify(&node.s3_client(), &stored).await;

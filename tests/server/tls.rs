@@ -60,7 +60,8 @@ async fn clients_at_the_wrong_port_are_told_so() {
 #[tokio::test]
 async fn a_certificate_of_the_operator_is_shown_and_reloaded_on_sighup() {
     let directory = TempDir::new().unwrap();
-    let (certificate, key) = (directory.path().join("cert.pem"), directory.path().join("key.pem"));
+    let certificate = directory.path().join("cert.pem");
+    let key = directory.path().join("key.pem");
     write_certificate(&certificate, &key);
     let node = Node::start(&[
         "--set",

@@ -36,7 +36,8 @@ async fn long_poll(client: &Client<'_>, path: &str, cursor: &Value, seconds: u64
 #[tokio::test]
 async fn who_waits_keeps_nobody_from_working() {
     let node = Node::start(&["--set", "gateway.requests_max=4", "--set", "gateway.waiting_per_user_max=6"]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     let cursor = ana.call("/files/list/latest_cursor", json!({})).await.ok()["cursor"].clone();
     let of_dropbox = ana.call("/2/files/list_folder/get_latest_cursor", json!({ "path": "" })).await.ok();
     let mut events = ana.begin_download(&format!("/files/events?cursor={}", cursor.as_str().unwrap())).await;

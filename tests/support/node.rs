@@ -106,7 +106,8 @@ impl Node {
             if let Some(addresses) = line.strip_prefix("onggi ready ") {
                 let of =
                     |name: &str| addresses.split(' ').find_map(|pair| pair.strip_prefix(name)).unwrap().to_string();
-                let (s3, web) = (of("s3="), of("web="));
+                let s3 = of("s3=");
+                let web = of("web=");
                 return Ok(Self { child, s3, web, greeting, data_dir: data_dir.to_path_buf(), _directory: None });
             }
             greeting += &line;

@@ -75,7 +75,8 @@ fn syncs(folder: &Path, waiters: usize, files: usize, period: Duration) -> anyho
     let start = Instant::now();
     std::thread::scope(|scope| {
         let spawn = |waiter: usize| {
-            let (file, done) = (&files_open[waiter % files], &done);
+            let file = &files_open[waiter % files];
+            let done = &done;
             scope.spawn(move || wait_for_syncs(file, waiter as u64, start, period, done))
         };
         let threads: Vec<_> = (0..waiters).map(spawn).collect();

@@ -13,7 +13,8 @@ pub fn measure(period: Duration) -> anyhow::Result<Figure> {
     let address = listener.local_addr()?;
     let receiver = std::thread::spawn(move || -> std::io::Result<u64> {
         let (mut stream, _) = listener.accept()?;
-        let (mut buffer, mut received) = (vec![0_u8; WRITE_BYTES], 0_u64);
+        let mut buffer = vec![0_u8; WRITE_BYTES];
+        let mut received = 0_u64;
         loop {
             match stream.read(&mut buffer)? {
                 0 => return Ok(received),

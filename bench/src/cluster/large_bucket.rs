@@ -118,7 +118,8 @@ async fn fill(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::R
     bucket.ask(Method::PUT, SOURCE, "", writers::body(0, OBJECT_BYTES)).await?;
     drop(bucket);
     nodes.stop()?;
-    let (begun, before) = (Instant::now(), nodes.disk_bytes(0));
+    let begun = Instant::now();
+    let before = nodes.disk_bytes(0);
     store::fill(nodes.data_dir(0), count).await?;
     figures.tell(format!("fill of {count} objects"), begun.elapsed().as_secs_f64(), "s");
     let bytes = nodes.disk_bytes(0).saturating_sub(before) as f64;
@@ -171,7 +172,8 @@ async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> any
     }
     let endpoints = nodes.root_endpoints()?;
     let writers = Writers::start(&endpoints, &puts(count, MOVE_CLIENTS, MOVE_PAUSE));
-    let (begun, mut peak_bytes) = (Instant::now(), [0_u64; 2]);
+    let begun = Instant::now();
+    let mut peak_bytes = [0_u64; 2];
     nodes.admin(&["node", "drain", "1"]).await?;
     for seconds in 0_u64.. {
         let bytes = [nodes.disk_bytes(0), nodes.disk_bytes(1)];
@@ -274,7 +276,8 @@ impl Bucket {
         numbers.resize_with(SAMPLES, || rand::random_range(0..count));
         let mut times = Vec::new();
         for number in numbers {
-            let (key, begun) = (objects::key(number), Instant::now());
+            let key = objects::key(number);
+            let begun = Instant::now();
             let (headers, body) = self.ask(method.clone(), &key, "", Bytes::new()).await?;
             times.push(begun.elapsed());
             objects::check_headers(number, &headers)?;

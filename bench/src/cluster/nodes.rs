@@ -78,7 +78,9 @@ impl Nodes {
     /// Returns the nodes that an earlier run has left in `directory`, if any. None of them is running.
     pub fn kept(binary: &Path, directory: &Path, settings: &[String]) -> anyhow::Result<Self> {
         std::fs::create_dir_all(directory)?;
-        let (binary, directory, settings) = (binary.canonicalize()?, directory.canonicalize()?, settings.to_vec());
+        let binary = binary.canonicalize()?;
+        let directory = directory.canonicalize()?;
+        let settings = settings.to_vec();
         let mut nodes = Self { nodes: Vec::new(), binary, settings, copies: COPIES, directory, _temporary: None };
         loop {
             let data_dir = nodes.next_data_dir();
@@ -129,7 +131,8 @@ impl Nodes {
         let mut node = Node { process: None, data_dir: self.next_data_dir(), s3: free()?, web: free()?, peer: free()? };
         let founder = self.nodes.first().map(|first| first.peer.clone());
         node.process = Some(self.run(&node, founder.zip(token.map(str::to_owned)))?);
-        let (note, addresses) = (node.data_dir.with_extension("addresses"), json!([node.s3, node.web, node.peer]));
+        let note = node.data_dir.with_extension("addresses");
+        let addresses = json!([node.s3, node.web, node.peer]);
         self.nodes.push(node);
         Ok(std::fs::write(note, addresses.to_string())?)
     }
@@ -246,7 +249,9 @@ impl Nodes {
 
     /// Waits until no group has changed its leader for `HAND_OVERS_APART_MAX`.
     pub async fn settle_leaders(&self) -> anyhow::Result<()> {
-        let (begun, mut known, mut since) = (Instant::now(), Vec::new(), Instant::now());
+        let begun = Instant::now();
+        let mut known = Vec::new();
+        let mut since = Instant::now();
         while since.elapsed() < HAND_OVERS_APART_MAX {
             ensure!(begun.elapsed() < SETTLE_MAX, "leaders still change after {SETTLE_MAX:?}");
             sleep(Duration::from_secs(1)).await;

@@ -57,9 +57,11 @@ pub async fn run(options: &OneOwnerOptions) -> anyhow::Result<Figures> {
     let mut figures = Figures::from_rows(Vec::new())?;
     let mut settings = vec![format!("storage.failures_to_tolerate={}", options.failures)];
     settings.extend(options.set.iter().cloned());
-    let (count, copies) = (usize::from(options.nodes), 2 * usize::from(options.failures) + 1);
+    let count = usize::from(options.nodes);
+    let copies = 2 * usize::from(options.failures) + 1;
     let nodes = Nodes::temporary(&options.binary, &options.folder, count, copies, &settings).await?;
-    let (endpoints, buckets) = (nodes.root_endpoints()?, options.buckets);
+    let endpoints = nodes.root_endpoints()?;
+    let buckets = options.buckets;
     let mut client = Client::connect(&endpoints[0], false).await?;
     for bucket in 0..buckets {
         let path = format!("/bucket-{bucket}");
@@ -150,7 +152,8 @@ async fn groups_with_objects(nodes: &Nodes) -> anyhow::Result<Vec<Value>> {
 
 /// Splits groups until none can be split. Returns the number of splits.
 async fn split(nodes: &Nodes, splits_max: usize) -> anyhow::Result<usize> {
-    let (mut splits, mut failures) = (0, 0);
+    let mut splits = 0;
+    let mut failures = 0;
     while splits < splits_max && failures < SPLIT_ATTEMPTS {
         if split_largest(nodes).await? {
             (splits, failures) = (splits + 1, 0);

@@ -38,7 +38,8 @@ impl Users {
             nodes.admin(&["user", "create", &name]).await?;
             let key = nodes.admin(&["key", "create", &name]).await?;
             let text = |field: &str| key[field].as_str().map(str::to_owned).context("the answer has no key");
-            let (access_key, secret_key) = (text("access_key")?, text("secret_key")?);
+            let access_key = text("access_key")?;
+            let secret_key = text("secret_key")?;
             let endpoint = nodes.endpoints(&access_key, &secret_key)?.swap_remove(0);
             put(&mut Client::connect(&endpoint, false).await?, &format!("/{name}"), Bytes::new()).await?;
             keys.push((access_key, secret_key));
@@ -134,7 +135,9 @@ impl Probe {
     async fn run(mut self, stop: Arc<AtomicBool>) -> anyhow::Result<Written> {
         let mut writes = Vec::new();
         while !stop.load(Ordering::Relaxed) {
-            let (number, begun, mut tries) = (writes.len(), Instant::now(), 1);
+            let number = writes.len();
+            let begun = Instant::now();
+            let mut tries = 1;
             while self.write(number).await.is_none() {
                 if stop.load(Ordering::Relaxed) {
                     // This write was not acknowledged.

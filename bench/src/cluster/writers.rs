@@ -123,7 +123,8 @@ impl Written {
     }
 
     async fn read_all(&self, numbers: &[u64], endpoint: &Endpoint) -> anyhow::Result<()> {
-        let (mut connection, mut seen) = (Connection::to(endpoint), Seen::default());
+        let mut connection = Connection::to(endpoint);
+        let mut seen = Seen::default();
         for number in numbers {
             let path = (self.paths)(*number);
             connection.read(&path, *number, &mut seen).await.context("an acknowledged object is lost")?;

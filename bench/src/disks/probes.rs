@@ -43,7 +43,8 @@ pub async fn capacity_gib(endpoint: &Endpoint) -> anyhow::Result<f64> {
 }
 
 async fn fill(mut client: Client, number: usize, body: Bytes) -> anyhow::Result<u64> {
-    let (mut stored, mut failures) = (0, 0);
+    let mut stored = 0;
+    let mut failures = 0;
     loop {
         let path = format!("/{FILL_BUCKET}/{number}/{stored}");
         let failure = match put(&mut client, &path, body.clone()).await {
@@ -84,7 +85,9 @@ pub async fn longest_gap(endpoint: &Endpoint, bucket: &str, period: Duration) ->
     let mut client = Client::connect(endpoint, false).await?;
     let body = Bytes::from(vec![b'.'; SMALL_BYTES]);
     let begun = Instant::now();
-    let (mut last, mut longest, mut number) = (begun, Duration::ZERO, 0);
+    let mut last = begun;
+    let mut longest = Duration::ZERO;
+    let mut number = 0;
     while begun.elapsed() < period {
         number += 1;
         let path = format!("/{bucket}/gap/{number}");

@@ -56,7 +56,8 @@ pub async fn wait_for_end(monitor: &Monitor) -> anyhow::Result<()> {
 
 /// Disks that were slow during an upload fetch their shards afterwards, which must not count as part of a rebuild.
 pub async fn stored_bytes_at_rest(monitor: &Monitor) -> anyhow::Result<Vec<u64>> {
-    let (begun, mut stored) = (Instant::now(), monitor.stored_bytes().await?);
+    let begun = Instant::now();
+    let mut stored = monitor.stored_bytes().await?;
     while begun.elapsed() < REBUILD_MAX {
         sleep(STEADY).await;
         let earlier = std::mem::replace(&mut stored, monitor.stored_bytes().await?);

@@ -142,7 +142,8 @@ impl Server {
     pub async fn start(setup: &Setup) -> anyhow::Result<Self> {
         // The disks must not be busy with what the previous server left.
         rustix::fs::sync();
-        let (s3, web) = (free_address()?, free_address()?);
+        let s3 = free_address()?;
+        let web = free_address()?;
         let data_dirs: Vec<PathBuf> = setup.dirs.iter().map(|dir| dir.join(setup.product.name())).collect();
         for left in data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost(data_dir)]) {
             ensure!(left.symlink_metadata().is_err(), "{} is left from the server before", left.display());
@@ -172,7 +173,9 @@ impl Server {
     /// Waits until nothing is left to move, and groups and leaders stay where they are. All disks must work.
     pub async fn settle(&self) -> anyhow::Result<()> {
         let Some(monitor) = &self.monitor else { return Ok(()) };
-        let (begun, mut known, mut since) = (Instant::now(), Value::Null, Instant::now());
+        let begun = Instant::now();
+        let mut known = Value::Null;
+        let mut since = Instant::now();
         while since.elapsed() < HAND_OVERS_APART_MAX {
             ensure!(begun.elapsed() < START_MAX, "groups or leaders still move after {START_MAX:?}: {known}");
             sleep(POLL).await;
@@ -200,7 +203,8 @@ impl Server {
     }
 
     async fn stop_and_spawn(&mut self) -> anyhow::Result<()> {
-        let (begun, name) = (Instant::now(), self.product.name());
+        let begun = Instant::now();
+        let name = self.product.name();
         kill_process(Pid::from_child(&self.process), Signal::TERM)?;
         while self.process.try_wait()?.is_none() {
             ensure!(begun.elapsed() < START_MAX, "{name} has not stopped after {START_MAX:?}:\n{}", self.end_of_log());
@@ -221,7 +225,8 @@ impl Server {
     }
 
     async fn wait_for_answer(&mut self) -> anyhow::Result<()> {
-        let (begun, name) = (Instant::now(), self.product.name());
+        let begun = Instant::now();
+        let name = self.product.name();
         while !self.answers().await {
             if let Some(status) = self.process.try_wait()? {
                 bail!("{name} did not start ({status}):\n{}", self.end_of_log());
@@ -298,7 +303,9 @@ impl Monitor {
     /// Waits until all disks are in use, SSDs have the groups, and all data has its copies. Returns `false` if the server
     /// does not report copies.
     async fn wait_for_copies(&self) -> anyhow::Result<bool> {
-        let (begun, mut unreported, mut last) = (Instant::now(), 0, String::new());
+        let begun = Instant::now();
+        let mut unreported = 0;
+        let mut last = String::new();
         while begun.elapsed() < START_MAX {
             match self.status().await {
                 Ok(status) => {
@@ -398,7 +405,8 @@ fn are_groups_on_ssds(status: &Value) -> bool {
     let disks = working_disks(status);
     let of_kind = |kind: &str| -> Vec<&Value> { disks.iter().copied().filter(|disk| disk["kind"] == kind).collect() };
     let sum = |disks: &[&Value], field: &str| -> u64 { disks.iter().filter_map(|disk| disk[field].as_u64()).sum() };
-    let (hard, ssds) = (of_kind("hdd"), of_kind("ssd"));
+    let hard = of_kind("hdd");
+    let ssds = of_kind("ssd");
     let led = sum(&ssds, "groups_led");
     let have_all = led > 0 && sum(&hard, "groups_led") == 0 && sum(&ssds, "groups") >= led * ssds.len().min(3) as u64;
     hard.is_empty() || ssds.is_empty() || have_all

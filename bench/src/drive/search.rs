@@ -35,15 +35,19 @@ pub struct SearchOptions {
 
 pub async fn run(options: &SearchOptions) -> anyhow::Result<Figures> {
     let (endpoint, token) = options.account.sign_in().await?;
-    let (mut figures, run) = (Figures::from_rows(Vec::new())?, time::OffsetDateTime::now_utc().unix_timestamp());
-    let (folder, mut uploads, begun) = (format!("/search-{run}"), Vec::new(), Instant::now());
+    let mut figures = Figures::from_rows(Vec::new())?;
+    let run = time::OffsetDateTime::now_utc().unix_timestamp();
+    let folder = format!("/search-{run}");
+    let mut uploads = Vec::new();
+    let begun = Instant::now();
     for connection in 0..CONNECTIONS {
         uploads.push(upload(Client::connect(&endpoint, &token).await?, options, &folder, connection));
     }
     let text_bytes: usize = try_join_all(uploads).await?.into_iter().sum();
     figures.tell("text", text_bytes as f64 / 1e6, "MB");
     figures.tell("upload", begun.elapsed().as_secs_f64(), "s");
-    let (mut client, fresh) = (Client::connect(&endpoint, &token).await?, format!("fresh{run}"));
+    let mut client = Client::connect(&endpoint, &token).await?;
+    let fresh = format!("fresh{run}");
     search_until(&mut client, &fresh, Duration::from_secs(1), |page| page["indexing"] == false).await?;
     figures.tell("from the first upload until all is indexed", begun.elapsed().as_secs_f64(), "s");
 
@@ -55,9 +59,11 @@ pub async fn run(options: &SearchOptions) -> anyhow::Result<Figures> {
         ("three words", |number| [10, 100, 1000].map(|rank| word(rank + number, false)).join(" ")),
     ];
     for (name, query) in kinds {
-        let (mut times_ms, mut lines) = (Vec::new(), 0);
+        let mut times_ms = Vec::new();
+        let mut lines = 0;
         for number in 0..SEARCHES {
-            let (query, begun) = (query(number), Instant::now());
+            let query = query(number);
+            let begun = Instant::now();
             let page = search(&mut client, &query).await?;
             times_ms.push(begun.elapsed().as_secs_f64() * 1000.0);
             let hits = page["hits"].as_array().context("the answer has no hits")?;
@@ -116,7 +122,8 @@ async fn search_until(
 fn document(number: usize, words: usize) -> String {
     // Other seeds than those of the words.
     let mut random = SmallRng::seed_from_u64(!(number as u64));
-    let (is_korean, mut text) = (number.is_multiple_of(5), String::new());
+    let is_korean = number.is_multiple_of(5);
+    let mut text = String::new();
     for _ in 0..=below(&mut random, 2 * words) {
         text.push_str(&word(zipf(&mut random, VOCABULARY), is_korean));
         if is_korean {
@@ -129,7 +136,8 @@ fn document(number: usize, words: usize) -> String {
 
 /// The same in every run. Frequent words are short.
 fn word(rank: usize, is_korean: bool) -> String {
-    let (mut random, digits) = (SmallRng::seed_from_u64(rank as u64), (rank + 1).ilog10() as usize);
+    let mut random = SmallRng::seed_from_u64(rank as u64);
+    let digits = (rank + 1).ilog10() as usize;
     if is_korean {
         (0..=digits.div_ceil(2)).filter_map(|_| char::from_u32(0xAC00 + 7 * zipf(&mut random, 1500) as u32)).collect()
     } else {

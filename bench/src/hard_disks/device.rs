@@ -38,7 +38,8 @@ pub fn mount_point(home: &Path) -> PathBuf {
 
 /// Runs a disk in the empty directory `home`, which it deletes at the end. A fast disk delays and counts nothing.
 pub fn run(home: &Path, is_fast: bool) -> anyhow::Result<()> {
-    let (state, mut undo) = (Arc::new(Mutex::new(State::default())), Undo::default());
+    let state = Arc::new(Mutex::new(State::default()));
+    let mut undo = Undo::default();
     let dir = home.to_owned();
     undo.push(move || Ok(fs::remove_dir(dir)?));
     let file = serve_file(home, is_fast, Arc::clone(&state), &mut undo)?;

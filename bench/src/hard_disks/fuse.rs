@@ -40,7 +40,8 @@ pub const FILE_MODE: u32 = 0o100_600;
 /// when the last one was answered. It returns when to answer, so that copying the bytes is part of the wait.
 pub fn serve(mut kernel: &File, image: &File, mut admit: impl FnMut(Access, Instant) -> Instant) -> io::Result<()> {
     let mut request = vec![0; WRITE_DATA_AT + TRANSFER_BYTES_MAX as usize];
-    let (mut reply, mut answered) = (Vec::new(), Instant::now());
+    let mut reply = Vec::new();
+    let mut answered = Instant::now();
     loop {
         let length = match kernel.read(&mut request) {
             Ok(length) => length,
@@ -69,7 +70,8 @@ fn is_interruption(error: &io::Error) -> bool {
 
 /// Puts the reply to a request in `reply`. Returns `false` if the request gets none.
 fn answer(request: &[u8], image: &File, admit: &mut dyn FnMut(Access), reply: &mut Vec<u8>) -> io::Result<bool> {
-    let (opcode, id) = (u32::from_ne_bytes(field(request, 4)?), field::<8>(request, 8)?);
+    let opcode = u32::from_ne_bytes(field(request, 4)?);
+    let id = field::<8>(request, 8)?;
     if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
         return Ok(false);
     }
@@ -147,7 +149,8 @@ mod tests {
     #[test]
     fn requests_reach_the_model_and_the_image() {
         let image = tempfile::tempfile().unwrap();
-        let (mut accesses, mut reply) = (Vec::new(), Vec::new());
+        let mut accesses = Vec::new();
+        let mut reply = Vec::new();
         // Returns the error number and the body of the reply.
         let mut send = |opcode: u32, offset: u64, bytes: u32, data: &[u8]| {
             let mut request = vec![0; WRITE_DATA_AT];

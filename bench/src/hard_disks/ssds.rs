@@ -15,7 +15,8 @@ const MOVE_MAX: Duration = Duration::from_secs(120);
 impl Machine<'_> {
     pub(super) async fn small_requests(&mut self) -> anyhow::Result<()> {
         self.settled_puts(ONE_CLIENT).await?;
-        let (small, medium) = (self.settled_puts(MANY_CLIENTS).await?, self.settled_puts(MEDIUM).await?);
+        let small = self.settled_puts(MANY_CLIENTS).await?;
+        let medium = self.settled_puts(MEDIUM).await?;
         self.restart().await?;
         let endpoint = self.server.endpoint.clone();
         for (name, kind) in [("HEAD", Kind::Head), ("LIST", Kind::List)] {
@@ -41,15 +42,16 @@ impl Machine<'_> {
     /// The server has all disks but the last one, which is an SSD.
     pub(super) async fn add_and_lose_ssd(&mut self) -> anyhow::Result<()> {
         let dirs = self.disks.mount_points();
-        let (ssd, disks) = (dirs.last().context("there is no disk")?, dirs.len());
+        let ssd = dirs.last().context("there is no disk")?;
+        let disks = dirs.len();
         let mut runs = vec![self.puts(ONE_CLIENT, "before: PUT").await?];
         self.server.add_disk(ssd).await?;
         runs.extend(self.puts_until_settled("SSD added", disks).await?);
         self.server.lose_disk()?;
         runs.extend(self.puts_until_settled("SSD lost", disks - 1).await?);
         for (objects, puts) in runs {
-            let (acknowledged, whole) =
-                (objects.count() - puts.failures, objects.count_whole(&self.server.endpoint).await?);
+            let acknowledged = objects.count() - puts.failures;
+            let whole = objects.count_whole(&self.server.endpoint).await?;
             ensure!(whole >= acknowledged, "only {whole} of {acknowledged} acknowledged objects can be read");
         }
         Ok(())
@@ -58,7 +60,8 @@ impl Machine<'_> {
     /// Each run has a row. The last one begins when the groups have settled on so many disks.
     async fn puts_until_settled(&mut self, event: &str, disks: usize) -> anyhow::Result<Vec<(StoredObjects, Report)>> {
         let monitor = self.server.monitor.clone().context("the server does not report its disks")?;
-        let (begun, mut runs) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut runs = Vec::new();
         while !monitor.is_settled_on(disks).await {
             ensure!(begun.elapsed() < MOVE_MAX, "{event}: the groups have not moved after {MOVE_MAX:?}");
             runs.push(self.puts(ONE_CLIENT, &format!("{event}, from {} s: PUT", begun.elapsed().as_secs())).await?);

@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn short_pauses_do_not_shorten_a_later_seek() {
-        let (mut disk, bytes) = (HardDisk::default(), BYTES / 10);
+        let mut disk = HardDisk::default();
+        let bytes = BYTES / 10;
         for at in 0..20 {
             assert_eq!(serve(&mut disk, Access::Read { offset: at * bytes, bytes }, 900, 900 * (at + 1)), 0);
         }
@@ -143,7 +144,8 @@ mod tests {
 
     #[test]
     fn short_times_add_up_to_a_sleep() {
-        let (mut disk, bytes) = (HardDisk::default(), BYTES / 5);
+        let mut disk = HardDisk::default();
+        let bytes = BYTES / 5;
         let sleeps = [0, 1, 2].map(|at| serve(&mut disk, Access::Read { offset: at * bytes, bytes }, 0, 0));
         assert_eq!(sleeps, [0, 0, 600]);
     }

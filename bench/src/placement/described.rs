@@ -34,7 +34,8 @@ impl Described {
             // The weight changes more slowly than the zone, so that all zones have about the same weight.
             let weight = if self.even_weights { 100 } else { [100, 50, 200][(id / self.zones % 3) as usize] };
             let zone = format!("zone-{}", id % self.zones);
-            let (node, host) = (NodeId(id), HostId(id));
+            let node = NodeId(id);
+            let host = HostId(id);
             self.nodes.push(NodeView {
                 node,
                 host,
@@ -65,7 +66,8 @@ impl Described {
     /// ones; nodes above it keep at most their share, and the rest must be copied elsewhere. Exact if no zone and no
     /// node is at its limit.
     pub fn fewest_copies(&self, replication: usize) -> u64 {
-        let (mut lacking, mut kept) = (0, 0);
+        let mut lacking = 0;
+        let mut kept = 0;
         for (node, part) in self.parts(replication) {
             let held = self.held_by(node.node) as u64;
             lacking += (part.floor() as u64).saturating_sub(held);

@@ -152,7 +152,8 @@ mod tests {
         for _ in 0..WALKS {
             let mut state = 0;
             while state < failed {
-                let (up, down) = ((replicas - state) as f64 * fail, state as f64 * repair);
+                let up = (replicas - state) as f64 * fail;
+                let down = state as f64 * repair;
                 hours += -(1.0 - random.random::<f64>()).ln() / (up + down);
                 if random.random::<f64>() < up / (up + down) { state += 1 } else { state -= 1 }
             }
@@ -164,8 +165,8 @@ mod tests {
     fn the_formula_is_what_walks_take() {
         for (replicas, failed, fail, repair) in [(1, 1, 0.1, 1.0), (3, 2, 0.1, 1.0), (3, 3, 0.2, 1.0), (5, 3, 0.2, 1.0)]
         {
-            let (formula, walked) =
-                (hours_until(replicas, failed, fail, repair), walked(replicas, failed, fail, repair));
+            let formula = hours_until(replicas, failed, fail, repair);
+            let walked = walked(replicas, failed, fail, repair);
             assert!((walked / formula - 1.0).abs() < 0.03, "{replicas} {failed}: {walked} against {formula}");
         }
     }

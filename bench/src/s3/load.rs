@@ -205,7 +205,8 @@ pub async fn count_whole(endpoint: &Endpoint, workload: &Arc<Workload>, concurre
     let mut workers = JoinSet::new();
     for _ in 0..concurrency {
         let mut client = Client::connect(endpoint, workload.sign_payload).await?;
-        let (workload, next) = (Arc::clone(workload), Arc::clone(&next));
+        let workload = Arc::clone(workload);
+        let next = Arc::clone(&next);
         workers.spawn(async move {
             let mut whole = 0;
             loop {
@@ -244,7 +245,9 @@ async fn for_each_object(
     let mut workers = JoinSet::new();
     for _ in 0..concurrency {
         let mut client = Client::connect(endpoint, workload.sign_payload).await?;
-        let (workload, next, end) = (Arc::clone(workload), Arc::clone(&next), numbers.end);
+        let workload = Arc::clone(workload);
+        let next = Arc::clone(&next);
+        let end = numbers.end;
         workers.spawn(async move {
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);

@@ -192,7 +192,8 @@ impl Workload {
         let response = client.send(Request { method: Method::GET, path: &path, query: "", body: Bytes::new() }).await?;
         let status = response.status();
         let expected = self.body(number);
-        let (mut body, mut received) = (response.into_body(), 0);
+        let mut body = response.into_body();
+        let mut received = 0;
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
             let wrong =

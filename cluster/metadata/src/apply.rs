@@ -314,7 +314,9 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             object::lock::set_legal_hold(draft, owner, &at, *is_on)
         }
         OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock } => {
-            let (upload, checksum, lock) = (*upload, *checksum, *lock);
+            let upload = *upload;
+            let checksum = *checksum;
+            let lock = *lock;
             let new = NewUpload {
                 upload,
                 key,
@@ -329,7 +331,9 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             upload::apply::create_upload(draft, owner, *bucket, &new)
         }
         OwnerChange::CreateUploadBy { initiator, bucket, upload, key, headers, tags, checksum, lock } => {
-            let (upload, checksum, lock) = (*upload, *checksum, *lock);
+            let upload = *upload;
+            let checksum = *checksum;
+            let lock = *lock;
             let initiator = Some(*initiator);
             let new = NewUpload {
                 upload,
@@ -356,7 +360,10 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             checksum,
             lock,
         } => {
-            let (upload, checksum, lock, initiator) = (*upload, *checksum, *lock, *initiator);
+            let upload = *upload;
+            let checksum = *checksum;
+            let lock = *lock;
+            let initiator = *initiator;
             let new = NewUpload {
                 upload,
                 key,
@@ -389,12 +396,14 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         }
         OwnerChange::CreateTree { name } => tree::apply::create(draft, owner, name),
         OwnerChange::Tree { bucket, author, quota_bytes, change } => {
-            let (quota_bytes, begin) = (*quota_bytes, PathOrigin::Root);
+            let quota_bytes = *quota_bytes;
+            let begin = PathOrigin::Root;
             let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
             tree::apply::change(draft, owner, &change)
         }
         OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change } => {
-            let (quota_bytes, begin) = (*quota_bytes, PathOrigin::Below(below));
+            let quota_bytes = *quota_bytes;
+            let begin = PathOrigin::Below(below);
             tree::apply::change(
                 draft,
                 owner,
@@ -412,7 +421,8 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             tree::apply::change(draft, owner, &change)
         }
         OwnerChange::TreeThroughTeam { team, folder, bucket, author, quota_bytes, change } => {
-            let (quota_bytes, begin) = (*quota_bytes, PathOrigin::Shared { folder: *folder, holder: *team });
+            let quota_bytes = *quota_bytes;
+            let begin = PathOrigin::Shared { folder: *folder, holder: *team };
             let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
             tree::apply::change(draft, owner, &change)
         }

@@ -110,7 +110,8 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
     let mut to = key(blob.moved_to(VolumeId::MAX));
     to.push(0);
     // The range between the two keys has only blobs of the same millisecond.
-    let (range, mut found) = (KeyRange { from: key(blob.moved_to(VolumeId(1))), to }, None);
+    let range = KeyRange { from: key(blob.moved_to(VolumeId(1))), to };
+    let mut found = None;
     view.scan(range.bounds(), &mut |key, _| {
         if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(named)))) = key::parse(key)
             && named.without_volume() == blob.without_volume()

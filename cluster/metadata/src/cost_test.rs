@@ -176,7 +176,8 @@ impl Bed {
     fn new(size: usize) -> Self {
         let disk = Disk::default();
         let applier = Applier::open(&disk, GROUP).unwrap();
-        let (costs, measured) = (Vec::new(), BTreeSet::new());
+        let costs = Vec::new();
+        let measured = BTreeSet::new();
         Self { size, disk, applier, time_ms: 1_000, requests: 0, keeps_tombstones: false, costs, measured }
     }
 
@@ -220,7 +221,8 @@ impl Bed {
 
     #[track_caller]
     fn measure(&mut self, growth_max: usize, change: Change) -> Outcome {
-        let (kinds, place) = (kinds_of(&change), std::panic::Location::caller());
+        let kinds = kinds_of(&change);
+        let place = std::panic::Location::caller();
         self.measured.extend(kinds.iter().map(|(of, tag, _)| (*of, *tag)));
         let names: Vec<String> = kinds.into_iter().map(|(_, _, name)| name).collect();
         self.disk.read.set(0);
@@ -267,7 +269,8 @@ fn measure_all(size: usize) -> Bed {
 
 #[test]
 fn costs_grow_no_faster_than_stated() {
-    let (small, large) = (measure_all(SMALL), measure_all(10 * SMALL));
+    let small = measure_all(SMALL);
+    let large = measure_all(10 * SMALL);
     let mut faults = [
         small.unmeasured::<SystemChange>(),
         small.unmeasured::<IamChange>(),

@@ -273,7 +273,8 @@ fn authority() -> AuthorityRecord {
 }
 
 fn group_nodes() -> GroupRecord {
-    let (voters, target) = (vec![NodeId(1), NodeId(2), NodeId(300)], vec![NodeId(2), NodeId(300), NodeId(301)]);
+    let voters = vec![NodeId(1), NodeId(2), NodeId(300)];
+    let target = vec![NodeId(2), NodeId(300), NodeId(301)];
     GroupRecord { group: GroupId(16), voters, target, step: 300, former_targets: vec![NodeId(4)] }
 }
 
@@ -290,7 +291,9 @@ fn range() -> RangeRecord {
 }
 
 fn split(floor: Option<u64>) -> SplitRecord {
-    let (child, parent, boundary) = (GroupId(300), GroupId(16), OwnerKey(1 << 63));
+    let child = GroupId(300);
+    let parent = GroupId(16);
+    let boundary = OwnerKey(1 << 63);
     SplitRecord { child, parent, range: range(), boundary, begun_ms: 1_790_000_000_000, floor }
 }
 
@@ -359,7 +362,8 @@ fn system_changes() -> Vec<SystemChange> {
 }
 
 fn owner_changes() -> Vec<OwnerChange> {
-    let (bucket, key) = (BucketId(3), || "a/ключ".to_owned());
+    let bucket = BucketId(3);
+    let key = || "a/ключ".to_owned();
     let delete = |version, condition| DeleteObject { key: key(), version, condition, random: u64::MAX };
     let put = PutObject {
         condition: WriteCondition::MustMatch(vec![etag()]),
@@ -487,7 +491,8 @@ fn bytes_of_version_1_stay_as_they_are() {
 fn fields_of_a_later_level_are_absent_from_older_records() {
     let old = BucketPolicyRecord { document: "{}".to_owned(), ..BucketPolicyRecord::default() };
     let new = BucketPolicyRecord { acl: layout::Sample::samples().pop(), policy_level: Level(2), ..old.clone() };
-    let (at_first, at_second) = (new.to_bytes(), new.to_bytes_at(Level(2)));
+    let at_first = new.to_bytes();
+    let at_second = new.to_bytes_at(Level(2));
     assert_eq!(BucketPolicyRecord::from_bytes(&at_first).unwrap(), old);
     assert_eq!(BucketPolicyRecord::from_bytes(&at_second).unwrap(), new);
     assert_eq!((at_second[0], &at_second[1..at_first.len()]), (at_first[0] + 1, &at_first[1..]));

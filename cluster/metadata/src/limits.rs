@@ -467,7 +467,8 @@ mod tests {
             }
         }
         let change = |location: usize| {
-            let (name, owner) = ("photos".to_owned(), crate::id::UserId(2));
+            let name = "photos".to_owned();
+            let owner = crate::id::UserId(2);
             let location = "x".repeat(location);
             Change::System(SystemChange::ReserveBucketName { name, owner, location, object_lock: false })
         };

@@ -145,7 +145,8 @@ impl MasterKeys {
             record.handover.as_ref().and_then(|sealed| SecretBox::new(&known.newest).open(NEWEST, sealed).ok());
         let newest = handed.and_then(|key| key.try_into().ok()).unwrap_or(known.newest);
         let Ok(earlier) = SecretBox::new(&newest).open(EARLIER, &record.earlier) else { return false };
-        let (earlier, is_changing) = (earlier.as_chunks().0.to_vec(), record.handover.is_some());
+        let earlier = earlier.as_chunks().0.to_vec();
+        let is_changing = record.handover.is_some();
         *known = KnownKeys { newest, earlier, is_changing, step: record.step, is_doubted: false };
         true
     }
@@ -222,8 +223,10 @@ mod tests {
     #[test]
     fn the_new_key_opens_all_and_the_old_one_nothing_new() {
         let keys = MasterKeys::from(&[1; 32]);
-        let (stored, signed) = (SecretBox::new(&keys), SecretBox::new(keys.derived("tokens").without_earlier()));
-        let (secret, token) = (stored.seal("a", b"secret").unwrap(), signed.seal("a", b"token").unwrap());
+        let stored = SecretBox::new(&keys);
+        let signed = SecretBox::new(keys.derived("tokens").without_earlier());
+        let secret = stored.seal("a", b"secret").unwrap();
+        let token = signed.seal("a", b"token").unwrap();
 
         let begun = keys.changed_to(&MasterKey([2; 32])).unwrap();
         assert!(keys.learn(&begun));

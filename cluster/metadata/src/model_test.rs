@@ -121,7 +121,8 @@ impl Run {
                 });
             }
             Step::Put { bucket, key, size, etag: letter, condition } => {
-                let (content, etag) = (self.content(SIZES[*size]), etag(*letter));
+                let content = self.content(SIZES[*size]);
+                let etag = etag(*letter);
                 let expected = self.model.put(*bucket, KEYS[*key], condition, SIZES[*size], etag);
                 let put = PutObject {
                     condition: condition.clone(),

@@ -95,7 +95,8 @@ pub fn arn_of(name: &str) -> String {
 }
 
 pub(crate) fn change(draft: &mut Draft<'_>, name: &str, change: &KeyChange) -> Decision<Outcome> {
-    let (place, now_ms) = (SystemSpace.named_key(name), draft.time_ms);
+    let place = SystemSpace.named_key(name);
+    let now_ms = draft.time_ms;
     let mut key = match (change, draft.get::<NamedKeyRecord>(&place)?) {
         (KeyChange::CreateKey { .. }, Some(_)) => return Err(Refusal::NamedKeyExists.into()),
         (KeyChange::CreateKey { user, outside, wrapped }, None) => NamedKeyRecord {

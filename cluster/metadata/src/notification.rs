@@ -88,9 +88,11 @@ impl NotificationRule {
 
     /// Returns whether an event can match both rules.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let (a, b) = (self.prefix(), other.prefix());
+        let a = self.prefix();
+        let b = other.prefix();
         let prefixes_meet = a.starts_with(b) || b.starts_with(a);
-        let (a, b) = (self.suffix(), other.suffix());
+        let a = self.suffix();
+        let b = other.suffix();
         let suffixes_meet = a.ends_with(b) || b.ends_with(a);
         prefixes_meet
             && suffixes_meet
@@ -278,7 +280,8 @@ mod tests {
 
     #[test]
     fn rules_overlap_if_one_event_would_be_told_twice() {
-        let (created, put) = (&["s3:ObjectCreated:*"][..], &["s3:ObjectCreated:Put"][..]);
+        let created = &["s3:ObjectCreated:*"][..];
+        let put = &["s3:ObjectCreated:Put"][..];
         let removed = &["s3:ObjectRemoved:*"][..];
         for (a, b, expected) in [
             (rule(created, "", ""), rule(put, "", ""), true),

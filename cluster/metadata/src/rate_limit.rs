@@ -101,7 +101,8 @@ mod tests {
         let rights = KeyRights::Policy("{}".to_owned());
         let key = LimitedKeyRecord { key: access_key("L", ANN), rights, expires_ms: None };
         group.commit_system(SystemChange::CreateLimitedKey { key });
-        let (name, location) = ("jars".to_owned(), String::new());
+        let name = "jars".to_owned();
+        let location = String::new();
         let reserve = SystemChange::ReserveBucketName { name: name.clone(), owner: ANN, location, object_lock: false };
         let Outcome::BucketReserved { reservation } = group.commit_system(reserve) else { unreachable!() };
         for subject in &subjects {

@@ -48,7 +48,8 @@ impl Record for ReplicationRecord {
     }
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> Result<Self> {
-        let (role, rules) = (Field::read(decoder)?, Field::read(decoder)?);
+        let role = Field::read(decoder)?;
+        let rules = Field::read(decoder)?;
         let numbered: Vec<(DestinationId, Destination)> = Field::read(decoder)?;
         let last_destination = Field::read(decoder)?;
         let of_rules: Vec<String> = Field::read(decoder)?;

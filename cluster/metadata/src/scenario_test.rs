@@ -94,7 +94,8 @@ impl<'l> Line<'l> {
 
 impl Scenario {
     fn new() -> Self {
-        let (group, versions) = (TestGroup::new(), Vec::new());
+        let group = TestGroup::new();
+        let versions = Vec::new();
         Self { group, buckets: BTreeMap::new(), versions, blobs: BTreeSet::new(), blob_of_line: None, bodies: 0 }
     }
 
@@ -185,9 +186,12 @@ impl Scenario {
     }
 
     fn ask(&mut self, line: &Line<'_>) -> String {
-        let (view, bucket) = (&self.group.records, || self.bucket(line.word(1)));
-        let (prefix, delimiter) = (line.named("prefix").unwrap_or_default(), line.named("delimiter"));
-        let (limit, mut out) = (line.limit(), String::new());
+        let view = &self.group.records;
+        let bucket = || self.bucket(line.word(1));
+        let prefix = line.named("prefix").unwrap_or_default();
+        let delimiter = line.named("delimiter");
+        let limit = line.limit();
+        let mut out = String::new();
         match line.word(0) {
             "list" => {
                 let marker = line.named("marker").map(After::Marker);
@@ -240,7 +244,8 @@ impl Scenario {
             }
             "counters" => out = format!("{:?}", bucket::query::counters(view, owner(), bucket()).unwrap()),
             "stored" => {
-                let (inline, blobs) = (self.group.inline.len(), self.blobs.len() - self.group.freed.len());
+                let inline = self.group.inline.len();
+                let blobs = self.blobs.len() - self.group.freed.len();
                 out = format!("{inline} inline, {blobs} blobs, {} freed", self.group.freed.len());
             }
             other => panic!("no such verb: {other}"),
@@ -284,7 +289,8 @@ impl Scenario {
     /// Several keys of a bucket are separated by commas.
     fn delete(&mut self, line: &Line<'_>) -> OwnerChange {
         let (bucket, keys) = self.place(line.word(1));
-        let (version, condition) = (self.selector(line), line.condition(""));
+        let version = self.selector(line);
+        let condition = line.condition("");
         let delete = |key: &str| DeleteObject { key: key.to_owned(), version, condition: condition.clone(), random: 0 };
         let deletes = keys.split(',').map(delete).collect();
         OwnerChange::DeleteObjects { bucket, deletes, bypass_governance: line.named("bypass").is_some() }
@@ -411,8 +417,9 @@ impl Scenario {
             VersionKind::Object(object) => {
                 let tags: Vec<&str> = object.tags.iter().map(|(_, value)| value.as_str()).collect();
                 let tags = if tags.is_empty() { String::new() } else { format!(" tags={}", tags.join(",")) };
-                let (name, etag, lock) =
-                    (self.name(record.version), show_etag(&object.etag), object_lock::show(&record.lock));
+                let name = self.name(record.version);
+                let etag = show_etag(&object.etag);
+                let lock = object_lock::show(&record.lock);
                 format!("{name}{null} etag={etag} {}{tags}{lock}", object.bytes)
             }
         }

@@ -96,7 +96,8 @@ mod tests {
     #[test]
     fn the_same_secret_is_sealed_differently_each_time() {
         let secret_box = SecretBox::new(&[7; MASTER_KEY_BYTES]);
-        let (one, two) = (secret_box.seal("AKEY", b"a secret").unwrap(), secret_box.seal("AKEY", b"a secret").unwrap());
+        let one = secret_box.seal("AKEY", b"a secret").unwrap();
+        let two = secret_box.seal("AKEY", b"a secret").unwrap();
         assert_ne!(one, two);
         assert!(!one.windows(8).any(|window| window == b"a secret"));
     }

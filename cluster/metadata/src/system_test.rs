@@ -88,7 +88,8 @@ fn access_keys_go_with_their_user() {
 fn a_bucket_name_has_one_owner_under_one_reservation() {
     let mut group = initialized();
     group.commit_system(create_user("ann"));
-    let (root, ann) = (UserId::ROOT, UserId(2));
+    let root = UserId::ROOT;
+    let ann = UserId(2);
     let Outcome::BucketReserved { reservation } = group.commit_system(reserve("b", ann)) else { panic!() };
     assert_eq!(group.commit_system(reserve("b", ann)), Outcome::BucketReserved { reservation });
     assert_eq!(group.commit_system(reserve("b", root)), refused(Refusal::BucketNameTaken));

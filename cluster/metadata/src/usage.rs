@@ -73,7 +73,8 @@ pub(crate) fn merge_into_deleted_usage(draft: &mut Draft<'_>, from: OwnerKey, to
     if bytes.iter().all(|bytes| *bytes == 0) {
         return Ok(());
     }
-    let (today, mut days) = (draft.time_ms / DAY_MS, deleted_days(draft.view(), to)?);
+    let today = draft.time_ms / DAY_MS;
+    let mut days = deleted_days(draft.view(), to)?;
     for (day, bytes) in (first_day..).zip(bytes) {
         *days.entry(day).or_default() += bytes;
     }
@@ -107,7 +108,8 @@ pub(crate) fn before_change(draft: &mut Draft<'_>, owner: OwnerKey, record: &mut
 
 /// Returns the last `days` days, or fewer if nothing is known of the first ones.
 pub fn history(view: &dyn MetadataView, owner: OwnerKey, now_ms: u64, days: u64) -> Result<History> {
-    let (today, now) = (now_ms / DAY_MS, bytes_now(view, owner)?);
+    let today = now_ms / DAY_MS;
+    let now = bytes_now(view, owner)?;
     let changed_day = record::<OwnerRecord>(view, &OwnerSpace(owner).owner())?.and_then(|owner| owner.changed_day);
     let mut past: Vec<UsageRecord> = membership::query::records(view, &OwnerSpace(owner).usages())?;
     past.retain(|usage| usage.last_day < today);

@@ -72,7 +72,10 @@ impl RegionComparison {
     }
 
     pub async fn page(&self, compared: &Compared, after: Option<NamedVersion>) -> Result<ComparisonPage> {
-        let (owner, bucket, number, from) = (compared.owner, compared.bucket, compared.destination.0, after.clone());
+        let owner = compared.owner;
+        let bucket = compared.bucket;
+        let number = compared.destination.0;
+        let from = after.clone();
         let read = move |view: &dyn MetadataView| local_versions(view, owner, bucket, number, from.clone());
         match self.metadata.read(Route::Owner(owner), read).await? {
             Some((here, aliases)) => {
@@ -153,7 +156,8 @@ fn to_known_version(listed: ListedVersion) -> KnownVersion {
         VersionKind::Object(object) => Some((object.bytes, object.etag)),
         VersionKind::DeleteMarker => None,
     };
-    let (version, tags_clock) = (listed.record.version, listed.record.replication.tags_clock);
+    let version = listed.record.version;
+    let tags_clock = listed.record.replication.tags_clock;
     KnownVersion { key: listed.key, version, tags_clock, content }
 }
 

@@ -300,7 +300,8 @@ mod tests {
 
     fn match_bucket(target: Target) -> MatchBucket {
         let tags = vec![("a".to_owned(), "b".to_owned())];
-        let (cors, policy) = (Bytes::from_static(b"<cors/>"), "{}".to_owned());
+        let cors = Bytes::from_static(b"<cors/>");
+        let policy = "{}".to_owned();
         let settings = MirroredSettings { tags, cors, policy, lifecycle: LifecycleRecord::default() };
         MatchBucket { target, location: "eu".to_owned(), settings }
     }
@@ -322,7 +323,8 @@ mod tests {
     #[test]
     fn bytes_of_version_1_stay_as_they_are() {
         let target = Target { owner: "ann".to_owned(), bucket: "there".to_owned() };
-        let (version, md5) = (VersionId::new(0x0199_0000_0000_0001, 7), [0xBB; 16]);
+        let version = VersionId::new(0x0199_0000_0000_0001, 7);
+        let md5 = [0xBB; 16];
         let object = ReplicaObject {
             bytes: 300,
             etag: ETag { md5, parts: None },

@@ -91,7 +91,8 @@ impl RegionCallHandler for RegionReceiver {
         head: Bytes,
         body: ContentStream,
     ) -> BoxFuture<'static, Result<Bytes>> {
-        let (receiver, region) = (self.clone(), region.to_owned());
+        let receiver = self.clone();
+        let region = region.to_owned();
         Box::pin(async move { receiver.answer(&region, method, head, body).await })
     }
 }
@@ -158,7 +159,8 @@ impl RegionReceiver {
 
 impl RegionLink for VersionReceiver {
     fn call(&self, _region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
-        let (receiver, RegionCall { method, head, body }) = (self.clone(), call);
+        let receiver = self.clone();
+        let RegionCall { method, head, body } = call;
         let body: ContentStream = match body {
             Some(body) => body.pieces,
             None => Box::pin(stream::empty()),
@@ -305,8 +307,13 @@ impl VersionReceiver {
 
     /// Returns the pieces of a version that have arrived. They are parts of an upload with the version's ID.
     async fn pieces(&self, place: &ReplicaTargetBucket, replica: Replica) -> Result<VersionOffered> {
-        let (owner, bucket, upload, key) = (place.owner, place.bucket, upload_id_for(replica.version), replica.key);
-        let (headers, tags, lock) = (ObjectHeaders::default(), UploadRecord::arrival_tags(), ObjectLock::NONE);
+        let owner = place.owner;
+        let bucket = place.bucket;
+        let upload = upload_id_for(replica.version);
+        let key = replica.key;
+        let headers = ObjectHeaders::default();
+        let tags = UploadRecord::arrival_tags();
+        let lock = ObjectLock::NONE;
         let create = match self.new_key(place).await? {
             None => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum: None, lock },
             Some((_, sealed_key)) => OwnerChange::CreateUploadWith {
@@ -337,7 +344,8 @@ impl VersionReceiver {
             Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
             None => None,
         };
-        let (mut writer, mut hash) = (self.writer(place, key)?, Md5::new());
+        let mut writer = self.writer(place, key)?;
+        let mut hash = Md5::new();
         while let Some(bytes) = body.try_next().await? {
             hash.update(&bytes);
             writer.push(bytes).await?;

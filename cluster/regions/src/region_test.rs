@@ -170,7 +170,9 @@ impl Region {
     }
 
     async fn delete(&self, key: &str) {
-        let (key, version, condition) = (key.to_owned(), VersionSelector::Latest, WriteCondition::None);
+        let key = key.to_owned();
+        let version = VersionSelector::Latest;
+        let condition = WriteCondition::None;
         let deletes = vec![DeleteObject { key, version, condition, random: 7 }];
         self.change(OwnerChange::DeleteObjects { bucket: BUCKET, deletes, bypass_governance: false }).await;
     }
@@ -282,8 +284,11 @@ impl Wire {
             NAME_RULES,
             translate_policy,
         );
-        let (is_cut, calls, bytes) = (AtomicBool::new(false), AtomicU64::new(0), Arc::default());
-        let (spoiled, pieces) = (AtomicU64::new(0), Arc::new(Semaphore::new(PIECES_MAX as usize)));
+        let is_cut = AtomicBool::new(false);
+        let calls = AtomicU64::new(0);
+        let bytes = Arc::default();
+        let spoiled = AtomicU64::new(0);
+        let pieces = Arc::new(Semaphore::new(PIECES_MAX as usize));
         let head_bytes = AtomicU64::new(0);
         Arc::new(Self { receiver, is_cut, is_faulty, spoiled, pieces, calls, bytes, head_bytes })
     }
@@ -297,8 +302,10 @@ impl RegionLink for Wire {
             return Box::pin(async { Err(Error::new(ErrorKind::Unavailable, "the wire is cut")) });
         }
         self.head_bytes.fetch_add(call.head.len() as u64, Ordering::Relaxed);
-        let (receiver, bytes) = (self.receiver.clone(), self.bytes.clone());
-        let (is_lost, breaks_off) = (self.is_faulty && number % 3 == 2, self.is_faulty && number % 5 == 4);
+        let receiver = self.receiver.clone();
+        let bytes = self.bytes.clone();
+        let is_lost = self.is_faulty && number % 3 == 2;
+        let breaks_off = self.is_faulty && number % 5 == 4;
         let body: ContentStream = match call.body {
             None => Box::pin(stream::empty()),
             Some(body) => {
@@ -338,7 +345,8 @@ fn there() -> Destination {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn versions_of_all_sizes_arrive_over_a_faulty_wire() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     here.replicate(there(), Wire::to(&there_region, true)).await;
     for bytes in [0, 1, 32 << 10, (32 << 10) + 1, 1 << 20, (1 << 20) + 1, (16 << 20) + 5] {
         here.put(&format!("size/{bytes}"), bytes).await;
@@ -364,7 +372,8 @@ async fn versions_of_all_sizes_arrive_over_a_faulty_wire() {
 /// The link is cut in the middle of a large version. Pieces that had arrived are not sent again.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_missed_follows_and_pieces_are_sent_once() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     wire.is_cut.store(true, Ordering::Relaxed);
     here.replicate(there(), wire.clone()).await;
@@ -414,7 +423,8 @@ async fn a_copy_within_the_cluster_names_the_same_bytes() {
 /// The rows stay, the status shows the reason, and replication continues once the problem is fixed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_destination_that_takes_nothing_says_why() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     let missing = Destination { bucket: "d".to_owned(), ..there() };
     here.replicate(missing, Wire::to(&there_region, false)).await;
     here.put("key", 100).await;

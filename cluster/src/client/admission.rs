@@ -147,7 +147,8 @@ mod tests {
     use crate::metadata::upload::NewPart;
 
     fn in_tree(change: TreeChange) -> [WritePurpose; 2] {
-        let (bucket, author) = (BucketId(1), Author { user: UserId::ROOT, device: String::new() });
+        let bucket = BucketId(1);
+        let author = Author { user: UserId::ROOT, device: String::new() };
         let below = OwnerChange::TreeBelow {
             below: Below { folder: EntryId(1), seen: None, kept: None },
             bucket,
@@ -181,7 +182,8 @@ mod tests {
             let command = Command { request: crate::id::RequestId([1; 16]), retry, time_ms, change };
             is_timely(&command, TimeRange { earliest_ms: NOW_MS, latest_ms: NOW_MS })
         };
-        let (behind, ahead) = (NOW_MS - 2 * FAR_OFF_MS, NOW_MS + 2 * FAR_OFF_MS);
+        let behind = NOW_MS - 2 * FAR_OFF_MS;
+        let ahead = NOW_MS + 2 * FAR_OFF_MS;
         assert!(is_taken(NOW_MS, NOW_MS, false) && is_taken(behind, NOW_MS, false) && is_taken(behind, behind, true));
         assert!(!is_taken(behind, behind, false) && !is_taken(NOW_MS, ahead, false) && !is_taken(ahead, ahead, true));
     }

@@ -110,7 +110,8 @@ impl MetadataClient {
         new: NewBucket,
         spreads: bool,
     ) -> Result<Outcome> {
-        let (location, object_lock) = (new.location.clone(), new.object_lock);
+        let location = new.location.clone();
+        let object_lock = new.object_lock;
         let reserve = match spreads {
             true => SystemChange::ReserveSpreadName { name: name.clone(), owner, location, object_lock },
             false => SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock },
@@ -134,8 +135,10 @@ impl MetadataClient {
         new: &NewBucket,
         again: bool,
     ) -> Result<Outcome> {
-        let (owner, reservation) = (record.key(), record.reservation);
-        let (name_owned, location) = (name.to_owned(), record.location.clone());
+        let owner = record.key();
+        let reservation = record.reservation;
+        let name_owned = name.to_owned();
+        let location = record.location.clone();
         let change = match record.spread {
             Some(bucket) => {
                 OwnerChange::CreateSpreadBucket { bucket, name: name_owned, location, object_lock: record.object_lock }
@@ -365,7 +368,8 @@ impl MetadataClient {
         keep: Duration,
     ) -> Result<()> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-        let (before_ms, mut after) = (self.now_ms().saturating_sub(keep_ms), None);
+        let before_ms = self.now_ms().saturating_sub(keep_ms);
+        let mut after = None;
         loop {
             let list = ListUploads { after, limit: PAGE, ..ListUploads::default() };
             let read = move |view: &dyn MetadataView| upload::query::list_uploads(view, owner, bucket, &list);

@@ -89,7 +89,9 @@ impl HeldView {
         T: Send + 'static,
         Q: FnOnce(&dyn MetadataView) -> Result<T> + Send + 'static,
     {
-        let (view, version, seen) = (self.source.view.clone(), self.version.clone(), self.seen);
+        let view = self.source.view.clone();
+        let version = self.version.clone();
+        let seen = self.seen;
         let work = move || -> Result<(u64, T)> {
             let locked = view.lock();
             let view: &dyn MetadataView = &**locked;

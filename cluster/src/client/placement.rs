@@ -49,8 +49,11 @@ impl Placement {
     }
 
     fn empty(map: PartitionMap) -> Self {
-        let (groups, nodes, splits) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let (disk_kinds, roles) = (BTreeMap::new(), BTreeMap::new());
+        let groups = BTreeMap::new();
+        let nodes = BTreeMap::new();
+        let splits = BTreeMap::new();
+        let disk_kinds = BTreeMap::new();
+        let roles = BTreeMap::new();
         Self { map, groups, nodes, splits, volumes: BTreeMap::new(), failures_to_tolerate: 1, disk_kinds, roles }
     }
 
@@ -210,7 +213,9 @@ mod tests {
 
     #[test]
     fn a_group_is_opened_with_the_range_it_began_with_and_the_one_it_has() {
-        let (parent, child, grandchild) = (GroupId(1), GroupId(2), GroupId(3));
+        let parent = GroupId(1);
+        let child = GroupId(2);
+        let grandchild = GroupId(3);
         let split = |child, parent, range: RangeRecord, boundary, floor| {
             let record = SplitRecord { child, parent, range, boundary: OwnerKey(boundary), begun_ms: 1, floor };
             (record.child, record)

@@ -222,7 +222,8 @@ mod tests {
     use crate::client::proposer::{Attempts, MINORITY_TIME_MAX, PAUSE_MAX, TIME_MAX};
 
     async fn time_until_given_up(reaches_majority: bool) -> Duration {
-        let (mut attempts, begun) = (Attempts::new(), Instant::now());
+        let mut attempts = Attempts::new();
+        let begun = Instant::now();
         while attempts.next(reaches_majority).await {}
         begun.elapsed()
     }

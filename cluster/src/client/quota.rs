@@ -129,7 +129,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_group_that_does_not_answer_counts_as_last_seen_or_as_an_equal_share() {
         let part = |first: u64, last: u64| RangeRecord { first: OwnerKey(first), last: OwnerKey(last) };
-        let (readings, user_key, parts) = (UsageCache::default(), OwnerKey(0), [part(0, 1), part(2, 9)]);
+        let readings = UsageCache::default();
+        let user_key = OwnerKey(0);
+        let parts = [part(0, 1), part(2, 9)];
         let first = readings.current(user_key, &parts);
         assert_eq!(sum_other_groups(&first.known, user_key, 90), 45);
         first.shares.set(vec![(parts[0], Some(5)), (parts[1], Some(70))]).unwrap();

@@ -105,7 +105,8 @@ impl Reader {
             let mut restarts = 0;
             loop {
                 let view = self.view(route).await?;
-                let (is_here, may_restart) = (view.is_local(), restarts < RESTARTS_MAX);
+                let is_here = view.is_local();
+                let may_restart = restarts < RESTARTS_MAX;
                 restarts += 1;
                 let answer = tokio::select! {
                     biased;

@@ -59,7 +59,8 @@ impl RemoteView {
     }
 
     fn walk(&self, range: Range<&[u8]>, reverse: bool, visit: Visit<'_>) -> Result<()> {
-        let (mut from, mut to) = (range.start.to_vec(), range.end.to_vec());
+        let mut from = range.start.to_vec();
+        let mut to = range.end.to_vec();
         let mut pairs_max = PAGE_PAIRS_MIN;
         while from < to {
             let request = ScanRequest { view: self.view, from: from.clone(), to: to.clone(), reverse, pairs_max };

@@ -23,7 +23,8 @@ pub struct ListBuckets {
 impl MetadataClient {
     /// Returns the user's bucket of this name, and its key.
     pub async fn find_bucket(&self, user: UserId, name: &str) -> Result<Option<(OwnerKey, BucketRecord)>> {
-        let (named, name) = (name.to_owned(), name.to_owned());
+        let named = name.to_owned();
+        let name = name.to_owned();
         let owner = self.read(Route::System, move |view| bucket::query::key_of_name(view, user, &named)).await?;
         let found = self.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
         Ok(found.map(|bucket| (owner, bucket)))
@@ -35,8 +36,10 @@ impl MetadataClient {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<T> + Send + Sync + 'static,
     {
-        let (owner, query) = (user.owner_key(), Arc::new(query));
-        let (ListBuckets { prefix, after, limit }, of_bucket) = (list.clone(), query.clone());
+        let owner = user.owner_key();
+        let query = Arc::new(query);
+        let ListBuckets { prefix, after, limit } = list.clone();
+        let of_bucket = query.clone();
         let under_user = move |view: &dyn MetadataView| {
             let mut found = Vec::new();
             for bucket in bucket::query::buckets(view, owner, &prefix, after.as_deref(), limit)? {
@@ -47,7 +50,8 @@ impl MetadataClient {
         };
         let mut found = self.read(Route::Owner(owner), under_user).await?;
         let named = move |view: &dyn MetadataView| spread::buckets(view, user, &list.prefix, list.after.as_deref());
-        let (named, enough) = (self.read(Route::System, named).await?, found.len().saturating_add(limit));
+        let named = self.read(Route::System, named).await?;
+        let enough = found.len().saturating_add(limit);
         // A name may outlast its bucket, so one page of names may be too few.
         for page in named.chunks(limit.max(1)) {
             let mut page: Vec<BucketId> = page.to_vec();
@@ -111,9 +115,12 @@ impl MetadataClient {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, RangeRecord) -> Result<Vec<T>> + Send + Sync + 'static,
     {
-        let (query, mut found, mut attempts) = (Arc::new(query), Vec::new(), Attempts::new());
+        let query = Arc::new(query);
+        let mut found = Vec::new();
+        let mut attempts = Attempts::new();
         loop {
-            let (part, query) = (self.first_part(keys), query.clone());
+            let part = self.first_part(keys);
+            let query = query.clone();
             let error = match self.read(Route::Owner(part.first), move |view| query(view, part)).await {
                 Ok(more) => {
                     found.extend(more);

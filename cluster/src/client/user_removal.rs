@@ -118,7 +118,8 @@ impl MetadataClient {
 
     /// Returns the refusal for the first bucket that cannot be deleted.
     async fn first_refusal(&self, user: UserId, with_files: bool) -> Result<Option<UserRemovalOutcome>> {
-        let (now_ms, level) = (self.now_ms(), self.level());
+        let now_ms = self.now_ms();
+        let level = self.level();
         let keeps = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
             let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
                 && bucket::query::counters(view, owner, bucket.id)? == Counters::default();

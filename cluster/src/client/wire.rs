@@ -114,7 +114,8 @@ mod tests {
     /// Two releases in one cluster must understand each other.
     #[test]
     fn bytes_of_version_1() {
-        let (group, view) = (GroupId(3), 7);
+        let group = GroupId(3);
+        let view = 7;
         let pair = Pair { key: b"k".to_vec(), value: b"v".to_vec() };
         let all = [
             bytes_of(ProposeRequest { group }),

@@ -38,7 +38,8 @@ impl CheckpointFile {
     }
 
     pub async fn store(&self, checkpoint: Checkpoint) -> Result<()> {
-        let (this, what) = (self.clone(), "save the last known time");
+        let this = self.clone();
+        let what = "save the last known time";
         let write = move || this.write(checkpoint).map_err(|cause| Error::caused_by(ErrorKind::Internal, what, cause));
         blocking::run(what, write).await
     }

@@ -100,7 +100,8 @@ impl ClockSync {
     async fn poll_hosts_loop(&self) {
         loop {
             sleep(INTERVAL).await;
-            let (asked_at, now) = (self.clock.with(|shared, _| shared.asked_at), self.clock.machine.now());
+            let asked_at = self.clock.with(|shared, _| shared.asked_at);
+            let now = self.clock.machine.now();
             if asked_at.is_none_or(|asked_at| now.saturating_duration_since(asked_at) >= INTERVAL) {
                 self.update().await;
             }
@@ -187,7 +188,8 @@ impl SavedCheckpoint {
     /// Returns whether a new checkpoint must be saved. An idle hard disk keeps an old one, so that it can sleep. After
     /// a crash, that only delays expiry.
     fn is_outdated(self, now: Self, kind: DiskKind) -> bool {
-        let (before, after) = (self.checkpoint, now.checkpoint);
+        let before = self.checkpoint;
+        let after = now.checkpoint;
         let moved_ms = after.time_ms - before.time_ms - (now.running_ms - self.running_ms);
         let jump_ms = |checkpoint: Checkpoint| checkpoint.jump.map(|jump| jump.by_ms);
         let may_sleep = kind == DiskKind::Hdd && now.log_rounds == self.log_rounds && after.jump.is_none();
@@ -207,7 +209,8 @@ mod tests {
 
     #[test]
     fn the_time_alone_wakes_no_idle_hard_disk() {
-        let (saved, jump) = (after(0, 0, 0, None), Some(Jump { by_ms: 5000, waited_ms: 0 }));
+        let saved = after(0, 0, 0, None);
+        let jump = Some(Jump { by_ms: 5000, waited_ms: 0 });
         assert!(!saved.is_outdated(after(6000, 0, 0, None), DiskKind::Hdd));
         assert!(saved.is_outdated(after(10, 0, 0, None), DiskKind::Ssd));
         assert!(saved.is_outdated(after(10, 1, 0, None), DiskKind::Hdd));

@@ -150,7 +150,8 @@ async fn a_failed_disk_acknowledges_nothing() {
     let cluster = start(&engine).await;
     initialize(&cluster).await;
     create_user(&cluster, "anna").await;
-    let (metadata, poison) = (cluster.metadata(), cluster.engine().disk().poison().clone());
+    let metadata = cluster.metadata();
+    let poison = cluster.engine().disk().poison().clone();
     let racing = tokio::spawn({
         let cluster = cluster.clone();
         async move {

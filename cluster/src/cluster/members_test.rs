@@ -69,7 +69,9 @@ impl Nodes {
     async fn found_with(gone_after: Duration) -> Self {
         let authority = Authority::create(CLUSTER, 1_790_000_000_000).unwrap().seal(&SecretBox::new(&KEY.0)).unwrap();
         let network = Network::new(NetworkOptions::default());
-        let (directories, running, faults) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let directories = BTreeMap::new();
+        let running = BTreeMap::new();
+        let faults = BTreeMap::new();
         let newest_level = Level::FIRST;
         let raft = RaftOptions { start_timeout: WAIT_MAX, ..RaftOptions::default() };
         let mut nodes = Self { network, directories, running, faults, authority, gone_after, newest_level, raft };
@@ -238,7 +240,8 @@ async fn make_bucket(cluster: &Cluster) -> BucketId {
 async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
     let mut nodes = Nodes::found().await;
     let bucket = make_bucket(nodes.on(FIRST)).await;
-    let (small, large) = (Bytes::from_static(b"small"), Bytes::from(vec![7; 9_000_000]));
+    let small = Bytes::from_static(b"small");
+    let large = Bytes::from(vec![7; 9_000_000]);
     put(nodes.on(FIRST), bucket, "small", &small).await.unwrap();
     put(nodes.on(FIRST), bucket, "large", &large).await.unwrap();
     for node in [NodeId(2), NodeId(3)] {
@@ -251,7 +254,8 @@ async fn one_node_with_data_becomes_three_and_any_of_them_serves() {
         assert_eq!(get(nodes.on(node), bucket, "large").await.unwrap(), large, "{node:?}");
     }
     for (number, writer) in [1, 2, 3].map(NodeId).into_iter().enumerate() {
-        let (key, body) = (format!("by {number}"), Bytes::from(vec![number as u8; 100_000]));
+        let key = format!("by {number}");
+        let body = Bytes::from(vec![number as u8; 100_000]);
         put(nodes.on(writer), bucket, &key, &body).await.unwrap();
         for reader in [1, 2, 3].map(NodeId) {
             assert_eq!(get(nodes.on(reader), bucket, &key).await.unwrap(), body, "{writer:?} {reader:?}");
@@ -369,7 +373,8 @@ async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
     for attempt in 0.. {
         assert!(attempt < 20, "the followers were never behind");
         let cluster = nodes.on(nodes.wait_for_leader(group).await);
-        let (replica, leader) = (cluster.groups().find(group).unwrap(), cluster.status().node);
+        let replica = cluster.groups().find(group).unwrap();
+        let leader = cluster.status().node;
         let is_behind = |node: &NodeId| *node == leader || replica.entries_behind(*node).is_some_and(|lag| lag > 0);
         let hand_over = async {
             let end = Instant::now() + Duration::from_secs(1);
@@ -402,7 +407,8 @@ async fn a_full_disk_refuses_where_it_leads_and_nowhere_else() {
     }
     nodes.placed_on(&[1, 2, 3]).await;
     let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
-    let (small, large) = (Bytes::from_static(b"small"), Bytes::from(vec![7; 300_000]));
+    let small = Bytes::from_static(b"small");
+    let large = Bytes::from(vec![7; 300_000]);
 
     let replica = |node: NodeId| nodes.on(node).groups().find(group).unwrap();
     let term_led_by = |node: NodeId| replica(node).is_leader().then(|| replica(node).status().term);

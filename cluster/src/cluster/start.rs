@@ -221,7 +221,8 @@ impl StartingCluster {
 
 /// Returns the callback with which this node joins the placement of a volume once it has all of the volume's data.
 fn join_placement_callback(parts: &NodeComponents) -> JoinPlacement {
-    let (node, metadata) = (parts.node, parts.metadata.clone());
+    let node = parts.node;
+    let metadata = parts.metadata.clone();
     Arc::new(move |number, seen| {
         let metadata = metadata.clone();
         Box::pin(async move {

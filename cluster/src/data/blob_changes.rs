@@ -100,7 +100,8 @@ impl BlobLayout {
     /// whole blob.
     pub fn for_shard(&self, shard: Option<u8>, data_shards: u8) -> Self {
         let Some(number) = shard else { return *self };
-        let (last, chunk_bytes) = (self.chunks() - 1, shard_bytes(self.chunk_bytes, data_shards));
+        let last = self.chunks() - 1;
+        let chunk_bytes = shard_bytes(self.chunk_bytes, data_shards);
         let bytes = u64::from(last) * u64::from(chunk_bytes);
         let last_bytes = shard_bytes(self.bytes_of_chunk(last), data_shards);
         Self { blob: self.blob.shard(number), bytes: bytes + u64::from(last_bytes), chunk_bytes }

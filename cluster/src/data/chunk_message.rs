@@ -78,7 +78,8 @@ pub fn sync_request(layout: &BlobLayout) -> Payload {
 pub fn decode_sync_request(message: &Bytes) -> Result<BlobLayout> {
     let mut decoder = versioned(message)?;
     let blob = BlobId::from_bytes(decoder.array()?);
-    let (chunk_bytes, bytes) = (decoder.u32()?, decoder.u64()?);
+    let chunk_bytes = decoder.u32()?;
+    let bytes = decoder.u64()?;
     decoder.finish()?;
     BlobLayout { blob, bytes, chunk_bytes }.check()
 }
@@ -92,7 +93,8 @@ pub fn read_request(piece: &ChunkPiece) -> Payload {
 pub fn decode_read_request(message: &Bytes) -> Result<ChunkPiece> {
     let mut decoder = versioned(message)?;
     let chunk = ChunkId::from_bytes(decoder.array()?);
-    let (start, end) = (decoder.u32()?, decoder.u32()?);
+    let start = decoder.u32()?;
+    let end = decoder.u32()?;
     decoder.finish()?;
     Ok(ChunkPiece { chunk, start, end: (end != TO_THE_END).then_some(end) })
 }
@@ -131,7 +133,8 @@ pub fn prefetch_request(blob: BlobId, chunks: &Range<u32>) -> Payload {
 pub fn decode_prefetch_request(message: &Bytes) -> Result<(BlobId, Range<u32>)> {
     let mut decoder = versioned(message)?;
     let blob = BlobId::from_bytes(decoder.array()?);
-    let (start, end) = (decoder.u32()?, decoder.u32()?);
+    let start = decoder.u32()?;
+    let end = decoder.u32()?;
     decoder.finish()?;
     Ok((blob, start..end))
 }
@@ -281,7 +284,8 @@ mod tests {
 
     #[test]
     fn what_was_sent_comes_back() {
-        let (chunk, pieces) = (blob().chunk(7), [Bytes::from_static(b"chu"), Bytes::from_static(b"nk")]);
+        let chunk = blob().chunk(7);
+        let pieces = [Bytes::from_static(b"chu"), Bytes::from_static(b"nk")];
         let request = append_request(chunk, chunk_checksum(chunk, &pieces), &pieces);
         let joined = vec![concatenate(request.clone())];
         assert_eq!(decode_append_request(request, CallPath::Network).expect("reads"), (chunk, pieces.to_vec()));
@@ -305,7 +309,8 @@ mod tests {
 
     #[test]
     fn within_the_process_no_checksum_is_computed() {
-        let (chunk, bytes) = (blob().chunk(7), Bytes::from_static(b"chunk"));
+        let bytes = Bytes::from_static(b"chunk");
+        let chunk = blob().chunk(7);
         let request = append_request(chunk, 0, std::slice::from_ref(&bytes));
         assert_eq!(
             decode_append_request(request.clone(), CallPath::Process).expect("reads"),
@@ -320,7 +325,8 @@ mod tests {
 
     #[test]
     fn a_changed_byte_or_an_answer_to_another_question_is_corrupt() {
-        let (chunk, bytes) = (blob().chunk(7), Bytes::from_static(b"chunk"));
+        let bytes = Bytes::from_static(b"chunk");
+        let chunk = blob().chunk(7);
         let checksum = chunk_checksum(chunk, std::slice::from_ref(&bytes));
         let request = concatenate(append_request(chunk, checksum, std::slice::from_ref(&bytes)));
         for at in 1..request.len() {

@@ -226,7 +226,8 @@ impl BodyDecryptor {
     /// Decrypts the segments that end in this piece, and returns their bytes within the range, which may be none.
     fn decrypt_piece(&mut self, mut piece: &[u8]) -> Result<Bytes> {
         let first = self.segment * SEGMENT_BYTES;
-        let (mut plain, mut opened) = (Buffer::new(self.partial.len() + piece.len()), 0);
+        let mut plain = Buffer::new(self.partial.len() + piece.len());
+        let mut opened = 0;
         while !piece.is_empty() {
             let left = self.bytes.saturating_sub(self.segment * SEGMENT_BYTES);
             let bytes = left.min(SEGMENT_BYTES) as usize;
@@ -238,7 +239,8 @@ impl BodyDecryptor {
                 sealed = &self.partial;
             }
             if sealed.len() == sealed_bytes {
-                let ((text, tag), plain) = (sealed.split_at(bytes), &mut plain[opened..][..bytes]);
+                let (text, tag) = sealed.split_at(bytes);
+                let plain = &mut plain[opened..][..bytes];
                 let nonce = || nonce(self.segment, left <= SEGMENT_BYTES);
                 while self.key.open_separate_gather(nonce(), Aad::empty(), text, tag, plain).is_err() {
                     self.key =
@@ -287,7 +289,8 @@ mod tests {
     }
 
     fn seal(key: DataKey, blob: BlobId, plain: &[u8], piece_bytes: usize) -> Vec<u8> {
-        let (mut sealer, mut sealed) = (BodyEncryptor::new(key), Vec::new());
+        let mut sealer = BodyEncryptor::new(key);
+        let mut sealed = Vec::new();
         for piece in plain.chunks(piece_bytes).chain([&[][..]]) {
             sealer.add(Bytes::copy_from_slice(piece));
             while let Some(segment) = sealer.next(blob, piece.is_empty()).expect("seals") {
@@ -330,7 +333,8 @@ mod tests {
     #[test]
     fn bodies_that_end_near_the_end_of_a_buffer_are_decrypted() {
         for bytes in [0, 1, 2, SEGMENT + 1].map(|more| 2 * SEALED_TOGETHER * SEGMENT - 1 + more) {
-            let (plain, opener) = (body(bytes), BodyDecryptor::new(&key(), blob(5), bytes as u64, 0..bytes as u64));
+            let plain = body(bytes);
+            let opener = BodyDecryptor::new(&key(), blob(5), bytes as u64, 0..bytes as u64);
             assert!(open(opener, &seal(key(), blob(5), &plain, SEGMENT), 1 << 20).expect("opens") == plain, "{bytes}");
         }
     }
@@ -355,7 +359,8 @@ mod tests {
 
     /// Returns what is read of three segments if `change` gets their stored pieces first. No segment ends in the first one.
     async fn read_changed(permits: &Arc<Semaphore>, change: fn(&mut [Result<Bytes>])) -> Vec<Result<Bytes>> {
-        let (mut sealed, bytes) = (Bytes::from(seal(key(), blob(5), &body(3 * SEGMENT), BLOCK)), 3 * SEGMENT_BYTES);
+        let mut sealed = Bytes::from(seal(key(), blob(5), &body(3 * SEGMENT), BLOCK));
+        let bytes = 3 * SEGMENT_BYTES;
         let mut pieces = [100, BLOCK - 100, BLOCK, BLOCK].map(|bytes| Ok(sealed.split_to(bytes)));
         change(&mut pieces);
         let pieces = pieces.map(|bytes| Ok(Piece { bytes: bytes?, permit: permits.clone().try_acquire_owned().ok() }));

@@ -46,10 +46,12 @@ pub fn shard_bytes(chunk_bytes: u32, data: u8) -> u32 {
 pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
     let bytes: usize = payload.iter().map(Bytes::len).sum();
     let size = shard_bytes(bytes as u32, data) as usize;
-    let (mut shards, mut pieces) = (Vec::with_capacity(usize::from(data) + parity), payload.iter().cloned());
+    let mut shards = Vec::with_capacity(usize::from(data) + parity);
+    let mut pieces = payload.iter().cloned();
     let mut rest = pieces.next().unwrap_or_default();
     for _ in 0..data {
-        let (mut shard, mut missing) = (Vec::new(), size);
+        let mut shard = Vec::new();
+        let mut missing = size;
         while missing > 0 {
             if rest.is_empty() {
                 match pieces.next() {
@@ -80,7 +82,8 @@ fn compute_parity(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<
     let piece_bytes = size.div_ceil(size.div_ceil(BUFFER_BYTES).max(1)).max(1);
     for start in (0..size).step_by(piece_bytes) {
         let bytes = piece_bytes.min(size - start);
-        let (mut sum, mut weighted) = (Buffer::new(bytes), Buffer::new(if has_second { bytes } else { 0 }));
+        let mut sum = Buffer::new(bytes);
+        let mut weighted = Buffer::new(if has_second { bytes } else { 0 });
         let mut at = 0;
         while at < bytes {
             let columns = next_columns(&mut unread, bytes - at);
@@ -128,7 +131,8 @@ fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
     sum: &mut [u8],
     weighted: &mut [u8],
 ) {
-    let (mut first, mut second) = ([0; BYTES], [0; BYTES]);
+    let mut first = [0; BYTES];
+    let mut second = [0; BYTES];
     for shard in shards {
         let columns = &shard[at..at + BYTES];
         add(&mut first, columns);

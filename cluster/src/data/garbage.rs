@@ -160,8 +160,8 @@ impl Sweeper {
 
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
-        let (deleted, moved) =
-            (stop.run_until_cancelled(self.free_deleted()), stop.run_until_cancelled(self.free_moved()));
+        let deleted = stop.run_until_cancelled(self.free_deleted());
+        let moved = stop.run_until_cancelled(self.free_moved());
         futures::join!(deleted, moved, self.make_passes(&stop));
     }
 
@@ -239,14 +239,17 @@ impl Sweeper {
 
     /// Returns whether a group or a volume has left this node since the last call.
     pub(super) fn detect_departures(&self) -> bool {
-        let (map, node) = (self.parts.replicas.borrow().clone(), self.parts.node);
+        let map = self.parts.replicas.borrow().clone();
+        let node = self.parts.node;
         let volumes = self.detect_departed_volumes(&self.departed_volumes);
         self.departed.update(map.groups(), &map.groups_on(node).into_iter().collect()) || volumes
     }
 
     fn detect_departed_volumes(&self, departed: &Departed<(VolumeId, Option<u8>)>) -> bool {
-        let (map, node) = (self.parts.replicas.borrow().clone(), self.parts.node);
-        let (mut all, mut here) = (Vec::new(), BTreeSet::new());
+        let map = self.parts.replicas.borrow().clone();
+        let node = self.parts.node;
+        let mut all = Vec::new();
+        let mut here = BTreeSet::new();
         for (volume, set) in map.volumes() {
             all.extend(set.all_shard_numbers().map(|shard| (volume, shard)));
             here.extend(set.holders().filter(|member| member.node == node).map(|member| (volume, member.shard)));
@@ -256,7 +259,8 @@ impl Sweeper {
 
     /// Returns those of these blobs that this node should not hold, according to the current state of the system group.
     async fn blobs_placed_elsewhere(&self, map: &ReplicaMap, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let (mut by_volume, mut moved) = (BTreeMap::<VolumeId, Vec<BlobId>>::new(), Vec::new());
+        let mut by_volume = BTreeMap::<VolumeId, Vec<BlobId>>::new();
+        let mut moved = Vec::new();
         for blob in blobs {
             map.volume_of(blob).inspect(|volume| by_volume.entry(*volume).or_default().push(blob));
         }
@@ -351,7 +355,8 @@ mod tests {
 
     #[test]
     fn volumes_that_leave_one_after_the_other_are_all_freed_soon() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         let options = SweepOptions { interval: 1000 * second, grace: 10 * second };
         let mut schedule = Schedule::new(options, start);
         assert_eq!(schedule.due, start + 11 * second);

@@ -89,10 +89,12 @@ impl DataNode {
     pub fn new(options: DataNodeOptions) -> Self {
         let DataNodeOptions { node, chunks, metadata, environment, peers, replicas, states, queues, .. } = options;
         let DataNodeOptions { device, disk, data, sweep, repair_interval, repair_rate, join_placement, .. } = options;
-        let (clock, counters) = (environment.clock.clone(), Arc::new(Counters::default()));
+        let clock = environment.clock.clone();
+        let counters = Arc::new(Counters::default());
         let open = OpenBlobs::new(clock.clone(), sweep.grace);
         let received = ReceivedBlobs::new(clock.clone(), sweep.grace, open.clone());
-        let (backfills, remote) = (Backfills::new(peers.clone()), RemoteChunks::new(peers.clone()));
+        let backfills = Backfills::new(peers.clone());
+        let remote = RemoteChunks::new(peers.clone());
         let references = BlobReferences::new(node, peers.clone(), replicas.clone(), states.clone());
         let large_bytes = data.shard_bytes_min * u64::from(*Code::DATA_SHARDS.end());
         let sizes =

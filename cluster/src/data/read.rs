@@ -107,7 +107,8 @@ pub(super) fn read(
         }
         Content::Blob { chunk_bytes: 0, .. } => failed(ErrorKind::Corrupt, "a blob with chunks of 0 bytes".into()),
         Content::Blob { blob, chunk_bytes } => {
-            let (set, chunks) = (replicas.replica_set_for(*blob), whole_chunks(bytes, u64::from(*chunk_bytes), &range));
+            let set = replicas.replica_set_for(*blob);
+            let chunks = whole_chunks(bytes, u64::from(*chunk_bytes), &range);
             let runs =
                 set.as_ref().and_then(|set| PrefetchRuns::new(replicas, budget, set, *blob, *chunk_bytes, chunks));
             let read = BlobRead {
@@ -177,7 +178,8 @@ impl BlobRead {
         // Yield now and then: cached pieces never wait, so other tasks would starve.
         tokio::task::coop::consume_budget().await;
         while self.next < self.end && self.started.len() <= self.pieces_ahead() {
-            let (chunk, may_wait) = ((self.next / self.chunk_bytes) as u32, self.started.is_empty());
+            let chunk = (self.next / self.chunk_bytes) as u32;
+            let may_wait = self.started.is_empty();
             let is_due = match &mut self.runs {
                 Some(runs) => runs.advance_to(chunk, may_wait).await,
                 None => true,
@@ -234,7 +236,8 @@ impl BlobRead {
     }
 
     fn start_piece(&mut self, permit: Option<OwnedSemaphorePermit>) {
-        let ((chunk, whole), offset) = (self.next_chunk(), self.next % self.chunk_bytes);
+        let (chunk, whole) = self.next_chunk();
+        let offset = self.next % self.chunk_bytes;
         let shard_bytes = self.set.as_ref().map_or(whole, |set| set.part_bytes(whole));
         let piece_bytes = if permit.is_some() { large_piece_bytes(shard_bytes) } else { SMALL_PIECE_BYTES };
         // Pieces end at multiples of their size in a shard, so that only the first one may begin inside a block, and none
@@ -244,7 +247,8 @@ impl BlobRead {
         let bytes = to_boundary.min(u64::from(whole) - offset).min(self.end - self.next);
         self.next += bytes;
         let range = offset as u32..(offset + bytes) as u32;
-        let (replicas, (sender, read)) = (self.replicas.clone(), oneshot::channel());
+        let replicas = self.replicas.clone();
+        let (sender, read) = oneshot::channel();
         self.is_cached = poll_or_spawn(async move { drop(sender.send(replicas.chunk(chunk, whole, range).await)) });
         self.started.push_back(PendingPiece { bytes, read, permit });
     }
@@ -260,7 +264,8 @@ impl BlobRead {
     /// Starts reading the next chunk by rows. Returns `false` if there is no memory for them.
     fn start_rows(&mut self, sources: &RowSources) -> bool {
         let (chunk, whole) = self.next_chunk();
-        let (shard_bytes, data_shards) = (sources.set.part_bytes(whole), sources.set.data_shards);
+        let shard_bytes = sources.set.part_bytes(whole);
+        let data_shards = sources.set.data_shards;
         let piece_bytes = large_piece_bytes(shard_bytes);
         let starts = (0..shard_bytes).step_by(piece_bytes as usize);
         let needed = starts.len() * usize::from(data_shards);
@@ -278,7 +283,8 @@ impl BlobRead {
                 senders.push((sender, bytes as usize));
                 pieces.push((offset, PendingPiece { bytes: bytes.into(), read, permit: permits.split(1) }));
             }
-            let (replicas, sources) = (self.replicas.clone(), sources.clone());
+            let replicas = self.replicas.clone();
+            let sources = sources.clone();
             self.is_cached =
                 poll_or_spawn(async move { distribute_row(replicas.row(sources, chunk, range).await, senders) });
         }

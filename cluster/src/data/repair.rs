@@ -246,7 +246,8 @@ impl RepairerParts {
     /// flight.
     async fn referenced_in_volumes(&self, needed: Vec<NeededRepair>) -> Vec<NeededRepair> {
         let blobs = needed.iter().map(|needed| needed.job.repair.blob());
-        let (mut without, mut unknown) = (BTreeSet::new(), BTreeSet::new());
+        let mut without = BTreeSet::new();
+        let mut unknown = BTreeSet::new();
         for (group, blobs) in self.references.by_group(blobs) {
             match self.references.unreferenced(group, blobs.clone()).await {
                 Ok(unreferenced) => without.extend(unreferenced),
@@ -302,7 +303,8 @@ impl RepairerParts {
         if let Repair::Blob(layout) = repair {
             missing = self.sync_received_chunks(layout, missing).await?;
         }
-        let (mut chunks, mut bytes) = (0, 0);
+        let mut chunks = 0;
+        let mut bytes = 0;
         for (number, length) in missing {
             if stop.is_cancelled() {
                 break;

@@ -96,7 +96,8 @@ impl World {
             25..45 => self.commit_pending(),
             45..52 => self.delete(),
             52..65 => {
-                let (node, entries) = (self.any_node(), self.dice.random_range(0..4));
+                let node = self.any_node();
+                let entries = self.dice.random_range(0..4);
                 if self.hears(node) {
                     self.nodes.node(node).replica.apply(entries);
                 }
@@ -139,7 +140,8 @@ impl World {
     // ---- writes ----
 
     async fn put(&mut self) {
-        let (taker, body) = (self.any_node(), self.any_body());
+        let taker = self.any_node();
+        let body = self.any_body();
         if self.is(taker, Trouble::Down) {
             return;
         }
@@ -153,7 +155,9 @@ impl World {
     }
 
     async fn put_while_one_restarts(&mut self) {
-        let (taker, victim, body) = (self.any_node(), self.any_node(), self.any_body());
+        let taker = self.any_node();
+        let victim = self.any_node();
+        let body = self.any_body();
         if taker == victim || !self.hears(taker) || self.trouble.is_some_and(|(node, _)| node == victim) {
             return;
         }

@@ -281,7 +281,8 @@ impl BlobWriter {
         if self.next_chunk == CHUNKS_MAX {
             return Err(Error::new(ErrorKind::Internal, "the body has too many chunks"));
         }
-        let (number, bytes) = (self.next_chunk, std::mem::take(&mut self.pending_bytes));
+        let number = self.next_chunk;
+        let bytes = std::mem::take(&mut self.pending_bytes);
         self.next_chunk += 1;
         let payload = std::mem::take(&mut self.pending);
         self.begin(bytes)?;
@@ -360,7 +361,8 @@ impl Destination {
             counters,
             background_bodies_max,
         } = parts;
-        let (background, blobs) = (Arc::new(Semaphore::new(background_bodies_max)), AtomicU64::new(random.next_u64()));
+        let background = Arc::new(Semaphore::new(background_bodies_max));
+        let blobs = AtomicU64::new(random.next_u64());
         Self {
             node,
             chunks,
@@ -425,7 +427,8 @@ impl Destination {
     fn place_small(&self, blob: BlobId) -> Option<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
         let group = map.set_for_owner(blob.owner()).ok()?;
-        let (look, random) = (|node| self.disk_status_unless_slow(node), || self.random.next_u64());
+        let look = |node| self.disk_status_unless_slow(node);
+        let random = || self.random.next_u64();
         let has_enough = |node: &NodeId| {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
         };

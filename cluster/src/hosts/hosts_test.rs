@@ -18,7 +18,8 @@ pub struct Machines {
 
 impl Machines {
     pub fn new() -> Self {
-        let (network, each) = (Network::new(NetworkOptions::default()), <[ThisHost; 3]>::default());
+        let network = Network::new(NetworkOptions::default());
+        let each = <[ThisHost; 3]>::default();
         let mut placement = Placement::unknown();
         for (node, host) in HOST_OF_NODE.map(|(node, host)| (NodeId(node), host)) {
             network.serve(node, Handlers::new().with(Method::HOST_STATE, each[host].handler()));

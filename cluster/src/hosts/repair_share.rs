@@ -97,7 +97,8 @@ impl RepairShare {
 
 impl Period {
     fn is_over(&self, now: Instant) -> bool {
-        let (lasted, commits) = (now - self.begun, self.commits.len());
+        let lasted = now - self.begun;
+        let commits = self.commits.len();
         (lasted >= PERIOD_MIN && commits >= COMMITS_FOR_P99) || lasted >= PERIOD_MAX || commits >= COMMITS_MAX
     }
 }

@@ -27,7 +27,8 @@ const ROWS: u32 = 1_000;
 
 /// Runs the job. It can be cancelled at any point, because every step is one command.
 pub(crate) async fn run(client: MetadataClient) {
-    let (mut marks, mut seen) = (Vec::new(), None);
+    let mut marks = Vec::new();
+    let mut seen = None;
     loop {
         tokio::select! {
             biased;

@@ -84,7 +84,8 @@ impl LifecycleJob {
 
     /// Runs the job. It can be cancelled at any point, because every step is one command.
     pub(crate) async fn run(self) {
-        let (mut marked, mut seen) = (Marked::default(), None);
+        let mut marked = Marked::default();
+        let mut seen = None;
         loop {
             let next_day_ms = marked.done.values().map(|(_, day)| day.end.saturating_sub(self.client.now_ms())).min();
             let interval = next_day_ms.map_or(INTERVAL, Duration::from_millis).min(INTERVAL);
@@ -167,7 +168,8 @@ impl LifecycleJob {
     }
 
     async fn expire_versions(&self, owner: OwnerKey, bucket: BucketId, prefix: String) -> Result<()> {
-        let (space, now_ms) = (BucketSpace::new(owner, bucket), self.client.now_ms());
+        let space = BucketSpace::new(owner, bucket);
+        let now_ms = self.client.now_ms();
         let mut list = ListVersions { prefix, limit: PAGE, ..ListVersions::default() };
         loop {
             let step = list.clone();

@@ -113,7 +113,8 @@ impl MetadataClient {
     }
 
     async fn apply_retention_to_tree(&self, name: &str, user: UserId, retention: TreeRetention) -> Result<()> {
-        let (owner, name) = (user.owner_key(), name.to_owned());
+        let owner = user.owner_key();
+        let name = name.to_owned();
         let bucket = self.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
         let Some(bucket) = bucket else {
             return Ok(());

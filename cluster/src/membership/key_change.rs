@@ -31,7 +31,8 @@ impl Membership {
                 "this requires the new release on all nodes of the cluster",
             ));
         }
-        let (KeyState { earlier, is_changing }, keys) = (self.master_key_state().await?, &self.inner.master_keys);
+        let KeyState { earlier, is_changing } = self.master_key_state().await?;
+        let keys = &self.inner.master_keys;
         // Check that this node has the cluster's current key, because the other nodes learn the new key through it.
         self.authority().await?;
         let why = match (is_changing, keys.newest() == *new) {

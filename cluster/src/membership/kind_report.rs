@@ -43,10 +43,12 @@ impl KindReport {
     }
 
     async fn update_record(&self) -> Result<()> {
-        let (node, placement) = (self.parts.node, self.parts.placement.current());
+        let node = self.parts.node;
+        let placement = self.parts.placement.current();
         let is_member = placement.nodes.get(&node).is_some_and(|record| record.state != NodeState::Removed);
         let health = self.engine.disk().health();
-        let (disk, refused_bytes) = (health.status(), health.take_refused_snapshot_bytes());
+        let disk = health.status();
+        let refused_bytes = health.take_refused_snapshot_bytes();
         if !is_member || disk.failed.is_some() || self.parts.metadata.level() < LEVEL {
             return Ok(());
         }

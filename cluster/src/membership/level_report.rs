@@ -63,7 +63,8 @@ impl LevelReport {
     }
 
     async fn update_record(&self) -> Result<()> {
-        let (node, view) = (self.node, self.system.local_view()?);
+        let node = self.node;
+        let view = self.system.local_view()?;
         let on_record = blocking::run("read levels", move || read_levels(&view, node)).await?;
         let newest = self.level.newest();
         // A level that is too new ends `run`.

@@ -40,9 +40,12 @@ impl Record for JoinToken {
     }
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
-        let (cluster, token) = (decoder.array()?, TokenId(decoder.array()?));
+        let cluster = decoder.array()?;
+        let token = TokenId(decoder.array()?);
         let mut bytes = || decoder.bytes().map(Bytes::copy_from_slice);
-        let (authority, certificate, key) = (bytes()?, bytes()?, bytes()?);
+        let authority = bytes()?;
+        let certificate = bytes()?;
+        let key = bytes()?;
         let key = PeerKey::from_der(key)
             .map_err(|cause| onggi_storage_engine::error::Error::corrupt("its key").with_source(cause))?;
         Ok(Self { cluster, token, credentials: PeerCredentials { certificate, key, authority } })

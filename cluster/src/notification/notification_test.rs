@@ -106,7 +106,8 @@ async fn counts(cluster: &Cluster, target: &str) -> EventCounts {
 }
 
 fn send(cluster: &Cluster, receivers: &Arc<Receivers>) -> (NotificationSender, CancellationToken) {
-    let (sender, stop) = (NotificationSender::new(cluster.metadata(), receivers.clone()), CancellationToken::new());
+    let sender = NotificationSender::new(cluster.metadata(), receivers.clone());
+    let stop = CancellationToken::new();
     tokio::spawn(sender.clone().run(stop.clone()));
     (sender, stop)
 }
@@ -166,7 +167,8 @@ async fn a_target_is_left_alone_as_it_asks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mute_target_holds_no_more_connections_for_more_owners() {
     let engine = TestEngine::new();
-    let (cluster, receivers) = (start(&engine).await, Arc::new(Receivers::default()));
+    let cluster = start(&engine).await;
+    let receivers = Arc::new(Receivers::default());
     receivers.mute_targets.lock().insert("mute".to_owned());
     let sender = NotificationSender::new(cluster.metadata(), receivers.clone());
     let target = |name: &str| {

@@ -43,7 +43,8 @@ struct Announced {
 
 impl AddressBook {
     pub fn new(entries: BTreeMap<NodeId, PeerEntry>) -> Self {
-        let (announced, removed) = (BTreeMap::new(), BTreeSet::new());
+        let announced = BTreeMap::new();
+        let removed = BTreeSet::new();
         let sources = Sources { on_record: entries.clone(), announced, removed };
         Self { entries: Arc::new(watch::Sender::new(entries)), sources: Arc::new(Mutex::new(sources)) }
     }

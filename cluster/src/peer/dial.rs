@@ -86,7 +86,8 @@ impl From<io::Error> for DialError {
 impl Dial<'_> {
     /// Connects and does the handshake. The error is `Unavailable`, or `REMOVED`. In both cases no call was sent.
     pub async fn dial(self) -> Result<Dialed> {
-        let (address, limit) = (self.address.to_owned(), self.handshake);
+        let address = self.address.to_owned();
+        let limit = self.handshake;
         let connected = tokio::time::timeout(limit, self.handshake()).await;
         let connected = connected.unwrap_or_else(|_| Err(format!("no connection within {limit:?}").into()));
         connected.map_err(|error| {
@@ -108,7 +109,8 @@ impl Dial<'_> {
             _ => DialError::from(error),
         })?;
         let (read, write) = tokio::io::split(tls);
-        let (mut reader, mut writer) = (FrameReader::new(read, self.stall), FrameWriter::new(write, self.stall));
+        let mut reader = FrameReader::new(read, self.stall);
+        let mut writer = FrameWriter::new(write, self.stall);
         writer.send(&Outgoing::hello(&self.hello.to_bytes())).await?;
         // With TLS 1.3 a client finishes before the server has checked its certificate, so a refusal arrives here.
         let hello = match reader.next(HELLO_BYTES_MAX).await? {
@@ -201,7 +203,8 @@ impl Record for Hello {
 
 impl Hello {
     pub fn new(cluster: ClusterId, node: NodeId, disk: DiskId, class: Class, release: &str) -> Self {
-        let (protocol_min, protocol_max) = (PROTOCOL_MIN, PROTOCOL_MAX);
+        let protocol_min = PROTOCOL_MIN;
+        let protocol_max = PROTOCOL_MAX;
         Self { protocol_min, protocol_max, cluster, node, disk, class, release: release.to_owned(), start: 0 }
     }
 

@@ -220,7 +220,8 @@ mod tests {
     #[tokio::test]
     async fn an_invited_node_may_call_join_and_nothing_else() {
         let handlers = Handlers::new().with(Method::JOIN, answer("welcome")).with(Method::PING, answer("pong"));
-        let (member, invited) = (Caller::Node(NodeId(2)), Caller::Join(TokenId([7; 16])));
+        let member = Caller::Node(NodeId(2));
+        let invited = Caller::Join(TokenId([7; 16]));
         for (from, method, expected) in [
             (member, Method::PING, Ok("pong")),
             (member, Method::JOIN, Ok("welcome")),

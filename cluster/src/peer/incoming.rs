@@ -62,7 +62,8 @@ impl Incoming {
         match admitted {
             Ok((hello, counted)) => {
                 writer.send(&Outgoing::hello(&mesh.hello(hello.class).to_bytes())).await?;
-                let (class, disk) = (hello.class, hello.disk);
+                let class = hello.class;
+                let disk = hello.disk;
                 Ok(Self { reader, writer, caller, class, disk, counted })
             }
             Err(Refused { kind, why }) => {
@@ -93,10 +94,12 @@ impl Incoming {
             bytes: Arc::new(Semaphore::new(units_max)),
             units_max,
         };
-        let (stop, farewell) = (server.stop.clone(), server.mesh.inner.limits.farewell);
+        let stop = server.stop.clone();
+        let farewell = server.mesh.inner.limits.farewell;
         let read = async {
             // Both are dropped when reading ends. The node may then connect from a new process.
-            let (work, counted) = (work, counted);
+            let work = work;
+            let counted = counted;
             tokio::select! {
                 biased;
                 () = stop.cancelled() => Ok(()),

@@ -73,7 +73,9 @@ impl Queued for QueuedCall {
 impl Lane {
     pub fn open(connect: impl Connect, class: Class, health: Arc<PeerHealth>, limits: PeerLimits) -> Self {
         let (queue, calls) = mpsc::channel(CALLS_QUEUED_MAX);
-        let (pending, refusal, suspect) = (Arc::default(), Mutex::new(None), Notify::new());
+        let pending = Arc::default();
+        let refusal = Mutex::new(None);
+        let suspect = Notify::new();
         let heard = Mutex::new(Instant::now());
         let shared = Arc::new(Shared { pending, refusal, suspect, heard, health, class });
         let backoff = limits.backoff_min;
@@ -379,8 +381,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_was_not_sent_did_surely_not_happen() {
         let pending = Arc::new(PendingCalls::default());
-        let (unsent, sent, broken) =
-            (pending.add(1).expect("room"), pending.add(1).expect("room"), pending.add(1).expect("room"));
+        let unsent = pending.add(1).expect("room");
+        let sent = pending.add(1).expect("room");
+        let broken = pending.add(1).expect("room");
         let unsent_call = unsent.call;
         assert!(pending.begin_sending(broken.call));
         pending.connection_broke("it broke");
@@ -395,9 +398,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_answer_finds_its_caller_and_a_late_one_nobody() {
         let pending = Arc::new(PendingCalls::default());
-        let (first, second) = (pending.add(10).expect("room"), pending.add(20).expect("room"));
+        let first = pending.add(10).expect("room");
+        let second = pending.add(20).expect("room");
         assert!(pending.load() > 30);
-        let (first_call, second_call) = (first.call, second.call);
+        let first_call = first.call;
+        let second_call = second.call;
         pending.answer(second_call, Ok(Bytes::from_static(b"two")));
         drop(first);
         pending.answer(first_call, Ok(Bytes::from_static(b"late")));

@@ -81,8 +81,12 @@ enum Delivery {
 impl Network {
     pub fn new(options: NetworkOptions) -> Self {
         let dice = StdRng::seed_from_u64(options.seed);
-        let (up, deaths, cut, links) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        let (calls, slow) = (Calls::new(), BTreeSet::new());
+        let up = BTreeMap::new();
+        let deaths = BTreeMap::new();
+        let cut = BTreeSet::new();
+        let links = BTreeMap::new();
+        let calls = Calls::new();
+        let slow = BTreeSet::new();
         let state = NetworkState { options, dice, up, deaths, cut, links, calls, slow, shares_memory: false };
         Self { inner: Arc::new(Mutex::new(state)) }
     }
@@ -198,7 +202,8 @@ struct MemoryPeers {
 impl MemoryPeers {
     /// Sends a call. It is in transit when this returns.
     fn send(&self, to: NodeId, method: Method, payload: Payload) -> Result<Sent> {
-        let (from, context) = (self.node, || format!("{method:?} to node {}", to.0));
+        let from = self.node;
+        let context = || format!("{method:?} to node {}", to.0);
         let mut inner = self.network.inner.lock();
         let down = |node: NodeId| Error::new(ErrorKind::Unavailable, format!("{}: node {} is down", context(), node.0));
         let lives = inner.stop_count(from) == self.deaths;
@@ -206,7 +211,8 @@ impl MemoryPeers {
         let callee = inner.up.get(&to).ok_or_else(|| down(to))?.clone();
         let payload = concatenate(payload);
         inner.record_call(from, to, method, payload.len());
-        let (delivery, is_doubled) = (inner.delivery(from, to), inner.is_doubled());
+        let delivery = inner.delivery(from, to);
+        let is_doubled = inner.is_doubled();
         let (answer, answered) = tokio::sync::oneshot::channel();
         let lives = (caller.life, callee.life.clone());
         if let Delivery::After(delay) = delivery {

@@ -72,7 +72,9 @@ impl Mesh {
     pub fn new(options: MeshOptions) -> Result<Self> {
         let MeshOptions { node, cluster, disk, release, credentials, book, limits } = options;
         let identity = RwLock::new(TlsIdentity::for_member(&credentials)?);
-        let (start, peers, dismissal) = (rand::random(), RwLock::default(), watch::Sender::new(None));
+        let start = rand::random();
+        let peers = RwLock::default();
+        let dismissal = watch::Sender::new(None);
         let inner = MeshState { node, cluster, disk, release, start, identity, book, limits, peers, dismissal };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -237,7 +239,9 @@ impl Peer {
         // A refused ping is ignored, because the peer is tried again after its backoff.
         let Ok(ping) = self.control.call(Method::PING, Vec::new()) else { return };
         self.health.record_request();
-        let (peer, limit, start) = (self.clone(), limits.down_after, Instant::now());
+        let peer = self.clone();
+        let limit = limits.down_after;
+        let start = Instant::now();
         spawn(async move {
             match ping.answer(limit).await {
                 Ok(answer) => {

@@ -139,7 +139,9 @@ impl Cluster {
         let config = TlsIdentity::for_member(&as_node)?.client;
         let server_name = tls::server_name(BERTA, CLUSTER)?;
         let limits = patient();
-        let (connect, handshake, stall) = (limits.connect, limits.handshake, limits.stall);
+        let connect = limits.connect;
+        let handshake = limits.handshake;
+        let stall = limits.stall;
         Dial { address: &self.berta_address, config, server_name, hello, connect, handshake, stall }.dial().await
     }
 
@@ -154,7 +156,9 @@ fn mesh(authority: &Authority, node: NodeId, book: AddressBook) -> Mesh {
 
 fn mesh_with(authority: &Authority, node: NodeId, book: AddressBook, limits: PeerLimits) -> Mesh {
     let credentials = credentials(authority, node);
-    let (cluster, disk, release) = (CLUSTER, disk(node), "test".to_owned());
+    let cluster = CLUSTER;
+    let disk = disk(node);
+    let release = "test".to_owned();
     Mesh::new(MeshOptions { node, cluster, disk, release, credentials, book, limits }).expect("a mesh")
 }
 
@@ -165,7 +169,8 @@ async fn calls_come_back_with_their_own_answers() {
     let calls = (0..500_u32).map(|number| {
         let method = if number % 2 == 0 { Method::PROPOSE } else { Method::CHUNK_APPEND };
         let pieces = vec![Bytes::from(number.to_string()), Bytes::from(vec![b'x'; (number * 37 % 70_000) as usize])];
-        let (expected, call) = (pieces.concat(), cluster.call(method, pieces));
+        let expected = pieces.concat();
+        let call = cluster.call(method, pieces);
         async move { (call.await.expect("answers"), expected) }
     });
     for (answer, expected) in join_all(calls).await {
@@ -383,10 +388,13 @@ async fn a_connection_that_stops_in_a_frame_is_closed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_that_reads_no_answers_is_not_worked_for_without_bound() {
-    let (working, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (at_work, most_at_work) = (working.clone(), most.clone());
+    let working = Arc::new(AtomicUsize::new(0));
+    let most = Arc::new(AtomicUsize::new(0));
+    let at_work = working.clone();
+    let most_at_work = most.clone();
     let large = handler(move |_, _| {
-        let (working, most) = (at_work.clone(), most_at_work.clone());
+        let working = at_work.clone();
+        let most = most_at_work.clone();
         async move {
             most.fetch_max(working.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -413,8 +421,10 @@ async fn a_caller_that_reads_no_answers_is_not_worked_for_without_bound() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_do_not_hold_up_heartbeats() {
-    let (working, finish) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
-    let (at_work, finished) = (working.clone(), finish.clone());
+    let working = Arc::new(AtomicUsize::new(0));
+    let finish = CancellationToken::new();
+    let at_work = working.clone();
+    let finished = finish.clone();
     let held_up = handler(move |_, payload| {
         at_work.fetch_add(1, Ordering::SeqCst);
         finished.clone().cancelled_owned().map(move |()| Ok(vec![payload]))
@@ -488,11 +498,14 @@ async fn a_node_that_connects_again_and_again_loses_its_oldest_connections_only(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_node_works_on_when_it_stops_is_still_answered() {
-    let (begun, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let begun = Arc::new(Notify::new());
+    let finish = Arc::new(Notify::new());
     let slow = handler({
-        let (begun, finish) = (begun.clone(), finish.clone());
+        let begun = begun.clone();
+        let finish = finish.clone();
         move |_, payload| {
-            let (begun, finish) = (begun.clone(), finish.clone());
+            let begun = begun.clone();
+            let finish = finish.clone();
             async move {
                 begun.notify_one();
                 finish.notified().await;

@@ -87,7 +87,8 @@ impl Server {
     /// another process with this node's identity is still active. A node that was merely restarted has closed its old
     /// connections, or has been silent on them since.
     pub fn register_connection(self: &Arc<Self>, node: NodeId, start: u64) -> Option<NodeConnection> {
-        let (heard, superseded) = (Mutex::new(Instant::now()), CancellationToken::new());
+        let heard = Mutex::new(Instant::now());
+        let superseded = CancellationToken::new();
         let connection = Arc::new(Connection { start, heard, superseded });
         let mut by_node = self.by_node.lock();
         let connections = by_node.entry(node).or_default();
@@ -210,7 +211,8 @@ impl LocalNodes {
                 log_refusal(&refused, "too many connections are being opened");
                 continue;
             };
-            let (nodes, refused) = (self.clone(), refused.clone());
+            let nodes = self.clone();
+            let refused = refused.clone();
             spawn(async move {
                 let taken = tokio::time::timeout(handshake, nodes.accept(tcp)).await;
                 drop(turn);

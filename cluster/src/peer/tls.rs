@@ -36,7 +36,8 @@ pub struct TlsIdentity {
 
 impl TlsIdentity {
     pub fn for_member(credentials: &PeerCredentials) -> Result<Self> {
-        let (provider, roots) = (Arc::new(ring::default_provider()), roots(credentials)?);
+        let provider = Arc::new(ring::default_provider());
+        let roots = roots(credentials)?;
         let client = client(credentials, None)?;
         let callers = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
             .build()

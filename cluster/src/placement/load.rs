@@ -32,7 +32,9 @@ impl GroupLoad {
     }
 
     pub fn measure(view: &dyn MetadataView, range: RangeRecord) -> Result<Self> {
-        let (mut load, mut of_keys, mut last_user) = (Self::default(), Vec::new(), None);
+        let mut load = Self::default();
+        let mut of_keys = Vec::new();
+        let mut last_user = None;
         for owner in spread::keys_in(view, range)? {
             let found: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
             // The remains of a deleted spread bucket do not identify its user.

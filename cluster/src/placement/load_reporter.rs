@@ -68,9 +68,11 @@ impl LoadReporter {
     }
 
     pub fn handlers(groups: &Arc<GroupSet>, placement: &PlacementView, handlers: Handlers) -> Handlers {
-        let (all, placement) = (groups.clone(), placement.clone());
+        let all = groups.clone();
+        let placement = placement.clone();
         let survey = move |_from: Caller, payload: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let (groups, placement) = (all.clone(), placement.current());
+            let groups = all.clone();
+            let placement = placement.current();
             Box::pin(async move {
                 let group = requested_group(&groups, &payload)?;
                 Ok(vec![local_survey(&group, &placement).await?.to_bytes()])
@@ -266,7 +268,8 @@ mod tests {
         let bytes = [1, 1, 2, 6, 1, 2, 3, 4, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5];
         assert_eq!(survey.to_bytes().as_ref(), bytes);
         assert_eq!(Survey::from_bytes(&bytes).unwrap(), survey);
-        let (work, bytes) = (GroupOperations { operations: 300, middle }, [1, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5]);
+        let work = GroupOperations { operations: 300, middle };
+        let bytes = [1, 0xAC, 2, 1, 0, 0, 0, 0, 0, 0, 0, 7, 5];
         assert_eq!(work.to_bytes().as_ref(), bytes);
         assert_eq!(GroupOperations::from_bytes(&bytes).unwrap(), work);
     }

@@ -85,7 +85,8 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
     ordered.sort_unstable_by_key(|group| group.group);
 
     let mut targets = BTreeMap::new();
-    let (mut free, mut on_all) = (Vec::new(), Vec::new());
+    let mut free = Vec::new();
+    let mut on_all = Vec::new();
     for group in ordered {
         if topology.is_empty() || !has_live_majority(group, &known) {
             // Without a majority no change of members can be agreed on. The group is left as it is, so that its voters
@@ -214,7 +215,8 @@ impl NodeView {
             membership::NodeState::Draining => NodeState::Draining,
             membership::NodeState::Removed => NodeState::Removed,
         };
-        let (zone, role) = (record.zone.clone(), DiskRole::default());
+        let zone = record.zone.clone();
+        let role = DiskRole::default();
         Self { node: record.node, host: record.host, zone, weight: record.weight, state, up, role }
     }
 

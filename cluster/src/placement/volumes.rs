@@ -125,7 +125,8 @@ pub fn home_host<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeI
 /// Returns the changes that are due.
 pub fn steps(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
     let mut all = Disks::new(disks, aim.home, volumes, |_| true);
-    let (mut steps, mut new) = (Vec::new(), BTreeMap::<Shards, usize>::new());
+    let mut steps = Vec::new();
+    let mut new = BTreeMap::<Shards, usize>::new();
     for volume in volumes {
         let step = all.new_target(volume, aim);
         let target = match &step {

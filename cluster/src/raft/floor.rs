@@ -235,8 +235,8 @@ mod tests {
     #[test]
     fn what_was_confirmed_counts_within_a_term_and_a_membership() {
         let confirmations = Confirmations::default();
-        let (stream, heartbeat) =
-            (confirmations.for_member(GroupId(1), NodeId(2)), confirmations.for_member(GroupId(1), NodeId(2)));
+        let stream = confirmations.for_member(GroupId(1), NodeId(2));
+        let heartbeat = confirmations.for_member(GroupId(1), NodeId(2));
         stream.note(7, 100);
         stream.note(7, 90);
         assert!(heartbeat.has(7, 100) && !heartbeat.has(7, 101) && !heartbeat.has(8, 5));
@@ -249,7 +249,8 @@ mod tests {
 
     #[test]
     fn a_later_leader_must_not_have_replaced_what_is_applied() {
-        let (refusals, applied) = (Refusals::default(), Some(log_id(7)));
+        let refusals = Refusals::default();
+        let applied = Some(log_id(7));
         let later = |index| LogId { leader_id: LeaderId { term: 2, node_id: 2 }, index };
         assert!(refusals.check_history(applied, [log_id(3), log_id(7), later(8)].into_iter()).is_ok());
         assert!(refusals.check_history(applied, [log_id(6), later(7)].into_iter()).is_err());

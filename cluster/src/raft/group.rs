@@ -121,15 +121,18 @@ impl Group {
     /// Opens the group, and applies the log entries that the flushed state lacks, as far as they are known to be
     /// committed. An empty group stays empty until `bootstrap` is called, or a leader adds this node to it.
     pub async fn open(options: GroupOptions) -> Result<Self> {
-        let (id, node, store, files) =
-            (options.keys.group(), options.node, options.metadata_store, options.snapshot_files);
+        let id = options.keys.group();
+        let node = options.node;
+        let store = options.metadata_store;
+        let files = options.snapshot_files;
         let keys = Arc::new(options.keys);
         let gate = Arc::new(ReadGate::new(node));
         snapshot_install::resume(&store, &keys, &files).await?;
         files.remove_all(id)?;
         group_split::flush_first_state(&store, &options.log_store, &keys).await?;
         let snapshots = Snapshots::new(store.clone(), keys.clone(), files);
-        let (level, blob_changes) = (options.level, options.blob_changes);
+        let level = options.level;
+        let blob_changes = options.blob_changes;
         let state_machine =
             StateMachine::open(store.clone(), keys.clone(), gate.clone(), level, blob_changes, snapshots).await?;
         let log_state = options.log_store.state(id.0)?;
@@ -146,10 +149,12 @@ impl Group {
             .map_err(|fatal| Error::caused_by(ErrorKind::Internal, format!("open group {}", id.0), fatal))?;
         let metrics = raft.metrics();
         let disk = options.disk;
-        let (network, reads) = (options.network, Arc::new(ReadRounds::new()));
+        let network = options.network;
+        let reads = Arc::new(ReadRounds::new());
         let options = options.raft;
         let patience = ElectionTimer::new(options.election_min, options.election_max);
-        let (handing_over, beat_committed) = (LeadershipTransfer::default(), AtomicU64::new(0));
+        let handing_over = LeadershipTransfer::default();
+        let beat_committed = AtomicU64::new(0);
         let group = Self {
             id,
             node,
@@ -334,7 +339,8 @@ impl Group {
     pub(super) async fn delete_records(&self) -> Result<()> {
         // There is no `install_ended`: a reader that still holds this group must not see a state without records.
         self.gate.install_begins();
-        let (store, keys) = (self.store.clone(), self.keys.clone());
+        let store = self.store.clone();
+        let keys = self.keys.clone();
         let deleted = spawn_blocking(move || {
             let mut batch = store.batch();
             keys.state_keys(&store.snapshot())?.delete(&mut batch);

@@ -82,7 +82,9 @@ impl GroupSet {
         let config = options.raft.to_config(&options.cluster_name)?;
         let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
-        let (owners, changing, late) = (RwLock::default(), Mutex::default(), Mutex::default());
+        let owners = RwLock::default();
+        let changing = Mutex::default();
+        let late = Mutex::default();
         let set = Arc::new(Self { options, config, network, system, owners, changing, late, jobs: Jobs::default() });
         let timer = HeartbeatTimer {
             groups: Arc::downgrade(&set),

@@ -126,14 +126,16 @@ impl GroupSet {
         keys: &GroupKeys,
         others: impl IntoIterator<Item = GroupKeys>,
     ) -> Result<bool> {
-        let (store, log_store) = (self.metadata_store().clone(), self.log_store().clone());
+        let store = self.metadata_store().clone();
+        let log_store = self.log_store().clone();
         let of_open = |others: GroupKeys| match self.find(others.group()) {
             Some(open) => (open.keys.as_ref().clone(), true),
             None => (others, false),
         };
         let others: Vec<(GroupKeys, bool)> =
             others.into_iter().filter(|others| others.group() != keys.group()).map(of_open).collect();
-        let (keys, files) = (keys.clone(), self.snapshot_files().clone());
+        let keys = keys.clone();
+        let files = self.snapshot_files().clone();
         let look = move || {
             let disk = Disk { view: store.snapshot(), log_store, files };
             if disk.has_state(&keys)? || disk.can_restore(&keys)? {

@@ -45,7 +45,8 @@ async fn system_state_machine(engine: &StorageEngine) -> StateMachine {
     let clock = engine.environment().clock.clone();
     let blob_changes = BlobQueues::new(clock, std::time::Duration::ZERO).changes();
     let snapshots = Snapshots::new(store.clone(), keys.clone(), SnapshotFiles::from_engine(engine));
-    let (gate, level) = (Arc::new(ReadGate::new(NodeId(1))), FormatLevel::default());
+    let gate = Arc::new(ReadGate::new(NodeId(1)));
+    let level = FormatLevel::default();
     StateMachine::open(store, keys, gate, level, blob_changes, snapshots).await.expect("opens")
 }
 
@@ -204,8 +205,9 @@ async fn a_snapshot_of_several_blocks_has_every_record_and_is_shorter_from_level
     let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
     let options = EngineOptions::new(PathBuf::from("/drive"));
     let engine = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
-    let (store, files, keys) =
-        (engine.metadata_store(), SnapshotFiles::from_engine(&engine), Arc::new(GroupKeys::system()));
+    let store = engine.metadata_store();
+    let files = SnapshotFiles::from_engine(&engine);
+    let keys = Arc::new(GroupKeys::system());
     let mut sizes = Vec::new();
     for level in [Level(2), Level(3)] {
         let mut batch = store.batch();
@@ -217,7 +219,8 @@ async fn a_snapshot_of_several_blocks_has_every_record_and_is_shorter_from_level
         store.apply(batch).expect("writes");
         let state = GroupState { keys: keys.clone(), view: store.snapshot(), applied: AppliedRecord::default() };
         let file = files.write(Arc::new(state), &files.staging_path(GroupId::SYSTEM)).await.expect("writes");
-        let (mut pairs, mut bytes) = (Vec::<(Vec<u8>, Vec<u8>)>::new(), 0_usize);
+        let mut pairs = Vec::<(Vec<u8>, Vec<u8>)>::new();
+        let mut bytes = 0_usize;
         let read = file.for_each_block(&*files.fs, |kind, payload| {
             bytes += payload.len();
             for_each_pair(kind, &payload, &mut |key, value| pairs.push((key.to_vec(), value.to_vec())))
@@ -236,11 +239,13 @@ async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
     let options = EngineOptions::new(PathBuf::from("/drive"));
     let kept_back = options.reserve.store_bytes;
     let engine = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
-    let (store, files) = (engine.metadata_store(), SnapshotFiles::from_engine(&engine));
+    let store = engine.metadata_store();
+    let files = SnapshotFiles::from_engine(&engine);
     let mut batch = store.batch();
     ["anna", "berta", "clara"].iter().for_each(|name| batch.put(&SystemSpace.user_name(name), &[7; 1 << 20]));
     store.apply(batch).expect("writes");
-    let (keys, view) = (Arc::new(GroupKeys::system()), store.snapshot());
+    let keys = Arc::new(GroupKeys::system());
+    let view = store.snapshot();
     let state = Arc::new(GroupState { keys, view, applied: AppliedRecord::default() });
 
     // There is space for two of three blocks.

@@ -176,7 +176,8 @@ impl Group {
     pub(super) fn refuse_pre_vote(&self) -> Option<VoteResponse<TypeConfig>> {
         // These borrow the metrics themselves, so they must be evaluated first. A second borrow while the first is held
         // would deadlock with a waiting writer.
-        let (majority_is_up, takes_part) = (self.majority_is_up(), self.is_participating());
+        let majority_is_up = self.majority_is_up();
+        let takes_part = self.is_participating();
         let metrics = self.metrics.borrow_watched();
         let has_leader = match metrics.state {
             ServerState::Leader => majority_is_up && !self.handing_over.is_active_in_term(metrics.current_term),
@@ -298,7 +299,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn it_ends_between_its_bounds_and_sooner_after_an_attempt() {
-        let (min, max) = (Duration::from_millis(750), Duration::from_millis(1500));
+        let min = Duration::from_millis(750);
+        let max = Duration::from_millis(1500);
         for _ in 0..50 {
             let patience = ElectionTimer::new(min, max);
             tokio::time::advance(min - Duration::from_millis(1)).await;
@@ -317,7 +319,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_waits_for_nobody_and_has_heard_nobody() {
-        let (min, max) = (Duration::from_millis(750), Duration::from_millis(1500));
+        let min = Duration::from_millis(750);
+        let max = Duration::from_millis(1500);
         let patience = ElectionTimer::new(min, max);
         for _ in 0..10 {
             tokio::time::advance(min / 2).await;

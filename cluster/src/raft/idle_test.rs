@@ -38,7 +38,8 @@ struct Node {
 }
 
 async fn start() -> BTreeMap<NodeId, Node> {
-    let (cluster, now) = ([7; 16], SystemClock.unix_ms());
+    let cluster = [7; 16];
+    let now = SystemClock.unix_ms();
     let authority = Authority::create(cluster, now).expect("an authority");
     let mut listeners = BTreeMap::new();
     let mut entries = BTreeMap::new();
@@ -105,7 +106,8 @@ fn cpu() -> Duration {
 }
 
 async fn measure(what: &str) {
-    let (before, start) = (cpu(), Instant::now());
+    let before = cpu();
+    let start = Instant::now();
     tokio::time::sleep(WINDOW).await;
     let share = (cpu() - before).as_secs_f64() / start.elapsed().as_secs_f64();
     println!("{what}: {:.1} % of a core", share * 100.0);

@@ -49,7 +49,8 @@ fn state_of(engine: &StorageEngine, keys: &GroupKeys) -> GroupState {
 
 /// Writes the file and the intent, as an install does before it changes any record.
 async fn begin_install(engine: &StorageEngine, state: GroupState) -> Arc<SnapshotFile> {
-    let (files, group) = (SnapshotFiles::from_engine(engine), state.keys.group());
+    let files = SnapshotFiles::from_engine(engine);
+    let group = state.keys.group();
     let file = files.write(Arc::new(state), &files.staging_path(group)).await.expect("writes");
     files.fs.open(&files.directory.join(format!("group-{}.install", group.0)), OpenMode::CreateNew).expect("creates");
     file
@@ -93,7 +94,8 @@ async fn start_founder(engine: StorageEngine) -> Cluster {
 #[test]
 fn a_start_does_not_wait_for_a_large_install_and_its_group_opens_later() {
     simulate(1, async || {
-        let (fs, database) = (SimulatedDisk::new(1 << 40, Fuse::never()), MemoryDatabase::default());
+        let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+        let database = MemoryDatabase::default();
         let open = || {
             let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
             StorageEngine::open_simulated(EngineOptions::new(PathBuf::from("/drive")), environment, database.clone())
@@ -132,14 +134,17 @@ fn a_start_does_not_wait_for_a_large_install_and_its_group_opens_later() {
 #[test]
 fn a_group_that_is_retired_during_an_install_leaves_nothing() {
     simulate(1, async || {
-        let (nodes, map) = (Nodes::start(NetworkOptions::default()).await, PartitionMap::even(4));
-        let (groups, keys) = (nodes.groups(BERTA), GroupKeys::for_owner_group(GROUP, &map));
+        let nodes = Nodes::start(NetworkOptions::default()).await;
+        let map = PartitionMap::even(4);
+        let groups = nodes.groups(BERTA);
+        let keys = GroupKeys::for_owner_group(GROUP, &map);
         nodes.groups(ANNA).bootstrap_all(&map).await.expect("founds");
         let replica = groups.open_member(keys.clone()).await.expect("opens");
         let file = begin_install(nodes.engine(BERTA), state_of(nodes.engine(ANNA), &keys)).await;
         let AppliedRecord { last_applied, membership } = file.applied().clone();
         let meta = SnapshotMeta { last_log_id: last_applied, last_membership: membership };
-        let (gate, (go_on, held_up)) = (replica.gate.clone(), oneshot::channel::<()>());
+        let gate = replica.gate.clone();
+        let (go_on, held_up) = oneshot::channel::<()>();
         let install = replica.raft.external_state_machine_request(move |machine| {
             Box::pin(async move {
                 gate.install_begins();
@@ -155,7 +160,8 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
         let begun = nodes.network.peers(ANNA).call(BERTA, Method::RAFT_SNAPSHOT_BEGIN, begin, Duration::from_secs(1));
         assert_eq!(begun.await.expect_err("would replace the file").kind(), ErrorKind::Unavailable);
 
-        let (set, retired) = (groups.clone(), keys.clone());
+        let set = groups.clone();
+        let retired = keys.clone();
         groups
             .run_now_or_in_background(GROUP, async move { set.retire(retired).await }.boxed())
             .await
@@ -174,7 +180,9 @@ fn a_group_that_is_retired_during_an_install_leaves_nothing() {
 fn an_interrupted_install_deletes_nothing_of_a_group_that_was_split_off() {
     simulate(1, async || {
         let nodes = Nodes::start(NetworkOptions::default()).await;
-        let (source, engine, groups) = (nodes.engine(ANNA), nodes.engine(BERTA), nodes.groups(BERTA));
+        let source = nodes.engine(ANNA);
+        let engine = nodes.engine(BERTA);
+        let groups = nodes.groups(BERTA);
         let [whole, lower, upper] = [(0, 99), (0, 49), (50, 99)]
             .map(|(first, last)| RangeRecord { first: OwnerKey(first), last: OwnerKey(last) });
         let parent = GroupKeys::new(GROUP, OwnersRange { founded: Some(whole), mapped: Some(lower), floor: 0 });
@@ -193,7 +201,9 @@ fn an_interrupted_install_deletes_nothing_of_a_group_that_was_split_off() {
         );
         assert!(groups.has_leftovers(GROUP).await.expect("looks"));
 
-        let (store, files, parent) = (engine.metadata_store(), SnapshotFiles::from_engine(engine), Arc::new(parent));
+        let store = engine.metadata_store();
+        let files = SnapshotFiles::from_engine(engine);
+        let parent = Arc::new(parent);
         let of_child = OwnerSpace(upper.first).owner();
         put(engine, &of_child, b"a record of the child");
         let in_second_block = 3 << 19;
@@ -210,7 +220,8 @@ fn an_interrupted_install_deletes_nothing_of_a_group_that_was_split_off() {
 #[test]
 fn a_replica_whose_install_was_interrupted_can_take_over() {
     simulate(1, async || {
-        let (mut nodes, keys) = (Nodes::start_as_voters().await, GroupKeys::system());
+        let mut nodes = Nodes::start_as_voters().await;
+        let keys = GroupKeys::system();
         create_user(nodes.system(ANNA), "early").await.expect("commits");
         nodes.until("Clara has a log", |test| test.users(CLARA).contains("early")).await;
         nodes.kill(CLARA).await;

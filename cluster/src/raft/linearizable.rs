@@ -84,7 +84,8 @@ pub struct LogStart {
 
 impl ReadGate {
     pub fn new(node: NodeId) -> Self {
-        let (sole_voter, installing) = (AtomicBool::new(false), AtomicBool::new(false));
+        let sole_voter = AtomicBool::new(false);
+        let installing = AtomicBool::new(false);
         Self { node, sole_voter, installing, seen: Mutex::default(), owners: Mutex::default() }
     }
 
@@ -279,7 +280,9 @@ impl Group {
     /// before the call. Only the leader knows it, after a majority has confirmed that it leads, once for all waiting
     /// readers.
     pub async fn read_index(&self) -> Result<u64> {
-        let (raft, wait, context) = (self.raft.clone(), self.options.majority_limit, self.context("read"));
+        let raft = self.raft.clone();
+        let wait = self.options.majority_limit;
+        let context = self.context("read");
         let has_other_voters = self.has_other_voters();
         let ask = move || async move {
             let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait);
@@ -462,9 +465,12 @@ mod tests {
     #[tokio::test]
     async fn readers_that_come_during_a_round_share_the_next_one() {
         let rounds = Arc::new(ReadRounds::new());
-        let (asked, go) = (Arc::new(AtomicU64::new(0)), Arc::new(Notify::new()));
+        let asked = Arc::new(AtomicU64::new(0));
+        let go = Arc::new(Notify::new());
         let read = || {
-            let (rounds, asked, go) = (rounds.clone(), asked.clone(), go.clone());
+            let rounds = rounds.clone();
+            let asked = asked.clone();
+            let go = go.clone();
             async move {
                 let ask = move || async move {
                     let round = asked.fetch_add(1, Ordering::Relaxed) + 1;

@@ -15,7 +15,8 @@ const GROUP: GroupId = GroupId::SYSTEM;
 /// Gives a stopped node a new disk, which has already got `entries` from a leader.
 async fn replace(nodes: &mut Nodes, node: NodeId, longest: &StoredReplica, entries: Vec<(u64, Bytes)>) {
     nodes.wipe(node);
-    let (engine, lost) = (nodes.stores_of_stopped(node).await, lost_log(GROUP, node, longest.term, longest.end));
+    let engine = nodes.stores_of_stopped(node).await;
+    let lost = lost_log(GROUP, node, longest.term, longest.end);
     engine.log_store().save_vote(GROUP.0, lost.vote).await.expect("saves");
     engine.log_store().forget(GROUP.0, Some(lost.promised)).await.expect("saves");
     if !entries.is_empty() {

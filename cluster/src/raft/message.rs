@@ -43,7 +43,8 @@ impl RaftField for VoteRequest {
     }
 
     fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
-        let (vote, last_log_id) = (RaftField::read_from(decoder)?, RaftField::read_from(decoder)?);
+        let vote = RaftField::read_from(decoder)?;
+        let last_log_id = RaftField::read_from(decoder)?;
         Ok(Self { vote, last_log_id, leadership_transfer: decoder.bool()? })
     }
 }
@@ -56,7 +57,8 @@ impl RaftField for VoteResponse {
     }
 
     fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
-        let (vote, vote_granted) = (RaftField::read_from(decoder)?, decoder.bool()?);
+        let vote = RaftField::read_from(decoder)?;
+        let vote_granted = decoder.bool()?;
         Ok(Self { vote, vote_granted, last_log_id: RaftField::read_from(decoder)? })
     }
 }
@@ -390,7 +392,8 @@ mod append_message_tests {
         let request = request(vec![entry(5, Bytes::from_static(b"c"))]);
         let bytes = concatenate(encode_append(GroupId(7), &request));
         let vote = [2, 1, 1];
-        let (previous, committed) = ([1, 2, 1, 4], [1, 2, 1, 3]);
+        let previous = [1, 2, 1, 4];
+        let committed = [1, 2, 1, 3];
         let entries = [1, 6, 1, 2, 1, 5, 1, b'c'];
         assert_eq!(bytes, [&[1, 7], &vote[..], &previous, &committed, &entries].concat());
         assert_eq!(decoded(&bytes), parts(&request));

@@ -129,7 +129,8 @@ impl PeerGroup {
         limit: Duration,
     ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + use<> {
         let answer = self.network.peers.call(self.peer, method, payload, limit);
-        let (network, peer) = (self.network.clone(), self.peer);
+        let network = self.network.clone();
+        let peer = self.peer;
         async move {
             answer.await.map_err(|error| {
                 if method == Method::RAFT_APPEND && error.kind() == ErrorKind::Full {
@@ -153,7 +154,9 @@ impl PeerGroup {
     /// Sends an append. The request is queued when this completes.
     async fn send_append(self, request: AppendRequest) -> SentAppend {
         let permit = self.network.budgets.take(self.peer, entry_bytes(&request)).await;
-        let (term, previous, last) = (request.vote.leader_id.term, request.prev_log_id, last_log_id(&request));
+        let term = request.vote.leader_id.term;
+        let previous = request.prev_log_id;
+        let last = last_log_id(&request);
         let answer = self.append(request).boxed();
         SentAppend { answer, to: self, term, previous, last, _permit: permit }
     }
@@ -195,7 +198,9 @@ impl SentAppend {
             (AppendEntriesResponse::PartialSuccess(last), _) => confirmed(last),
             (AppendEntriesResponse::HigherVote(vote), _) => Ok(Err(StreamAppendError::HigherVote(vote))),
             (AppendEntriesResponse::Conflict, Some(previous)) if self.to.confirmed.has(self.term, previous.index) => {
-                let (node, group, entry) = (self.to.peer.0, self.to.group.0, previous.index);
+                let node = self.to.peer.0;
+                let group = self.to.group.0;
+                let entry = previous.index;
                 tracing::debug!(node, group, entry, "a node lacks an entry that it has confirmed");
                 Err(Unreachable::from_string("the peer lacks an entry that it has confirmed").into())
             }

@@ -112,7 +112,8 @@ impl Service {
             }));
             return Ok(ready(Ok(vec![AppendAnswer(AppendEntriesResponse::Success).to_bytes()])).boxed());
         }
-        let (term, previous) = (request.vote.leader_id.term, request.prev_log_id);
+        let term = request.vote.leader_id.term;
+        let previous = request.prev_log_id;
         Ok(enqueue_now(async move {
             let answer = group.raft.append_entries(request).await;
             match (&answer, previous) {
@@ -211,7 +212,8 @@ impl Service {
 
     fn end_snapshot(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let end = SnapshotEnd::from_bytes(&payload)?;
-        let (group, receiver) = (self.groups.get(end.group)?, self.receiver.clone());
+        let group = self.groups.get(end.group)?;
+        let receiver = self.receiver.clone();
         let work = async move {
             let (received, file) = receiver.end(from, end.group, end.transfer).await?;
             install(group, received, file).await
@@ -309,11 +311,13 @@ mod tests {
     fn a_follower_confirms_its_leader_during_a_sync_but_no_entry_that_it_has_not_synced() {
         simulate(1, async || {
             let nodes = Nodes::start_as_voters().await;
-            let (anna, berta) = (nodes.system(ANNA), nodes.system(BERTA));
+            let anna = nodes.system(ANNA);
+            let berta = nodes.system(BERTA);
             create_user(anna, "early").await.expect("commits");
             nodes.until_all_have(&ALL, &["early".to_owned()].into()).await;
             let progress = anna.raft.watch_log_progress().get().expect("has a log");
-            let (vote, early) = (progress.vote, progress.last_log_id.expect("has entries"));
+            let vote = progress.vote;
+            let early = progress.last_log_id.expect("has entries");
             let late = LogId { index: early.index + 1, ..early };
             let is_answered = |previous| {
                 let request =
@@ -345,10 +349,12 @@ mod tests {
     fn appends_that_were_answered_early_do_not_pile_up_behind_a_sync() {
         simulate(1, async || {
             let nodes = Nodes::start_as_voters().await;
-            let (anna, berta) = (nodes.system(ANNA), nodes.system(BERTA));
+            let anna = nodes.system(ANNA);
+            let berta = nodes.system(BERTA);
             create_user(anna, "early").await.expect("commits");
             let progress = anna.raft.watch_log_progress().get().expect("has a log");
-            let (vote, prev_log_id) = (progress.vote, progress.last_log_id);
+            let vote = progress.vote;
+            let prev_log_id = progress.last_log_id;
             let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
             nodes.until("Berta has synced it", |_| can_answer_early(berta, &request)).await;
 

@@ -29,7 +29,8 @@ impl VoteRestriction {
     /// Returns the promise to store when the log is deleted: the greater of its last entry and the earlier promise,
     /// because this log may never have caught up.
     pub async fn on_leaving(store: &LogStore, group: GroupId) -> Result<Option<Bytes>> {
-        let (state, last) = (store.state(group.0)?, end_of_log(store, group).await?);
+        let state = store.state(group.0)?;
+        let last = end_of_log(store, group).await?;
         let Self(before) = Self::from_log_state(&state)?;
         Ok(before.max(last).map(|log_id| LogIdRecord(log_id).to_bytes()))
     }

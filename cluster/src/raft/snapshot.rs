@@ -115,7 +115,8 @@ impl Snapshots {
     }
 
     fn state(&self, applied: &AppliedRecord) -> Arc<GroupState> {
-        let (keys, applied) = (self.keys.clone(), applied.clone());
+        let keys = self.keys.clone();
+        let applied = applied.clone();
         Arc::new(GroupState { keys, view: self.store.snapshot(), applied })
     }
 }

@@ -78,7 +78,8 @@ impl SnapshotFiles {
     /// Writes `state` to a file, and reads it back to verify it. Fails with `Full` if the disk has no space for it. No
     /// file is left after an error.
     pub async fn write(&self, state: Arc<GroupState>, path: &Path) -> error::Result<Arc<SnapshotFile>> {
-        let (files, path) = (self.clone(), path.to_owned());
+        let files = self.clone();
+        let path = path.to_owned();
         let written = spawn_blocking(move || {
             let written = write(&files, &path, state).and_then(|()| files.open(&path));
             if written.is_err() {
@@ -119,7 +120,9 @@ impl SnapshotFiles {
             return Err(Error::corrupt("read snapshot: no header"));
         }
         let (group, applied) = decode_header(&header)?;
-        let (mut pairs, mut range, range_key) = (0_u64, None, GroupSpace(group).range());
+        let mut pairs = 0_u64;
+        let mut range = None;
+        let range_key = GroupSpace(group).range();
         loop {
             let (kind, payload) = blocks.next_block()?;
             match kind {
@@ -177,7 +180,8 @@ impl SnapshotFile {
 
 /// Calls `visit` with each key and value of a block.
 pub fn for_each_pair(kind: BlockKind, payload: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
-    let (mut decoder, mut key) = (Decoder::new(payload), Vec::<u8>::new());
+    let mut decoder = Decoder::new(payload);
+    let mut key = Vec::<u8>::new();
     while decoder.remaining() > 0 {
         let shared = if kind == BlockKind::ShortRecords { decoder.varint()? } else { 0 };
         if shared > key.len() as u64 {
@@ -196,7 +200,8 @@ fn write(files: &SnapshotFiles, path: &Path, state: Arc<GroupState>) -> Result<(
         _ => {}
     }
     let file = files.fs.open(path, OpenMode::CreateNew).context("create snapshot")?;
-    let (mut encoder, mut offset) = (SnapshotEncoder::new(state)?, 0);
+    let mut encoder = SnapshotEncoder::new(state)?;
+    let mut offset = 0;
     while let Some(piece) = encoder.next_piece()? {
         files.disk.check_space(piece.len() as u64)?;
         file.write_at(&[IoSlice::new(&piece)], offset).context("write snapshot")?;
@@ -258,14 +263,16 @@ impl SnapshotEncoder {
         if self.ranges.is_empty() {
             return Ok(None);
         }
-        let (mut piece, mut free_bytes) = (std::mem::take(&mut self.start), BLOCK_BYTES);
+        let mut piece = std::mem::take(&mut self.start);
+        let mut free_bytes = BLOCK_BYTES;
         while free_bytes > 0
             && let Some((kind, range)) = self.ranges.pop_front()
         {
             let view = &self.state.view;
             let mut scan =
                 if kind == BlockKind::Payloads { view.scan_inline(&range) } else { view.scan_past_cache(&range) };
-            let (mut block, mut last) = (Encoder::new(), Vec::<u8>::new());
+            let mut block = Encoder::new();
+            let mut last = Vec::<u8>::new();
             while free_bytes > 0
                 && let Some((key, value)) = scan.next_entry()?
             {

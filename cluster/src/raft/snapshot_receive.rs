@@ -126,7 +126,8 @@ impl SnapshotReceiver {
     /// has started again or has lost leadership.
     pub async fn begin(self: &Arc<Self>, from: NodeId, group: GroupId, vote: Vote, bytes: u64) -> Result<u64> {
         let opening = self.reserve(group)?;
-        let (files, path) = (self.files.clone(), self.files.staging_path(group));
+        let files = self.files.clone();
+        let path = self.files.staging_path(group);
         // `opening` moves into the work, which keeps the group reserved until it is done, even if the caller goes away.
         let created = blocking::run("receive snapshot", move || {
             match files.fs.remove(&path) {
@@ -346,7 +347,8 @@ mod tests {
     async fn a_snapshot_comes_no_faster_than_repair_may() {
         let engine = TestEngine::new();
         let receiver = receiver(&engine, 1 << 20).await;
-        let (block, blocks) = (Bytes::from(vec![7; 100 << 10]), 5);
+        let block = Bytes::from(vec![7; 100 << 10]);
+        let blocks = 5;
         let bytes = block.len() as u64;
         let transfer = receiver.begin(NodeId(2), GroupId(3), VOTE, blocks * bytes).await.expect("begins");
         let begun = Instant::now();

@@ -163,7 +163,8 @@ async fn call(target: &PeerGroup, method: Method, payload: Payload, limits: Limi
     let mut back_by: Option<Instant> = None;
     loop {
         let answer = target.network.peers.call(target.peer, method, payload.clone(), limits.call).await;
-        let (failure, now) = (answer.as_ref().err().map(Error::kind), Instant::now());
+        let failure = answer.as_ref().err().map(Error::kind);
+        let now = Instant::now();
         match failure {
             Some(ErrorKind::OutcomeUnknown) if now < deadline => back_by = Some(now + AWAY_TIME_MAX),
             Some(ErrorKind::Unavailable) if back_by.is_some_and(|back_by| now < back_by) => {}

@@ -128,7 +128,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut batch_bytes = 0;
         while let Some((entry, responder)) = entries.try_next().await? {
             batch_bytes += command_bytes(&entry);
             batch.push((entry, responder));
@@ -334,7 +335,8 @@ mod tests {
             let command = Command { request, retry: false, time_ms: 1, change: Change::System(change) };
             let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index };
             let entry = Entry { log_id, payload: Payload::Normal(EncodedCommand(command.encode_at(proposed))) };
-            let (store, keys) = (engine.metadata_store().clone(), Arc::new(GroupKeys::system()));
+            let store = engine.metadata_store().clone();
+            let keys = Arc::new(GroupKeys::system());
             ApplyBatch { store, keys, applied, applier: None, level: FormatLevel::new(newest) }.run(vec![entry])
         };
         let old = run(Level(1), AppliedRecord::default(), Level(1)).unwrap();

@@ -51,7 +51,8 @@ impl Stores {
 impl StoreBuilder<TypeConfig, Log, StateMachine, Option<TestEngine>> for Stores {
     async fn build(&self) -> Result<(Option<TestEngine>, Log, StateMachine), StorageError> {
         let (engine, storage) = self.open().await;
-        let (gate, level) = (Arc::new(ReadGate::new(NodeId(0))), FormatLevel::default());
+        let gate = Arc::new(ReadGate::new(NodeId(0)));
+        let level = FormatLevel::default();
         let keys = Arc::new(GroupKeys::system());
         let files = SnapshotFiles::from_engine(&storage);
         let store = storage.metadata_store().clone();

@@ -40,7 +40,8 @@ fn the_last_replica_goes_on_alone_and_gets_others_again() {
         nodes.kill(CLARA).await;
         nodes.kill(ANNA).await;
 
-        let (anna, berta) = (replica(&nodes, ANNA).await, replica(&nodes, BERTA).await);
+        let anna = replica(&nodes, ANNA).await;
+        let berta = replica(&nodes, BERTA).await;
         assert_eq!(anna.voters, [BTreeSet::from(ALL)]);
         assert!(anna.end > berta.end, "{anna:?} {berta:?}");
         let term = anna.term.max(berta.term) + 1;

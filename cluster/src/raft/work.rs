@@ -172,7 +172,8 @@ impl SplitPointFinder {
     }
 
     pub fn add_owner(&mut self, owner: OwnerKey, amount: u64) {
-        let (all, here) = (self.all, Middle { boundary: owner, below: self.below });
+        let all = self.all;
+        let here = Middle { boundary: owner, below: self.below };
         // Neither half may be empty.
         let is_better = |best: Option<Middle>| here.smaller_half(all) > best.map_or(0, |best| best.smaller_half(all));
         if is_better(self.best) {

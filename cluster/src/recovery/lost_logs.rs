@@ -124,7 +124,8 @@ fn bounds_for_group(
 
 pub(crate) fn positions_handler(engine: Arc<StorageEngine>, placement: PlacementView) -> impl Handler {
     move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-        let (engine, known) = (engine.clone(), placement.current().known_groups().collect());
+        let engine = engine.clone();
+        let known = placement.current().known_groups().collect();
         Box::pin(async move { Ok(vec![positions(&engine, known).await?.to_bytes()]) })
     }
 }

@@ -57,7 +57,8 @@ pub struct Records {
 impl Records {
     pub fn new() -> Arc<Self> {
         let history = Mutex::new(History::new(Keeps::Latest));
-        let (moments, values) = (AtomicU64::new(0), AtomicU64::new(0));
+        let moments = AtomicU64::new(0);
+        let values = AtomicU64::new(0);
         Arc::new(Self { history, moments, values, tags: Mutex::default() })
     }
 
@@ -216,7 +217,8 @@ impl Client {
             writer.push(body(value)).await?;
             writer.finish().await
         });
-        let (content, md5) = (stored.await.ok()?, tag(value, false).md5);
+        let content = stored.await.ok()?;
+        let md5 = tag(value, false).md5;
         let part = NewPart { number: 1, content, md5, checksum: None };
         let put = OwnerChange::PutPart { bucket: owner.bucket, key: key.to_owned(), upload, part, quota_bytes: None };
         if commit(up, owner, put).await.ok()? != Outcome::Done {
@@ -284,7 +286,9 @@ impl Client {
             VersionKind::DeleteMarker => None,
         });
         let found = found.collect();
-        let (client, replied, prefix) = (self.number, self.records.moment(), name(owner, ""));
+        let client = self.number;
+        let replied = self.records.moment();
+        let prefix = name(owner, "");
         let listing = Listing { client, called, replied, prefix, after: None, until: None, found };
         self.records.history.lock().listings.push(listing);
     }
@@ -414,7 +418,8 @@ fn body(value: Value) -> Bytes {
     };
     let mut body = value.to_be_bytes().repeat(bytes.div_ceil(size_of::<Value>()));
     body.truncate(bytes);
-    let (begin, end) = (mark(value, Place::Begin), mark(value, Place::End));
+    let begin = mark(value, Place::Begin);
+    let end = mark(value, Place::End);
     body[..begin.len()].copy_from_slice(&begin);
     body[bytes - end.len()..].copy_from_slice(&end);
     body.into()

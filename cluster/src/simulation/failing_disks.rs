@@ -63,7 +63,8 @@ pub async fn check_begin_of_rebuild(scenario: Scenario, is_marked_failed: bool) 
     let world = World::bootstrap(1, scenario).await;
     sleep(GONE_AFTER).await;
     until_any_may_fail(&world).await;
-    let (dead, died) = (NodeId(if is_marked_failed { 4 } else { 3 }), world.elapsed());
+    let dead = NodeId(if is_marked_failed { 4 } else { 3 });
+    let died = world.elapsed();
     let is_planned_with = || {
         let placement = world.up()[0].1.cluster.placement();
         placement.volumes.values().any(|volume| volume.target.contains(&dead))

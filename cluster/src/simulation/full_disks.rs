@@ -83,7 +83,8 @@ fn body(number: u64, bytes: u64) -> Bytes {
 impl Store<'_> {
     /// Writes objects until the store is full. Returns the number of bytes that were accepted.
     async fn fill(&mut self) -> u64 {
-        let (mut taken, mut refusals) = (0, 0);
+        let mut taken = 0;
+        let mut refusals = 0;
         while refusals < REFUSALS {
             let bytes = SIZES[self.world.random_in(0..SIZES.len() as u64) as usize].into();
             match self.put(bytes).await {
@@ -100,7 +101,8 @@ impl Store<'_> {
 
     async fn put(&mut self, bytes: u64) -> Result<()> {
         self.next += 1;
-        let (through, number) = (any(self.world), self.next);
+        let through = any(self.world);
+        let number = self.next;
         let mut writer = through.data().blob_writer(UserId::ROOT.owner_key(), false);
         writer.push(body(number, bytes)).await?;
         let content = writer.finish().await?;

@@ -27,7 +27,8 @@ const CONVERGED_WITHIN: Duration = Duration::from_secs(240);
 
 /// Checks the invariants periodically until the future is dropped.
 pub async fn watch(world: World) {
-    let (mut replicas, mut promotions) = (Replicas::default(), Promotions::default());
+    let mut replicas = Replicas::default();
+    let mut promotions = Promotions::default();
     for look in 0_u32.. {
         tokio::time::sleep(POLL_INTERVAL).await;
         let groups = world.groups();

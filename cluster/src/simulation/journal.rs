@@ -29,7 +29,8 @@ impl Subscriber for Journal {
     fn event(&self, event: &Event<'_>) {
         let mut line = Line(String::new());
         event.record(&mut line);
-        let (level, target) = (event.metadata().level(), event.metadata().target());
+        let level = event.metadata().level();
+        let target = event.metadata().target();
         println!("{:>9.3} {level} {target}{}", self.begun.elapsed().as_secs_f64(), line.0);
     }
 

@@ -83,7 +83,8 @@ pub struct Up {
 
 impl Node {
     pub fn new(begun: Instant) -> Self {
-        let (fs, database) = (SimulatedDisk::new(DISK_BYTES, Fuse::never()), MemoryDatabase::default());
+        let fs = SimulatedDisk::new(DISK_BYTES, Fuse::never());
+        let database = MemoryDatabase::default();
         database.set_sync_time(SYNC_TIME);
         let clock = Arc::new(SimulatedClock::new(begun));
         Self { fs, database, clock, process: Process::None, starts: 0, health: DiskHealth::Good }

@@ -58,7 +58,8 @@ pub async fn inject_faults(world: World, allowed: AllowedFaults, time: Duration)
             11 if allowed.network => partition_network(&world),
             12 if allowed.network => bad_network(&world),
             13 | 14 if allowed.clocks => {
-                let (node, wrong) = (any(&world), world.random_in(0..2 * CLOCK_WRONG_MAX_MS as u64));
+                let node = any(&world);
+                let wrong = world.random_in(0..2 * CLOCK_WRONG_MAX_MS as u64);
                 let wrong_by_ms = wrong as i64 - CLOCK_WRONG_MAX_MS;
                 world.note(|| format!("the clock of node {} is wrong by {wrong_by_ms} ms", node.0));
                 if let Some(node) = world.nodes().get(&node) {
@@ -89,7 +90,8 @@ fn pause(world: &World, ms: std::ops::Range<u64>) -> impl Future<Output = ()> + 
 
 /// Calls `take_back` after a random time, to end a fault.
 fn for_a_while(world: &World, ms: std::ops::Range<u64>, take_back: impl FnOnce(&World) + Send + 'static) {
-    let (over, world) = (pause(world, ms), world.clone());
+    let over = pause(world, ms);
+    let world = world.clone();
     tokio::spawn(async move {
         over.await;
         take_back(&world);
@@ -106,7 +108,8 @@ fn crash(world: &World, nodes: &[NodeId]) {
 }
 
 fn restart(world: &World) {
-    let (node, world) = (any(world), world.clone());
+    let node = any(world);
+    let world = world.clone();
     world.note(|| format!("node {} is restarted", node.0));
     tokio::spawn(async move {
         world.stop(node).await;
@@ -115,7 +118,8 @@ fn restart(world: &World) {
 }
 
 fn slow_disk(world: &World) {
-    let (node, time) = (any(world), Duration::from_millis(world.random_in(20..800)));
+    let node = any(world);
+    let time = Duration::from_millis(world.random_in(20..800));
     let set = move |world: &World, time| {
         if let Some(node) = world.nodes().get(&node) {
             node.database.set_sync_time(time);
@@ -142,7 +146,8 @@ fn isolate(world: &World) {
 }
 
 fn cut_one_way(world: &World) {
-    let (node, others) = (any(world), world.known());
+    let node = any(world);
+    let others = world.known();
     let hears = world.random_in(0..2) == 0;
     world.note(|| format!("node {} {}", node.0, if hears { "cannot send" } else { "cannot receive" }));
     for other in others.into_iter().filter(|other| *other != node) {
@@ -191,7 +196,8 @@ fn fill_disk(world: &World) {
 }
 
 fn bad_network(world: &World) {
-    let (lost, doubled) = (world.random_in(0..300) as u32, world.random_in(0..200) as u32);
+    let lost = world.random_in(0..300) as u32;
+    let doubled = world.random_in(0..200) as u32;
     let slowest = Duration::from_millis(world.random_in(10..400));
     world.note(|| format!("{lost} ‰ of messages are lost, {doubled} ‰ doubled, all late by up to {slowest:?}"));
     world.network().set_lost_per_mille(lost);
@@ -275,7 +281,8 @@ pub async fn shrink(world: World) {
         let (_, Up { cluster: through, .. }) = &up[world.random_in(0..up.len() as u64) as usize];
         let placement = through.placement();
         let in_state = |state| placement.nodes.values().filter(move |record| record.state == state);
-        let (draining, active) = (in_state(NodeState::Draining), in_state(NodeState::Active).collect::<Vec<_>>());
+        let draining = in_state(NodeState::Draining);
+        let active = in_state(NodeState::Active).collect::<Vec<_>>();
         let mut is_left = false;
         for node in draining.map(|record| record.node) {
             let removed = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
@@ -307,7 +314,8 @@ pub async fn shrink(world: World) {
 }
 
 fn move_to_zone(world: &World) {
-    let (node, zone) = (any(world), ["", "east", "west", "north"][world.random_in(0..4) as usize]);
+    let node = any(world);
+    let zone = ["", "east", "west", "north"][world.random_in(0..4) as usize];
     world.note(|| format!("node {} is in the zone {zone:?}", node.0));
     through_any(world, move |world, through| async move {
         world.update(&through, node, NodeUpdate { zone: Some(zone.to_owned()), ..NodeUpdate::default() }).await;
@@ -329,7 +337,8 @@ fn split_group(world: &World) {
 }
 
 fn change_weight(world: &World) {
-    let (node, weight) = (any(world), [0, 50, 100, 100, 300][world.random_in(0..5) as usize]);
+    let node = any(world);
+    let weight = [0, 50, 100, 100, 300][world.random_in(0..5) as usize];
     world.note(|| format!("node {} gets weight {weight}", node.0));
     through_any(world, move |world, through| async move {
         world.update(&through, node, NodeUpdate { weight: Some(weight), ..NodeUpdate::default() }).await;
@@ -343,7 +352,8 @@ fn change_weight(world: &World) {
 /// then rightly asks for another node.
 pub async fn refill_needed_nodes(world: &World) -> bool {
     let (_, Up { cluster, .. }) = world.up().swap_remove(0);
-    let (placement, is_short) = (cluster.placement(), cluster.safety().domains_missing > 0);
+    let placement = cluster.placement();
+    let is_short = cluster.safety().domains_missing > 0;
     let emptied = placement.nodes.values().filter(|record| record.state == NodeState::Active && record.weight == 0);
     let mut is_changed = false;
     for record in emptied.filter(|_| is_short) {

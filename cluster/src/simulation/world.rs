@@ -109,7 +109,8 @@ impl World {
     async fn make_owners(&self, first: &Cluster) {
         let mut owners: Vec<Owner> = Vec::new();
         let mut of_group: BTreeMap<GroupId, usize> = BTreeMap::new();
-        let (metadata, spreads) = (first.metadata(), self.inner.scenario.spreads);
+        let metadata = first.metadata();
+        let spreads = self.inner.scenario.spreads;
         assert!(!spreads || metadata.has_reached_level(Level(3)).await, "the founder has not raised the level");
         for number in 0.. {
             if owners.len() == self.inner.scenario.groups as usize * OWNERS_OF_GROUP {
@@ -206,7 +207,9 @@ impl World {
             return;
         }
         node.starts += 1;
-        let (start, scenario, network) = (node.starts, self.inner.scenario, self.inner.network.clone());
+        let start = node.starts;
+        let scenario = self.inner.scenario;
+        let network = self.inner.network.clone();
         // The oldest nodes start with an earlier release and are upgraded at their first restart, so two releases run
         // side by side until then. Exceptions: a cluster that shrinks or loses disks has volumes from the start, and
         // spread buckets need level 3.
@@ -420,7 +423,8 @@ impl World {
 }
 
 async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, spreads: bool) -> BucketId {
-    let (metadata, name) = (cluster.metadata(), format!("bucket{number}"));
+    let metadata = cluster.metadata();
+    let name = format!("bucket{number}");
     match metadata.create_bucket_steps(user, name, NewBucket::default(), spreads).await.expect("creates a bucket") {
         Outcome::BucketCreated { bucket } if bucket.is_spread() == spreads => bucket,
         other => panic!("{other:?}"),

@@ -40,7 +40,8 @@ pub struct LockedVersions {
 impl LockedVersions {
     pub async fn prepare(world: &World) -> Self {
         let (_, up) = world.up().swap_remove(0);
-        let (client, new) = (up.cluster.metadata(), NewBucket { object_lock: true, ..NewBucket::default() });
+        let client = up.cluster.metadata();
+        let new = NewBucket { object_lock: true, ..NewBucket::default() };
         let created = client.create_bucket_with(UserId::ROOT, "locked".to_owned(), new).await;
         let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
         let default = DefaultRetention { mode: RetentionMode::Compliance, period: RetentionPeriod::Days(DAYS) };
@@ -81,7 +82,9 @@ impl LockedVersions {
     }
 
     async fn write_and_delete(&mut self, up: &Up, key: String) {
-        let (client, bucket, begun_ms) = (up.cluster.metadata(), self.bucket, self.world.true_ms());
+        let client = up.cluster.metadata();
+        let bucket = self.bucket;
+        let begun_ms = self.world.true_ms();
         let put = client.commit(root_change(OwnerChange::PutObject(put_object(bucket, &key)))).await;
         if let Ok(Outcome::ObjectWritten(written)) = put {
             assert!(written.modified_ms + FAR_OFF_MS >= begun_ms, "{key} is dated early: {written:?}");
@@ -101,9 +104,11 @@ impl LockedVersions {
     /// Checks that no version has expired early. Call this when the cluster has converged.
     pub async fn check(self) {
         let (_, up) = self.world.up().swap_remove(0);
-        let (owner, bucket) = (UserId::ROOT.owner_key(), self.bucket);
+        let owner = UserId::ROOT.owner_key();
+        let bucket = self.bucket;
         for (key, version) in self.written {
-            let (client, asked) = (up.cluster.metadata(), key.clone());
+            let client = up.cluster.metadata();
+            let asked = key.clone();
             let latest = client.read(Route::Owner(owner), move |view| {
                 query::version(view, owner, bucket, &asked, VersionSelector::Latest)
             });

@@ -66,7 +66,8 @@ async fn read(body: Body) -> Result<Bytes> {
 
 pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     let (founded_ms, restoring_ms) = api.services.backups.state().await?;
-    let (keys, check) = (&api.services.master_keys, |key| hex::encode(master_keys::check(&key)));
+    let keys = &api.services.master_keys;
+    let check = |key| hex::encode(master_keys::check(&key));
     Ok(Json(BackupSource {
         founded_ms,
         restoring_ms,
@@ -102,7 +103,8 @@ pub async fn read_blob(
     Path(blob): Path<String>,
     Query(layout): Query<Layout>,
 ) -> Result<Body> {
-    let (referenced, start) = (layout.referenced_blob(&blob)?, layout.piece.saturating_mul(PIECE_BYTES));
+    let referenced = layout.referenced_blob(&blob)?;
+    let start = layout.piece.saturating_mul(PIECE_BYTES);
     if start >= referenced.stored_bytes() {
         return Err(AdminError::invalid("the blob has no such piece".into()));
     }

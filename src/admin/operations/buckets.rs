@@ -62,7 +62,8 @@ pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<J
 /// Sets or removes the quota of a bucket.
 pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Bucket>> {
     let UpdateBucket { quota_bytes } = wire::parse(&body)?;
-    let (name, buckets) = (BucketName::parse(&name)?, &api.services.buckets);
+    let name = BucketName::parse(&name)?;
+    let buckets = &api.services.buckets;
     let owner = api.principal(buckets.owner(&name).await?).await?;
     if name.is_drive() {
         return Err(AdminError::conflict(
@@ -87,7 +88,8 @@ pub async fn delete_bucket(
     Path(name): Path<String>,
     Query(Deletion { with_objects }): Query<Deletion>,
 ) -> Result<StatusCode> {
-    let (name, buckets) = (BucketName::parse(&name)?, &api.services.buckets);
+    let name = BucketName::parse(&name)?;
+    let buckets = &api.services.buckets;
     if with_objects {
         buckets.force_delete(&name).await?;
         return Ok(StatusCode::NO_CONTENT);

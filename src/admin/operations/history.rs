@@ -30,7 +30,8 @@ pub async fn usage(State(api): State<AdminApi>) -> Result<Json<TotalUsage>> {
 }
 
 fn total_traffic(reports: Vec<HostReport>, now_ms: u64) -> TotalTraffic {
-    let (mut hosts, mut sum) = (Vec::new(), Intervals::default());
+    let mut hosts = Vec::new();
+    let mut sum = Intervals::default();
     for HostReport { host, answer, .. } in reports {
         let day = if let Some(HostAnswer::Traffic(day)) = answer { Some(day) } else { None };
         hosts.push(CountingHost { host, since_ms: day.as_ref().map(|day| day.since_ms) });

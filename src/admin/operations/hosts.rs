@@ -35,7 +35,8 @@ pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<Requ
     let after: Option<Vec<(u64, u64)>> = which.after.split('-').filter(|part| !part.is_empty()).map(parse).collect();
     let after = after.ok_or_else(|| AdminError::invalid("`after` must be the `next` of the last answer".into()))?;
     let question = if which.notable { HostQuestion::Notable } else { HostQuestion::Live(after.clone()) };
-    let (mut all, mut next) = (Requests::default(), Vec::new());
+    let mut all = Requests::default();
+    let mut next = Vec::new();
     for HostReport { host, answer, .. } in api.system.ask_hosts(question).await {
         let (requests, at) = match answer {
             Some(HostAnswer::Notable(requests)) => (requests, None),

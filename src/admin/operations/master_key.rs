@@ -16,7 +16,8 @@ pub async fn state(State(api): State<AdminApi>) -> Result<Json<MasterKeyState>> 
 }
 
 pub async fn begin(State(api): State<AdminApi>, body: Bytes) -> Result<Json<MasterKeyState>> {
-    let (ChangeMasterKey { key: digits }, mut key) = (wire::parse(&body)?, [0; MASTER_KEY_BYTES]);
+    let ChangeMasterKey { key: digits } = wire::parse(&body)?;
+    let mut key = [0; MASTER_KEY_BYTES];
     hex::decode_to_slice(digits, &mut key)
         .map_err(|_| AdminError::invalid("the key must have 64 hex digits".into()))?;
     api.services.cluster.begin_key_change(&MasterKey(key)).await?;

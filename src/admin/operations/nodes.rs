@@ -39,7 +39,8 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
     let state = state.as_deref().map(parse_state).transpose()?;
     let node = NodeId(id);
     let service = &api.services.cluster;
-    let (here, host) = (api.system.node(), service.node(node).await?.host);
+    let here = api.system.node();
+    let host = service.node(node).await?.host;
     let removes_itself = node == here || (whole_host && service.node(here).await?.host == host);
     if state == Some(NodeState::Removed) && removes_itself {
         return Err(AdminError::invalid(
@@ -167,7 +168,8 @@ pub fn status(layout: &Layout, progress: &Progress, is_up: impl Fn(NodeId) -> bo
         bytes: progress.groups.iter().map(GroupProgress::bytes).sum(),
         bytes_per_second: progress.bytes_per_second,
     };
-    let (problems, outdated) = (Vec::new(), false);
+    let problems = Vec::new();
+    let outdated = false;
     ClusterStatus {
         name: layout.name.clone(),
         problems,
@@ -303,7 +305,9 @@ mod tests {
         let shown = status(&layout(), &progress(), |node| node != NodeId(3));
         let groups: Vec<_> = shown.groups.iter().map(|group| (group.up, group.available, group.moving)).collect();
         assert_eq!(groups, [(2, true, false), (1, false, true)]);
-        let (groups_left, bytes_left, seconds_left) = (1, Some(30), Some(3));
+        let groups_left = 1;
+        let bytes_left = Some(30);
+        let seconds_left = Some(3);
         assert_eq!(
             shown.moves,
             Moves { groups_left, bytes_left, seconds_left, bytes: Some(100), bytes_per_second: 10, ..Moves::default() }

@@ -87,7 +87,10 @@ pub async fn hand_over(
         Some(HandoverEnd::Done) => (true, None),
         Some(HandoverEnd::Failed { why }) => (false, Some(why)),
     };
-    let (files, files_done, bytes, bytes_done) = (now.files, now.files_done, now.bytes, now.bytes_done);
+    let files = now.files;
+    let files_done = now.files_done;
+    let bytes = now.bytes;
+    let bytes_done = now.bytes_done;
     Ok(Json(Handover { folder: now.folder, files, files_done, bytes, bytes_done, done, problem }))
 }
 

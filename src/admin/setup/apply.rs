@@ -140,8 +140,10 @@ impl Run<'_> {
     }
 
     async fn user(&mut self, user: &User) -> Result<()> {
-        let (api, name) = (self.api, &user.name);
-        let (identity, accounts) = (&api.services.identity, &api.services.accounts);
+        let api = self.api;
+        let name = &user.name;
+        let identity = &api.services.identity;
+        let accounts = &api.services.accounts;
         if existing(identity.user_by_name(name).await)?.is_none() {
             if !self.record_change(format!("create user {name}")) {
                 return Ok(());
@@ -182,7 +184,8 @@ impl Run<'_> {
     }
 
     async fn iam_user(&mut self, user: &IamUser) -> Result<()> {
-        let (api, name) = (self.api, &user.name);
+        let api = self.api;
+        let name = &user.name;
         let identity = &api.services.identity;
         let account = self.owner(&user.owner).await?.map(|owner| owner.user);
         let mut links = Vec::new();
@@ -225,7 +228,8 @@ impl Run<'_> {
     }
 
     async fn key(&mut self, key: &Key) -> Result<()> {
-        let (api, name) = (self.api, &key.pair.access_key);
+        let api = self.api;
+        let name = &key.pair.access_key;
         let identity = &api.services.identity;
         let account = self.owner(&key.owner).await?.map(|owner| owner.user);
         if let Some(Some(rights)) = &key.rights
@@ -267,7 +271,9 @@ impl Run<'_> {
     }
 
     async fn webhook(&mut self, webhook: &Webhook) -> Result<()> {
-        let (api, name, url) = (self.api, &webhook.name, webhook.url.expose());
+        let api = self.api;
+        let name = &webhook.name;
+        let url = webhook.url.expose();
         let notifications = &api.services.notifications;
         ensure!(!url.is_empty(), "`url` is empty");
         // The URL is removed from the message, because it may contain a secret.

@@ -121,7 +121,8 @@ impl Bucket {
     }
 
     pub async fn apply(&self, run: &mut Run<'_>) -> Result<()> {
-        let (api, name) = (run.api, &self.name);
+        let api = run.api;
+        let name = &self.name;
         let buckets = &api.services.buckets;
         let standing_owner = existing(buckets.owner(name).await)?;
         let owner = match (&self.owner, standing_owner) {
@@ -214,7 +215,8 @@ impl Bucket {
     }
 
     async fn apply_rules(&self, run: &mut Run<'_>, owner: &Principal) -> Result<()> {
-        let (api, name) = (run.api, &self.name);
+        let api = run.api;
+        let name = &self.name;
         let services = &api.services;
         if let Some(rules) = &self.lifecycle
             && services.lifecycle.rules(owner, name).await?.is_none_or(|standing| standing.rules != *rules)

@@ -109,7 +109,8 @@ fn named<'a>(root: &'a Entry, kind: &str) -> Result<&'a [Entry]> {
 
 fn user(entry: &Entry) -> Result<User> {
     entry.allow("admin quota password")?;
-    let (place, name) = (entry.location(), entry.name.clone());
+    let place = entry.location();
+    let name = entry.name.clone();
     check_user_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
     let password = entry.read("password", Value::text)?.map(Secret::new);
     if let Some(password) = &password {
@@ -126,7 +127,8 @@ fn user(entry: &Entry) -> Result<User> {
 
 fn iam_user(entry: &Entry) -> Result<IamUser> {
     entry.allow("owner buckets prefix read_only policy attach")?;
-    let (place, name) = (entry.location(), entry.name.clone());
+    let place = entry.location();
+    let name = entry.name.clone();
     let owner = entry.read("owner", Value::word)?.unwrap_or_else(|| ROOT.to_owned());
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
     let is_name = (1..=64).contains(&name.len()) && name.bytes().all(is_allowed);
@@ -162,7 +164,8 @@ fn key(entry: &Entry, iam_users: &[IamUser]) -> Result<Key> {
 
 fn webhook(entry: &Entry) -> Result<Webhook> {
     entry.allow("url token")?;
-    let (place, name) = (entry.location(), entry.name.clone());
+    let place = entry.location();
+    let name = entry.name.clone();
     ensure!(is_target_name(&name), "{place}: the name must be 1 to 64 letters, digits, `-` or `_`");
     let url = entry.read("url", Value::word)?.with_context(|| format!("{place}: `url` is missing"))?;
     let token = entry.read("token", Value::text)?;
@@ -174,8 +177,10 @@ fn webhook(entry: &Entry) -> Result<Webhook> {
 /// Returns the policy for an entry's limits, which are the same as in `onggi admin key create`. `Some(None)` means that
 /// limits are declared but restrict nothing.
 fn limits(entry: &Entry) -> Result<Option<Option<String>>> {
-    let (buckets, prefix) = (entry.read("buckets", Value::list)?, entry.read("prefix", Value::text)?);
-    let (read_only, policy) = (entry.read("read_only", Value::switch)?, entry.read("policy", parse_identity_policy)?);
+    let buckets = entry.read("buckets", Value::list)?;
+    let prefix = entry.read("prefix", Value::text)?;
+    let read_only = entry.read("read_only", Value::switch)?;
+    let policy = entry.read("policy", parse_identity_policy)?;
     if buckets.is_none() && prefix.is_none() && read_only.is_none() && policy.is_none() {
         return Ok(None);
     }

@@ -46,7 +46,8 @@ fn line_of(line_ends: &[usize], at: usize) -> usize {
 fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut Lookup<'_>) -> Result<Vec<Entry>> {
     let mut all = Vec::new();
     for (key, value) in table.iter() {
-        let (name, line) = (key.get_ref().to_string(), line_of(line_ends, key.span().start));
+        let name = key.get_ref().to_string();
+        let line = line_of(line_ends, key.span().start);
         let value = match value.get_ref() {
             DeValue::String(text) => Value::Text(text.to_string()),
             DeValue::Integer(number) => Value::Unquoted(number.to_string()),

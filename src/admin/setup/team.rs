@@ -16,13 +16,15 @@ pub struct Team {
 impl Team {
     pub fn parse(entry: &Entry) -> Result<Self> {
         entry.allow("members")?;
-        let (place, name) = (entry.location(), entry.name.clone());
+        let place = entry.location();
+        let name = entry.name.clone();
         check_team_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
         Ok(Self { place, name, members: entry.read("members", Value::list)?.unwrap_or_default() })
     }
 
     pub async fn apply(&self, run: &mut Run<'_>) -> Result<()> {
-        let (api, name) = (run.api, &self.name);
+        let api = run.api;
+        let name = &self.name;
         let teams = &api.services.teams;
         let mut users = Vec::new();
         for member in &self.members {

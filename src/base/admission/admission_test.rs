@@ -154,7 +154,8 @@ fn what_goes_over_the_bound_is_refused_until_one_ends() {
 
 #[test]
 fn who_waits_lets_others_work() {
-    let (admission, line) = (admission(1, 3, 2), Arc::new(Line::default()));
+    let admission = admission(1, 3, 2);
+    let line = Arc::new(Line::default());
     let wait = |user| admission.admit(line.clone(), ARRIVAL).unwrap().wait(UserId(user));
     let first = wait(1).unwrap();
     let _second = wait(1).unwrap();
@@ -233,7 +234,8 @@ async fn a_request_counts_once_and_a_denied_one_not_for_the_bucket() {
 
 #[tokio::test(start_paused = true)]
 async fn visitors_who_are_refused_cost_the_owner_neither_requests_nor_bytes() {
-    let (admission, owner) = (listener(&GatewayConfig::default()), UserId(2));
+    let admission = listener(&GatewayConfig::default());
+    let owner = UserId(2);
     let limit =
         |subject, requests| RateLimitRecord { subject, requests_per_second: Some(requests), bytes_per_second: Some(8) };
     admission
@@ -273,7 +275,8 @@ async fn the_longest_stall_of_the_heaviest_party_gives_way_and_progress_does_not
 
 #[tokio::test(start_paused = true)]
 async fn a_full_listener_closes_a_stalled_download_but_not_for_its_own_party() {
-    let (admission, line) = (admission(2, 1, 1), Arc::new(Line::default()));
+    let admission = admission(2, 1, 1);
+    let line = Arc::new(Line::default());
     let download = stream(&admission, &line, ticket::admit(ANA)).await.unwrap();
     download.set_sending(true);
     advance(LONG).await;
@@ -286,7 +289,8 @@ async fn a_full_listener_closes_a_stalled_download_but_not_for_its_own_party() {
 
 #[tokio::test(start_paused = true)]
 async fn the_crowd_of_a_busy_party_does_not_end_the_paused_download_of_a_light_one() {
-    let (admission, line) = (admission(16, 1, 1), Arc::new(Line::default()));
+    let admission = admission(16, 1, 1);
+    let line = Arc::new(Line::default());
     let paused = stream(&admission, &line, ticket::admit(BOB)).await.unwrap();
     paused.set_sending(true);
     let _of_ana = flood(&admission, || ticket::admit(ANA)).await;
@@ -322,7 +326,8 @@ async fn an_idle_connection_gives_way_to_a_party_without_any() {
 
 #[tokio::test(start_paused = true)]
 async fn a_body_that_blocks_its_connection_is_refused_at_once_only_for_the_heavy_party() {
-    let (admission, line) = (listener(&GatewayConfig::default()), Arc::new(Line::default()));
+    let admission = listener(&GatewayConfig::default());
+    let line = Arc::new(Line::default());
     let (mut of_ana, _) = flood(&admission, || upload(ANA, 1 << 30)).await;
     let began = Instant::now();
     assert_eq!(stream(&admission, &line, upload(ANA, 1 << 30)).await.err(), Some(Overload::Memory));
@@ -366,7 +371,8 @@ async fn listings_and_reservations_draw_from_the_buffers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_an_acl_may_deny_counts_only_once_it_is_allowed() {
-    let (admission, owner) = (listener(&GatewayConfig::default()), UserId(2));
+    let admission = listener(&GatewayConfig::default());
+    let owner = UserId(2);
     let limit = |subject| RateLimitRecord { subject, requests_per_second: Some(1), bytes_per_second: None };
     let subjects = [RateSubject::User(owner), RateSubject::Bucket("jars".to_owned())];
     admission.shares.set_rate_limits(subjects.map(limit).into());

@@ -189,7 +189,8 @@ impl State {
     /// sender may be the heaviest party, so nothing is taken for it from the only holder, or from a light one with less
     /// than the average.
     fn must_yield(&self, holder: Party, party: Party, amount: u64) -> bool {
-        let (of_holder, parties) = (self.held_by(holder), self.held.len() as u64);
+        let of_holder = self.held_by(holder);
+        let parties = self.held.len() as u64;
         match self.held_by(party) {
             _ if of_holder == 0 => false,
             _ if party == Party::Unknown => parties > 1 && (of_holder > LIGHT_MAX || of_holder >= self.used / parties),
@@ -239,7 +240,8 @@ impl Charge {
 
     /// Returns what is above `amount` to the ledger.
     pub fn shrink_to(&mut self, amount: u64) {
-        let (party, returned) = (self.party, self.amount.saturating_sub(amount));
+        let party = self.party;
+        let returned = self.amount.saturating_sub(amount);
         self.amount -= returned;
         self.ledger.change(|state| state.remove(party, returned));
     }
@@ -260,7 +262,8 @@ impl Charge {
     /// Adds an amount that is in use already and so cannot be refused. The last sixteenth of the capacity is left to
     /// others.
     pub fn grow(&mut self, amount: u64) {
-        let (capacity, mut state) = (self.ledger.capacity, self.ledger.state.lock());
+        let capacity = self.ledger.capacity;
+        let mut state = self.ledger.state.lock();
         let added = amount.min((capacity - state.used).saturating_sub(capacity / 16));
         state.add(self.party, added);
         self.amount += added;
@@ -308,7 +311,8 @@ mod tests {
     #[test]
     fn busy_parties_end_up_with_equal_shares() {
         let ledger = Ledger::new(1500, 1);
-        let (mut of_ana, mut of_bob) = (take_all(&ledger, ANA), Vec::new());
+        let mut of_ana = take_all(&ledger, ANA);
+        let mut of_bob = Vec::new();
         for _ in 0..1500 {
             of_ana.truncate(of_ana.len() - 1);
             of_ana.extend(take_all(&ledger, ANA));
@@ -342,9 +346,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_lightest_party_is_served_first() {
         let ledger = Ledger::new(100, 10);
-        let (first, _second) = (ledger.take(ANA, 30, LONG).await, ledger.take(ANA, 30, LONG).await);
+        let first = ledger.take(ANA, 30, LONG).await;
+        let _second = ledger.take(ANA, 30, LONG).await;
         let _other = ledger.take(EVE, 20, LONG).await.unwrap();
-        let (mut of_ana, mut of_bob) = (pin!(ledger.take(ANA, 30, LONG)), pin!(ledger.take(BOB, 30, LONG)));
+        let mut of_ana = pin!(ledger.take(ANA, 30, LONG));
+        let mut of_bob = pin!(ledger.take(BOB, 30, LONG));
         assert!(poll!(&mut of_ana).is_pending() && poll!(&mut of_bob).is_pending());
         assert!(ledger.take(ANA, 1, Duration::ZERO).await.is_none(), "it fits, but would delay the lighter party");
         drop(first);

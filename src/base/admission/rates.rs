@@ -63,7 +63,8 @@ impl Meter {
 impl Rates {
     /// Replaces all limits. Those that stay the same remember what was used.
     pub fn set(&self, records: Vec<RateLimitRecord>) {
-        let (now, mut limits) = (Instant::now(), self.limits.lock());
+        let now = Instant::now();
+        let mut limits = self.limits.lock();
         let before = std::mem::take(&mut *limits);
         for RateLimitRecord { subject, requests_per_second, bytes_per_second } in records {
             let known = before.get(&subject);
@@ -83,7 +84,8 @@ impl Rates {
         if !self.is_in_use() {
             return true;
         }
-        let (now, mut limits) = (Instant::now(), self.limits.lock());
+        let now = Instant::now();
+        let mut limits = self.limits.lock();
         let is_open = |limit: &Limit| {
             limit.requests.is_none_or(|meter| meter.wait_for(1, now).is_zero())
                 && limit.bytes.is_none_or(|meter| meter.wait_for(0, now) <= BACKLOG_MAX)
@@ -111,7 +113,8 @@ impl Rates {
 
     /// Counts the next piece of a body of `bytes`. Returns the size of the piece, and how long it must wait.
     pub(super) fn pace(&self, subjects: &[RateSubject], bytes: usize) -> (usize, Duration) {
-        let (now, mut limits) = (Instant::now(), self.limits.lock());
+        let now = Instant::now();
+        let mut limits = self.limits.lock();
         let meters = subjects.iter().filter_map(|subject| limits.get(subject)?.bytes);
         let piece = meters.map(|meter| meter.per_second.div_ceil(PIECES_PER_SECOND)).fold(bytes as u64, u64::min);
         let mut wait = Duration::ZERO;
@@ -161,7 +164,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_that_its_key_refuses_costs_its_user_nothing() {
-        let (rates, key) = (Rates::default(), RateSubject::AccessKey("K".to_owned()));
+        let rates = Rates::default();
+        let key = RateSubject::AccessKey("K".to_owned());
         rates.set(vec![limit(&ANA[0], Some(10), None), limit(&key, Some(2), None)]);
         assert_eq!(admitted(&rates, &[ANA[0].clone(), key]), 2);
         assert_eq!(admitted(&rates, ANA), 8);

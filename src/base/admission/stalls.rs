@@ -55,7 +55,8 @@ impl Stalls {
     /// Ends one stalled holder of the ledger, so that `party` may get `amount`. Returns `false` if no heavier party has
     /// any. The caller must hold no lock of a ticket or connection.
     pub fn reclaim(&self, ledger: &Arc<Ledger>, party: Party, amount: u64) -> bool {
-        let (now, mut all) = (Instant::now(), self.found.lock());
+        let now = Instant::now();
+        let mut all = self.found.lock();
         let found = all.entry(Arc::as_ptr(ledger).addr()).or_default();
         if found.at.is_none_or(|at| now.duration_since(at) >= SEARCH_INTERVAL) {
             *found = Found { at: Some(now), of_parties: self.search(ledger, now) };

@@ -230,7 +230,8 @@ pub async fn buffer_listing(bytes: u64) -> Result<(), Overload> {
 /// Corrects the charge of `buffer_listing`. The listing is in memory already, so more is refused rather than waited for.
 pub async fn resize_listing_buffer(bytes: u64) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
-    let (shares, mut buffers) = (&ticket.admission.shares, ticket.buffers.lock().await);
+    let shares = &ticket.admission.shares;
+    let mut buffers = ticket.buffers.lock().await;
     let Some((_, mut charge)) = buffers.take() else { return Ok(()) };
     if bytes <= charge.amount() {
         charge.shrink_to(bytes);
@@ -313,7 +314,8 @@ impl Ticket {
     }
 
     fn count(&self, subjects: impl IntoIterator<Item = RateSubject>, are_own: bool) -> Result<(), Overload> {
-        let (shares, mut state) = (&self.admission.shares, self.state.lock());
+        let shares = &self.admission.shares;
+        let mut state = self.state.lock();
         let counted = state.subjects.len();
         for subject in subjects {
             if !state.subjects.contains(&subject) {
@@ -369,8 +371,10 @@ impl RequestSlot {
             upload_bytes: None,
             reader: Reader::Working,
         });
-        let (admission, buffers) = (admission.clone(), tokio::sync::Mutex::new(None));
-        let (is_body_read, is_sending) = (AtomicBool::new(false), AtomicBool::new(false));
+        let admission = admission.clone();
+        let buffers = tokio::sync::Mutex::new(None);
+        let is_body_read = AtomicBool::new(false);
+        let is_sending = AtomicBool::new(false);
         Some(Self(Arc::new(Ticket { admission, connection, arrival, is_body_read, is_sending, state, buffers })))
     }
 
@@ -401,7 +405,8 @@ impl RequestSlot {
     /// Releases the slot and settles the rate limits. Call it once the response is ready. `document_bytes` is how much
     /// of the response is in memory until the client has read it.
     pub fn answered(&self, status: StatusCode, document_bytes: u64) {
-        let (rates, mut state) = (&self.0.admission.shares.rates, self.0.state.lock());
+        let rates = &self.0.admission.shares.rates;
+        let mut state = self.0.state.lock();
         state.slot = None;
         if state.party == Party::Unknown {
             // Nobody could be refused for slow reads of these responses, which are short or static.

@@ -34,7 +34,8 @@ impl Turns {
     pub fn new() -> Self {
         let turns = TURNS_PER_CORE * std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let queues = std::array::from_fn(|_| Semaphore::new(turns));
-        let (last, was_contended) = (Mutex::new((Party::Unknown, None)), AtomicBool::new(false));
+        let last = Mutex::new((Party::Unknown, None));
+        let was_contended = AtomicBool::new(false);
         Self { last, was_contended, queues, hasher: RandomState::new() }
     }
 
@@ -91,9 +92,11 @@ mod tests {
     #[tokio::test]
     async fn a_later_request_overtakes_the_crowd_of_a_busy_party() {
         const CROWD: usize = 10_000;
-        let (turns, started) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
+        let turns = Arc::new(Turns::new());
+        let started = Arc::new(AtomicUsize::new(0));
         let request = |_| {
-            let (turns, started) = (turns.clone(), started.clone());
+            let turns = turns.clone();
+            let started = started.clone();
             tokio::spawn(async move {
                 turns.take(ANA).await;
                 started.fetch_add(1, Ordering::Relaxed);

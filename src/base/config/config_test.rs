@@ -203,10 +203,8 @@ fn a_variable_that_is_no_setting_is_refused() {
 
 #[test]
 fn what_differs_is_named_by_its_key() {
-    let (one, other) = (
-        load("", &[], &[]).unwrap(),
-        load("[s3]\nregion = \"x\"\n[observability]\nlog = \"warn\"\n", &[], &[]).unwrap(),
-    );
+    let one = load("", &[], &[]).unwrap();
+    let other = load("[s3]\nregion = \"x\"\n[observability]\nlog = \"warn\"\n", &[], &[]).unwrap();
     assert_eq!(one.differences(&other), ["s3.region", "observability.log"]);
     assert!(one.differences(&one).is_empty());
 }

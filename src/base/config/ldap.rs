@@ -152,8 +152,9 @@ mod tests {
     #[test]
     fn passwords_cross_no_network_in_plain_unless_that_is_turned_on() {
         let problems = |server: &str, start_tls: bool, plain: bool| {
-            let (servers, base, allowed_groups) =
-                (vec![LdapUrl::parse(server).unwrap()], "dc=a".into(), vec!["*".into()]);
+            let servers = vec![LdapUrl::parse(server).unwrap()];
+            let base = "dc=a".into();
+            let allowed_groups = vec!["*".into()];
             LdapConfig { servers, base, allowed_groups, start_tls, plain, ..LdapConfig::default() }.problems().len()
         };
         assert_eq!(problems("LDAP://dc.example/", false, false), 1);

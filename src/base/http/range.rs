@@ -27,7 +27,8 @@ impl ByteRange {
             ("", count) => Some(Self::Suffix { count: parse_offset(count)? }),
             (first, "") => Some(Self::From { first: parse_offset(first)? }),
             (first, last) => {
-                let (first, last) = (parse_offset(first)?, parse_offset(last)?);
+                let first = parse_offset(first)?;
+                let last = parse_offset(last)?;
                 (first <= last).then_some(Self::FromTo { first, last })
             }
         }

@@ -170,7 +170,9 @@ impl Queue {
     }
 
     async fn run(self) {
-        let (destination, mut pause, mut told) = (self.0.name, GATHER, 0);
+        let destination = self.0.name;
+        let mut pause = GATHER;
+        let mut told = 0;
         loop {
             if self.waiting() == 0 {
                 self.0.added.notified().await;
@@ -201,7 +203,8 @@ impl Queue {
         let status = match &self.0.destination {
             _ if batch.is_empty() => return Ok(()),
             Destination::File(path) => {
-                let (path, lines) = (path.clone(), batch.join("\n") + "\n");
+                let path = path.clone();
+                let lines = batch.join("\n") + "\n";
                 let write = move || append(&path, &lines).map_err(|error| format!("{}: {error}", path.display()));
                 return spawn_blocking(write).await.map_err(|panic| panic.to_string())?;
             }

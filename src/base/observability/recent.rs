@@ -93,7 +93,8 @@ impl Recent {
         }
         let until_ms = self.watched_until_ms.load(Ordering::Relaxed);
         if until_ms > 0 && self.started.elapsed().as_millis() < until_ms.into() {
-            let (finished, mut live) = (finished(), self.live.lock());
+            let finished = finished();
+            let mut live = self.live.lock();
             live.0 += 1;
             push(&mut live.1, LIVE_MAX, finished);
         }

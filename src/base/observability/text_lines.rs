@@ -60,7 +60,8 @@ mod tests {
         let theirs = layer().with_ansi(false).with_writer(file.clone());
         let ours = layer().with_ansi(false).with_writer(file).event_format(TextLines::default());
         tracing::subscriber::with_default(tracing_subscriber::registry().with(theirs).with(ours), || {
-            let (path, user) = ("/a \"jar\"\n\u{1b}[0m 김치", None::<&str>);
+            let path = "/a \"jar\"\n\u{1b}[0m 김치";
+            let user = None::<&str>;
             tracing::info!(target: "onggi::access", id = %"A1", path, user, status = 200_u16, complete = true, "request");
         });
         let log = std::fs::read_to_string(directory.path().join("log")).unwrap();

@@ -46,7 +46,8 @@ impl Traces {
     }
 
     pub fn request(&self, traced: &Traced, begun: Instant, note: &Note, finished: &Finished) {
-        let (now, id) = (Instant::now(), rand::random::<u64>() | 1);
+        let now = Instant::now();
+        let id = rand::random::<u64>() | 1;
         let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
         let nanos = |at: Instant| unix.saturating_sub(now - at).as_nanos().to_string();
         let span = |id: u64, parent: Option<u64>, name: &str, kind: u8, (start, end): (Instant, Instant)| {
@@ -112,7 +113,10 @@ fn parse_parent(header: &str) -> Option<(Traced, bool)> {
         let part = parts.next().filter(|part| part.len() == digits && part.bytes().all(|b| b.is_ascii_hexdigit()))?;
         u128::from_str_radix(part, 16).ok()
     };
-    let (version, trace, parent, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+    let version = next(2)?;
+    let trace = next(32)?;
+    let parent = next(16)?;
+    let flags = next(2)?;
     (version != 0xFF && trace != 0 && parent != 0)
         .then_some((Traced { trace, parent: Some(parent as u64) }, flags & 1 == 1))
 }
@@ -123,7 +127,8 @@ mod tests {
 
     #[test]
     fn only_a_valid_parent_is_followed() {
-        let (trace, span) = (format!("{:032x}", 7), format!("{:016x}", 9));
+        let trace = format!("{:032x}", 7);
+        let span = format!("{:016x}", 9);
         let traced = || Traced { trace: 7, parent: Some(9) };
         assert_eq!(parse_parent(&format!("00-{trace}-{span}-01")), Some((traced(), true)));
         assert_eq!(parse_parent(&format!("00-{trace}-{span}-00")), Some((traced(), false)));

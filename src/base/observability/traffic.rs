@@ -104,7 +104,8 @@ impl Traffic {
 
     /// Moves the counters to their interval. A request that is counted meanwhile may end up in the next one.
     fn close(&self, closed: &mut Intervals, now_ms: u64) {
-        let (open, now_start_ms) = (&self.open, start_of(now_ms));
+        let open = &self.open;
+        let now_start_ms = start_of(now_ms);
         let take = |counter: &AtomicU64| counter.swap(0, Ordering::Relaxed);
         closed.add(Interval {
             requests: take(&open.requests),

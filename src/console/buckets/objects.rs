@@ -111,7 +111,8 @@ struct TagJson {
 
 impl ObjectJson {
     fn new(key: String, record: VersionRecord, latest: bool) -> Self {
-        let (retention, version) = (record.lock.retention, record.id_text());
+        let retention = record.lock.retention;
+        let version = record.id_text();
         let object = match record.kind {
             VersionKind::Object(object) => Some(object),
             VersionKind::DeleteMarker => None,
@@ -211,7 +212,8 @@ pub async fn list(
     let said = [("prefix", prefix.as_str()), ("delimiter", delimiter.as_deref().unwrap_or(""))];
     let target = Target::Bucket { bucket: bucket.clone() };
     let admission = user.admit(&api, operation, target, &said[..if recursive { 1 } else { 2 }]).await?;
-    let (listing, limit) = (&api.services().listing, OBJECTS_MAX);
+    let listing = &api.services().listing;
+    let limit = OBJECTS_MAX;
     if deleted {
         // Continuing after a whole key skips its older versions.
         let after = after.map(|key| (key, VersionSelector::Latest));
@@ -450,12 +452,14 @@ async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget,
     let target = || Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
     let reading = user.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
     let Admission { principal, restricted, .. } = user.admit(api, Operation::CopyObject, target(), &[]).await?;
-    let (version, objects) = (versioning::parse_id(Some(version))?, &api.services().objects);
+    let version = versioning::parse_id(Some(version))?;
+    let objects = &api.services().objects;
     logging::note_source(&reading, &object, version, false);
     let named = CopySource { bucket: object.bucket.clone(), key: object.key.to_string(), version };
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = objects.find(&reading.principal, &object, version).await?;
-        let (tags, actor) = (&source.object.tags, (&principal, restricted.as_ref()));
+        let tags = &source.object.tags;
+        let actor = (&principal, restricted.as_ref());
         if !tags.is_empty() {
             authorize::require(
                 actor.1,
@@ -548,8 +552,9 @@ pub async fn link(
         return Err(user.hide_missing(&api, &object, error.into()).await);
     }
     // The URL is signed with the user's key, not with the key of the owner in whose name the object was found.
-    let (base, key, life) =
-        (api.drive.s3_address(&origin), api.drive.drive_key(user.principal.user), Duration::from_secs(asked.seconds));
+    let base = api.drive.s3_address(&origin);
+    let key = api.drive.drive_key(user.principal.user);
+    let life = Duration::from_secs(asked.seconds);
     let now = api.services().accounts.latest_time();
     let signed = api.drive.presigner().download(&base, &key, &object, version, now, life);
     let url = signed.map_err(|error| {

@@ -114,7 +114,8 @@ pub async fn upload(
     let target = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key)? };
     let (Admission { principal, restricted, .. }, target, condition) =
         free_target(&api, &user, target, if_exists).await?;
-    let (actor, unsaid) = ((&principal, restricted.as_ref()), HeaderMap::new());
+    let actor = (&principal, restricted.as_ref());
+    let unsaid = HeaderMap::new();
     let key = target.key.to_string();
     match upload_type.as_deref() {
         None | Some("media") => {
@@ -223,7 +224,9 @@ async fn begin(
     let ObjectTarget { bucket, key } = target.clone();
     let upload = services.multipart.create(principal, target, options).await?.upload;
     let origin = request::origin(&head.uri, &head.headers);
-    let (key, piece, new) = (segment(key.as_str()), piece_bytes(size), condition != WriteCondition::None);
+    let key = segment(key.as_str());
+    let piece = piece_bytes(size);
+    let new = condition != WriteCondition::None;
     Ok(format!("{origin}/account/buckets/{bucket}/upload/{upload}?key={key}&size={size}&piece={piece}&new={new}"))
 }
 
@@ -243,7 +246,8 @@ impl Session {
 
     /// Returns the number of the part that a piece becomes.
     fn part_number(&self, piece: &RangeInclusive<u64>) -> Option<u16> {
-        let (first, end) = (*piece.start(), piece.end() + 1);
+        let first = *piece.start();
+        let end = piece.end() + 1;
         let number = u16::try_from(first.checked_div(self.piece)? + 1).ok()?;
         let is_piece = first.is_multiple_of(self.piece) && end == self.size.min(first.saturating_add(self.piece));
         Some(number).filter(|number| is_piece && *number <= PARTS_MAX)

@@ -57,7 +57,8 @@ pub fn runs(old: Option<&Chunks>, new: &Chunks) -> Vec<Run> {
         stored.entry(chunk).or_insert(at);
         at += chunk.bytes;
     }
-    let (mut runs, mut at) = (Vec::<Run>::new(), 0);
+    let mut runs = Vec::<Run>::new();
+    let mut at = 0;
     for chunk in &new.chunks {
         let next = Run { at, bytes: chunk.bytes, stored_at: stored.get(chunk).copied() };
         match runs.last_mut() {

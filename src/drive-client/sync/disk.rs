@@ -138,7 +138,8 @@ impl Disk {
         executable: Option<bool>,
         private: bool,
     ) -> Result<(Stamp, Option<Identity>)> {
-        let (target, opened) = (self.checked_path(path)?, File::open(new)?);
+        let target = self.checked_path(path)?;
+        let opened = File::open(new)?;
         let Some(old) = old else {
             set_executable(&opened, executable)?;
             rename(new, &target, RenameFlags::NOREPLACE)?;
@@ -187,7 +188,8 @@ impl Disk {
     pub fn recover(&self, synced: &Tree<Synced>) -> Result<()> {
         for entry in std::fs::read_dir(&self.hidden)? {
             let entry = entry?;
-            let (name, found) = (entry.file_name().to_string_lossy().into_owned(), entry.metadata()?);
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let found = entry.metadata()?;
             if name.starts_with(GONE) {
                 let mut files = synced.values().filter_map(Synced::file);
                 match files.any(|(_, file)| is_same_but_renamed(&found, &file.stamp)) {

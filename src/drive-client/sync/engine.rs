@@ -197,8 +197,9 @@ impl Engine {
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
         self.disk.apply_read_only(&self.trees.synced, self.trees.is_read_only)?;
-        let (dir, root, mut trees) =
-            (self.disk.dir().to_owned(), self.remote.path.clone(), std::mem::take(&mut self.trees));
+        let dir = self.disk.dir().to_owned();
+        let root = self.remote.path.clone();
+        let mut trees = std::mem::take(&mut self.trees);
         let excluded = self.remote.excluded().clone();
         let (trees, scanned) = spawn_blocking(move || {
             let scanned = scan(&dir, &root, &excluded, &mut trees);
@@ -211,7 +212,9 @@ impl Engine {
 
     /// Carries out the operations group by group. Returns how many of them succeeded.
     async fn execute(&mut self, operations: Vec<Operation>, outcome: &mut Outcome) -> Result<usize> {
-        let (all, mut done, mut line) = (operations.len() as u64, 0, Line::default());
+        let all = operations.len() as u64;
+        let mut done = 0;
+        let mut line = Line::default();
         for group in groups(operations) {
             let carried = self
                 .execute_group(group, &mut |operation, trees, result| match result {
@@ -257,7 +260,8 @@ impl Engine {
             .map(|operation| async move { (context.execute(&operation).await, operation) })
             .buffer_unordered(FILES_MAX);
         let mut carried = std::pin::pin!(carried);
-        let (mut all, mut new) = (OperationResults::default(), Vec::new());
+        let mut all = OperationResults::default();
+        let mut new = Vec::new();
         let mut committed = Instant::now();
         while let Some((result, operation)) = carried.next().await {
             all.unanswered = if result.as_ref().is_err_and(is_retryable) { all.unanswered + 1 } else { 0 };

@@ -84,7 +84,8 @@ impl OperationContext<'_> {
     }
 
     fn adjust_attributes(&self, key: &str) -> Result<Vec<Change>> {
-        let (local, remote) = (self.local(key)?, self.remote(key)?);
+        let local = self.local(key)?;
+        let remote = self.remote(key)?;
         let (here, there) = local.file().zip(remote.file()).context("only files can be adjusted")?;
         let opened = self.disk.open_file(&local.path, &here.stamp)?;
         there.date.map_or(Ok(()), |date| opened.set_modified(date))?;
@@ -181,7 +182,8 @@ impl OperationContext<'_> {
             item: RemoteItem::File(RemoteFile { hash: Some(hash.clone()), ..file.clone() }),
             ..remote.clone()
         };
-        let (mut changes, mut old) = (Vec::new(), None);
+        let mut changes = Vec::new();
+        let mut old = None;
         match existing.map(|local| (local, local.file())) {
             Some((local, Some(here))) if here.hash == hash => {
                 std::fs::remove_file(&part)?;
@@ -302,7 +304,8 @@ impl OperationContext<'_> {
         let memory = self.disk.hidden(&format!("{UP}{name}"));
         let session =
             UploadSession::open(self.client, &memory, SessionKind::InOrder, argument, file.stamp.bytes).await?;
-        let (opened, seen) = (Arc::new(opened), file.stamp);
+        let opened = Arc::new(opened);
+        let seen = file.stamp;
         let read = async |at: u64, bytes: usize| {
             let opened = opened.clone();
             let read = move || -> Result<Bytes> {

@@ -159,7 +159,9 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
     if trees.unsyncable.contains_key(key) {
         return None;
     }
-    let (local, remote, synced) = (trees.local.get(key), trees.remote.get(key), trees.synced.get(key));
+    let local = trees.local.get(key);
+    let remote = trees.remote.get(key);
+    let synced = trees.synced.get(key);
     let (Some(local), Some(remote)) = (local, remote) else {
         return match (local, remote) {
             (None, None) => synced.map(|_| Action::Forget),
@@ -168,7 +170,8 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
             (Some(_), Some(_)) => None,
         };
     };
-    let (here, there) = (is_changed_locally(trees, key), is_changed_remotely(trees, key));
+    let here = is_changed_locally(trees, key);
+    let there = is_changed_remotely(trees, key);
     if (!here && !there) || is_same(local, remote) {
         if let Some(action) = synced.and_then(|synced| decide_attributes(local, remote, synced)) {
             return Some(action);
@@ -198,7 +201,9 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
 /// the last sync is propagated, so that a file system that cannot store a date or the executable bit does not undo it
 /// for other devices.
 fn decide_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<Action> {
-    let (here, there, (rev, then)) = (&local.file()?.stamp, remote.file()?, synced.file()?);
+    let here = &local.file()?.stamp;
+    let there = remote.file()?;
+    let (rev, then) = synced.file()?;
     let date_ns = there.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
     let date_differs = date_ns.is_some_and(|date_ns| date_ns.abs_diff(here.modified_ns.into()) >= DATE_STEP_NS);
     if there.rev != rev {

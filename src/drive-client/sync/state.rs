@@ -121,7 +121,8 @@ impl State {
     pub fn commit(&self, changes: &[Change]) -> Result<()> {
         let write = self.database.begin_write()?;
         {
-            let (mut synced, mut chunks) = (write.open_table(SYNCED)?, write.open_table(CHUNKS)?);
+            let mut synced = write.open_table(SYNCED)?;
+            let mut chunks = write.open_table(CHUNKS)?;
             for change in changes {
                 match change {
                     Change::Put(key, value) => {

@@ -35,7 +35,8 @@ pub fn is_below(key: &str, folder: &str) -> bool {
 /// Returns all entries below a folder at any depth, without the folder itself.
 pub fn below<'a, T>(tree: &'a Tree<T>, folder: &str) -> impl Iterator<Item = (&'a String, &'a T)> {
     // `0` is the next character after `/`.
-    let (first, end) = (format!("{folder}/"), format!("{folder}0"));
+    let first = format!("{folder}/");
+    let end = format!("{folder}0");
     tree.range((Bound::Included(first), Bound::Excluded(end)))
 }
 

@@ -66,7 +66,8 @@ impl Watch {
 
     fn listen(&self) -> Option<Arc<OwnedFd>> {
         let events = Arc::new(init(CreateFlags::CLOEXEC).ok()?);
-        let (source, changed) = (events.clone(), self.changed.clone());
+        let source = events.clone();
+        let changed = self.changed.clone();
         // The thread runs as long as the process. It ignores the details of events, because a scan finds the changes.
         std::thread::spawn(move || {
             while rustix::io::read(&source, &mut [0; 4096]).is_ok() {
@@ -181,7 +182,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_folder_is_watched_by_itself() {
-        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         let folders = || ["gone", "link", "a"].into_iter();
         fs::create_dir(dir.path().join("a")).unwrap();
         symlink(outside.path(), dir.path().join("link")).unwrap();

@@ -344,7 +344,8 @@ impl<'a> DavRequest<'a> {
     fn destination_resource(&self) -> Result<DavResource> {
         let address =
             self.header("destination").ok_or_else(|| DriveError::invalid("the header Destination is missing"))?;
-        let (host, headers) = (host_of(&self.head.uri, &self.head.headers), &self.head.headers);
+        let host = host_of(&self.head.uri, &self.head.headers);
+        let headers = &self.head.headers;
         // By default, nginx replaces Host, adds no header, and speaks HTTP/1.0, as no client of WebDAV does. An upload
         // has no source that a wrong host could move, so it gets the benefit of the doubt.
         let assumes_proxy =

@@ -132,7 +132,8 @@ impl Node {
 
     /// Returns a function that reads the current records of all the user's buckets and bytes.
     pub fn records_of(&self, account: &Account) -> impl Fn() -> Records + Send + Sync + use<> {
-        let (store, owner) = (self.cluster.engine().metadata_store().clone(), account.user.owner_key());
+        let store = self.cluster.engine().metadata_store().clone();
+        let owner = account.user.owner_key();
         move || records(&StoreView::new(store.snapshot()), owner)
     }
 
@@ -143,7 +144,8 @@ impl Node {
         self.clock.jump(SESSION_AGE_MAX + SWEEP_GRACE + Duration::from_millis(SPAN_MS));
         self.cluster.clock().confirm();
         tokio::time::sleep(KEPT).await;
-        let (store, owner) = (self.cluster.engine().metadata_store(), account.user.owner_key());
+        let store = self.cluster.engine().metadata_store();
+        let owner = account.user.owner_key();
         let view = StoreView::new(store.snapshot());
         let [name, ..] = &drive_bucket_names(account.user, NAME)[..] else { panic!("a drive has a name") };
         let bucket = bucket::query::bucket(&view, owner, name).unwrap().unwrap().id;

@@ -116,7 +116,8 @@ impl<'n> Person<'n> {
             _ => panic!("{progress:?}"),
         };
         if stored < to {
-            let (range, piece) = (format!("bytes {stored}-{}/{bytes}", to - 1), body(*bytes).slice(stored..to));
+            let range = format!("bytes {stored}-{}/{bytes}", to - 1);
+            let piece = body(*bytes).slice(stored..to);
             let sent = self.ask(Method::PUT, session, &range, piece).await;
             assert_eq!(sent.status().as_u16(), if to == *bytes { 200 } else { 308 }, "{sent:?}");
         }
@@ -131,7 +132,8 @@ impl<'n> Person<'n> {
     /// All entries. Asserts that the changes since the beginning lead to the same tree, and that every file can be
     /// read.
     pub async fn tree(&self) -> Replica {
-        let (mut listed, mut followed) = (Replica::default(), Replica::default());
+        let mut listed = Replica::default();
+        let mut followed = Replica::default();
         let page = self.call("list", json!({ "path": "", "recursive": true })).await;
         page["entries"].as_array().unwrap().iter().for_each(|entry| listed.apply(entry));
         let changes = self.call("list/continue", json!({ "cursor": self.notes.begin })).await;

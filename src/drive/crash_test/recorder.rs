@@ -55,7 +55,8 @@ impl Recorder {
         database: MemoryDatabase,
         records: impl Fn() -> Records + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let (witnesses, recorded) = ([disk.witness.clone(), database.witness.clone()], Mutex::default());
+        let witnesses = [disk.witness.clone(), database.witness.clone()];
+        let recorded = Mutex::default();
         let recorder = Arc::new(Self { disk, database, records: Box::new(records), recorded });
         for witness in witnesses {
             let recorder = Arc::downgrade(&recorder);
@@ -86,7 +87,8 @@ impl Recorder {
     }
 
     fn take(&self, step: &'static str) {
-        let (state, mut recorded) = ((self.records)(), self.recorded());
+        let state = (self.records)();
+        let mut recorded = self.recorded();
         if recorded.is_over {
             return;
         }

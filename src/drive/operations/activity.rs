@@ -79,7 +79,8 @@ pub async fn activity(
             Action::Deleted => ("deleted", None),
         };
         let author = by.as_ref().and_then(|by| names.get(&by.user).cloned());
-        let (time, entry) = (text_form::time(time_ms), EntryJson::from_item(&actor, &item));
+        let time = text_form::time(time_ms);
+        let entry = EntryJson::from_item(&actor, &item);
         EventJson { action, time, entry, former_name, author, device: by.map(|by| by.device) }
     };
     Ok(Json(ActivityJson {

@@ -103,7 +103,8 @@ pub async fn add(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<AddComment>,
 ) -> Result<Json<WrittenComment>> {
-    let (at, request) = (asked.file.at()?, asked.request_id.as_deref().filter(|id| !id.is_empty()));
+    let at = asked.file.at()?;
+    let request = asked.request_id.as_deref().filter(|id| !id.is_empty());
     let written = api.services().comments().post(&actor, at, &asked.text, request).await?;
     Ok(Json(WrittenComment::new(&actor, written)))
 }
@@ -130,7 +131,8 @@ pub async fn edit(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<EditComment>,
 ) -> Result<Json<WrittenComment>> {
-    let (at, number) = (asked.file.at()?, number_of(&asked.comment)?);
+    let at = asked.file.at()?;
+    let number = number_of(&asked.comment)?;
     let written = api.services().comments().edit(&actor, at, number, &asked.text).await?;
     Ok(Json(WrittenComment::new(&actor, written)))
 }
@@ -155,7 +157,8 @@ pub async fn delete(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<DeleteComment>,
 ) -> Result<Json<Done>> {
-    let (at, number) = (asked.file.at()?, number_of(&asked.comment)?);
+    let at = asked.file.at()?;
+    let number = number_of(&asked.comment)?;
     api.services().comments().delete(&actor, at, number).await?;
     Ok(Json(Done {}))
 }

@@ -75,7 +75,8 @@ pub async fn move_entry(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<Relocate>,
 ) -> Result<Json<EntryJson>> {
-    let (from, to) = (request::at(&asked.from)?, name::tree_path(&asked.to)?);
+    let from = request::at(&asked.from)?;
+    let to = name::tree_path(&asked.to)?;
     let entry = api.drive().move_entry(&actor, from, to, asked.autorename).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
 }
@@ -93,7 +94,8 @@ pub async fn copy_entry(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<Relocate>,
 ) -> Result<Json<EntryJson>> {
-    let (from, to) = (request::at(&asked.from)?, name::tree_path(&asked.to)?);
+    let from = request::at(&asked.from)?;
+    let to = name::tree_path(&asked.to)?;
     let rev = asked.rev.as_deref().map(request::revision).transpose()?;
     let entry = api.drive().copy_entry(&actor, from, rev, to, asked.autorename).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
@@ -132,7 +134,8 @@ pub async fn list_copies(
         let entries_done = copy.folder.folder().map_or(0, |folder| folder.totals.files + folder.totals.folders);
         // Before format level 3, the size of the original is not stored.
         let entries = entries_done.max(copy.original.files + copy.original.folders);
-        let (id, to) = (text_form::entry_id(copy.folder.id), name::path_text(&copy.to));
+        let id = text_form::entry_id(copy.folder.id);
+        let to = name::path_text(&copy.to);
         copies.push(CopyUnderWay { id, to, entries, entries_done });
     }
     Ok(Json(CopiesUnderWay { copies }))

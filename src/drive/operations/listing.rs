@@ -143,7 +143,8 @@ pub async fn wait(
 ) -> Result<Response> {
     let position = open_cursor(&api, &actor, &asked.cursor)?;
     let seconds = asked.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
-    let (drive, slot) = (api.drive().clone(), slot.wait(actor.user())?);
+    let drive = api.drive().clone();
+    let slot = slot.wait(actor.user())?;
     let waiting = async move {
         let _slot = slot;
         drive.wait_within(&actor, &position, Duration::from_secs(seconds)).await
@@ -204,7 +205,8 @@ pub async fn events(
     let position = open_cursor(&api, &actor, &cursor)?;
     // A cursor that is not valid is answered with an error, not with a stream that ends.
     api.drive().latest_position(&actor, At::Entry(position.folder), position.recursive).await?;
-    let (now, slot) = (Instant::now(), slot.wait(actor.user())?);
+    let now = Instant::now();
+    let slot = slot.wait(actor.user())?;
     let watching =
         ChangeEventStream { api, head, actor, position, spoke: now, end: now + STREAM_TIME_MAX, _slot: slot };
     let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];

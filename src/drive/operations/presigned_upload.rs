@@ -152,7 +152,8 @@ pub async fn complete(
     Path(sealed): Path<String>,
 ) -> Result<Json<FileResource>> {
     let upload = open(&api, &actor, &sealed)?;
-    let (id, target) = (upload.id()?, upload.metadata.target(None)?);
+    let id = upload.id()?;
+    let target = upload.metadata.target(None)?;
     let stored = api.drive().complete_parts(&actor, upload.key, id, target, upload.size).await?;
     Ok(Json(FileResource::new(&actor, &stored)))
 }

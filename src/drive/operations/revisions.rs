@@ -107,7 +107,8 @@ pub async fn update_revision(
     ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<UpdateRevision>,
 ) -> Result<Json<RevisionJson>> {
-    let (at, rev) = (asked.entry.at()?, request::revision(&asked.rev)?);
+    let at = asked.entry.at()?;
+    let rev = request::revision(&asked.rev)?;
     let revision = api.drive().mark_revision(&actor, at.clone(), rev, asked.keep_forever, asked.label).await?;
     let head = api.drive().entry(&actor, at).await?.record.file().map_or(0, |file| file.head.rev);
     Ok(Json(RevisionJson::new(&actor, &revision, head)))

@@ -100,8 +100,12 @@ fn format_cursor(position: RewindPosition) -> String {
 fn parse_cursor(text: &str) -> Option<RewindPosition> {
     let mut numbers = text.split('-').map(|part| part.parse::<u64>().ok());
     let mut next = || numbers.next().flatten();
-    let (passes, has_changed, leaving) = (next()?, next()? > 0, next()?);
-    let (stage, at, until) = (next()?, next()?, next()?);
+    let passes = next()?;
+    let has_changed = next()? > 0;
+    let leaving = next()?;
+    let stage = next()?;
+    let at = next()?;
+    let until = next()?;
     let cursor = match stage {
         0 => None,
         stage => {

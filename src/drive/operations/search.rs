@@ -73,7 +73,8 @@ pub async fn search(
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
     Document(asked): Document<Search>,
 ) -> Result<Json<Found>> {
-    let (from, before) = (time(asked.modified_from)?, time(asked.modified_before)?);
+    let from = time(asked.modified_from)?;
+    let before = time(asked.modified_before)?;
     if asked.query.trim().is_empty() && asked.kinds.is_empty() && from.or(before).is_none() {
         return Err(DriveError::invalid("`query` must have one or more words"));
     }

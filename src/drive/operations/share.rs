@@ -312,7 +312,8 @@ impl SharedEntryJson {
                 Self::folder(entry, path, Some(contents))
             }
             EntryKind::File(file) => {
-                let (name, head) = (name_of(entry), &file.head);
+                let name = name_of(entry);
+                let head = &file.head;
                 Self::File {
                     id: text_form::entry_id(entry.record.id),
                     path,
@@ -333,7 +334,8 @@ impl SharedEntryJson {
     }
 
     fn folder(entry: &Entry, path: String, contents: Option<Contents>) -> Self {
-        let (id, created) = (text_form::entry_id(entry.record.id), text_form::time(entry.record.created_ms));
+        let id = text_form::entry_id(entry.record.id);
+        let created = text_form::time(entry.record.created_ms);
         Self::Folder { id, name: name_of(entry), path, created, contents }
     }
 }

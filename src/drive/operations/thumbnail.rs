@@ -58,7 +58,8 @@ pub async fn thumbnail(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
-    let (entry, Revision { rev }): (EntryReference, _) = (request::query(&uri)?, request::query(&uri)?);
+    let entry: EntryReference = request::query(&uri)?;
+    let Revision { rev } = request::query(&uri)?;
     let rev = rev.as_deref().map(request::revision).transpose()?;
     let file = api.drive().file(&actor, entry.at()?, rev).await?;
     respond_with_size(&api, &actor, &file, &uri, &headers).await
@@ -115,7 +116,8 @@ pub async fn thumbnail_response(
     headers: &HeaderMap,
 ) -> Result<Response> {
     let thumbnails = api.thumbnails().ok_or(ThumbnailError::Impossible("the server makes none"))?;
-    let (entry, revision) = (&file.entry, &file.revision);
+    let entry = &file.entry;
+    let revision = &file.revision;
     let tag =
         format!("\"{:x}-{:x}-{}-{edge}-{EDITION}\"", entry.record.id.0, revision.rev, hex::encode(revision.etag.md5));
     let for_caches = ([(ETAG, tag.as_str())], [(CACHE_CONTROL, CACHE_REVALIDATE)]);

@@ -102,7 +102,8 @@ impl LocalAuthority {
     fn with_key(data_dir: &Path, key_pem: String) -> Result<Self> {
         let key =
             KeyPair::from_pem(&key_pem).with_context(|| format!("{} is damaged", key_path(data_dir).display()))?;
-        let (path, params) = (authority_path(data_dir), authority_params(&key));
+        let path = authority_path(data_dir);
+        let params = authority_params(&key);
         if is_out_of_date(&path) {
             private_file::remove(&path).with_context(|| format!("replace {}", path.display()))?;
         }
@@ -156,7 +157,8 @@ impl AuthorityFiles {
     }
 
     fn write(&self, data_dir: &Path) -> Result<()> {
-        let (directory, path) = (data_dir.join("tls"), authority_path(data_dir));
+        let directory = data_dir.join("tls");
+        let path = authority_path(data_dir);
         // Parents are not created: if the disk has just been unmounted, the key would be written to the system's disk.
         if !directory.exists() {
             fs::create_dir(&directory).with_context(|| format!("create {}", directory.display()))?;
@@ -252,7 +254,8 @@ mod tests {
     #[test]
     fn a_first_disk_that_comes_back_brings_its_authority_to_the_others() {
         let (_directory, disks) = disks();
-        let (trusted, meanwhile) = (files(&disks), files(&disks[1..]));
+        let trusted = files(&disks);
+        let meanwhile = files(&disks[1..]);
         assert!(trusted != meanwhile);
         files(&disks).ensure_on(&disks[1]).unwrap();
         assert!(files(&disks[1..]) == trusted);
@@ -261,7 +264,8 @@ mod tests {
     #[test]
     fn the_key_of_another_authority_is_not_overwritten() {
         let (_directory, disks) = disks();
-        let (trusted, other) = (files(&disks), files(&disks[1..]));
+        let trusted = files(&disks);
+        let other = files(&disks[1..]);
         fs::write(authority_path(&disks[0]), "").unwrap();
         other.ensure_on(&disks[0]).unwrap();
         assert!(other.repair(&disks[0]).is_err());

@@ -156,7 +156,8 @@ impl Call<'_> {
             (true, false) => self.group(&group).await?,
             _ => return Err(MinioError::invalid("Name either a user or a group")),
         };
-        let (standing, mut changed) = (stored_names(&identity), Vec::new());
+        let standing = stored_names(&identity);
+        let mut changed = Vec::new();
         for (name, stored) in policies.iter().zip(self.attachable(&policies).await?) {
             if standing.contains(&stored) != is_attached && !changed.contains(&name) {
                 self.link(&identity, &stored, is_attached).await?;
@@ -192,7 +193,8 @@ impl Call<'_> {
 
     pub(super) async fn policy_entities(&self) -> Result<Reply> {
         self.caller.require("ListUserPolicies")?;
-        let (users, groups) = (self.list_identities("").await?, self.list_identities(GROUP).await?);
+        let users = self.list_identities("").await?;
+        let groups = self.list_identities(GROUP).await?;
         let [of_users, of_groups, mut of_policies] = ["user", "group", "policy"].map(|name| self.parameters(name));
         if of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty() {
             of_policies = users.iter().chain(&groups).flat_map(policy_names_for).collect();

@@ -45,7 +45,8 @@ impl Call<'_> {
 
     pub(super) async fn quota(&self) -> Result<Reply> {
         self.caller.require_operator("GetBucketQuota")?;
-        let (buckets, name) = (&self.inside.services.buckets, self.bucket()?);
+        let buckets = &self.inside.services.buckets;
+        let name = self.bucket()?;
         let owner = Principal::new(self.identity.user(buckets.owner(&name).await?).await?, String::new());
         Ok(json_reply(&match buckets.get(&owner, &name).await?.quota_bytes {
             Some(bytes) => json!({"quota": bytes, "size": bytes, "quotatype": "hard"}),
@@ -78,7 +79,8 @@ fn info(survey: &Survey) -> Value {
             "poolNumbers": [1],
         }));
     }
-    let ((online, offline), parity) = (survey.disks(), survey.here.safety.disks_may_fail);
+    let (online, offline) = survey.disks();
+    let parity = survey.here.safety.disks_may_fail;
     json!({
         "mode": state(survey.here.ready),
         "buckets": {"count": survey.buckets.len()},

@@ -77,7 +77,8 @@ pub struct Channel {
 
 impl Channel {
     pub fn new(root: &KeyPair) -> Result<Self> {
-        let (salt, mut stretched) = (format!("onggi list of hosts v1 {}", root.access_key), [0; 32]);
+        let salt = format!("onggi list of hosts v1 {}", root.access_key);
+        let mut stretched = [0; 32];
         let secret = root.secret.expose().as_bytes();
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt.as_bytes(), secret, &mut stretched);
         let derive = |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &stretched), purpose.as_bytes());
@@ -113,7 +114,8 @@ impl Channel {
     }
 
     fn seal(&self, context: &str, message: &impl Serialize) -> Option<String> {
-        let (nonce, mut text) = (rand::random::<[u8; NONCE_LEN]>(), serde_json::to_vec(message).ok()?);
+        let nonce = rand::random::<[u8; NONCE_LEN]>();
+        let mut text = serde_json::to_vec(message).ok()?;
         let unique = Nonce::assume_unique_for_key(nonce);
         self.key.seal_in_place_append_tag(unique, Aad::from(context.as_bytes()), &mut text).ok()?;
         Some(hex::encode([nonce.as_slice(), text.as_slice()].concat()))
@@ -136,7 +138,8 @@ mod tests {
     #[test]
     fn a_message_opens_only_with_the_password_and_in_its_context() {
         let channel = |secret: &str| Channel::new(&KeyPair { access_key: "root".into(), secret: Secret::new(secret) });
-        let (ours, theirs) = (channel("a-password").unwrap(), channel("another-one").unwrap());
+        let ours = channel("a-password").unwrap();
+        let theirs = channel("another-one").unwrap();
         let sealed = ours.seal("answer 1", &"a token").unwrap();
         assert!(!sealed.contains(&hex::encode("a token")));
         assert_eq!(ours.unseal::<String>("answer 1", &sealed).unwrap(), "a token");

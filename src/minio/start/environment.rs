@@ -113,7 +113,8 @@ impl Environment {
     /// Reads a secret from `NAME`, or from the file in `NAME_FILE`, which takes precedence. A file name without a path
     /// names a Docker secret.
     fn secret(&mut self, name: &str) -> Result<Option<String>> {
-        let (value, variable) = (self.take(name), format!("{name}_FILE"));
+        let value = self.take(name);
+        let variable = format!("{name}_FILE");
         let Some(file) = self.take(&variable) else { return Ok(value) };
         let of_docker = Path::new("/run/secrets").join(&file);
         let path = if Path::new(&file).exists() { Path::new(&file) } else { &of_docker };
@@ -249,7 +250,8 @@ impl Environment {
         for ending in self.suffixes(ENABLE) {
             let is_enabled = self.switch(&format!("{ENABLE}{ending}"))? == Some(true);
             let endpoint = format!("MINIO_NOTIFY_WEBHOOK_ENDPOINT{ending}");
-            let (url, token) = (self.take(&endpoint), self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{ending}")));
+            let url = self.take(&endpoint);
+            let token = self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{ending}"));
             if !is_enabled {
                 continue;
             }

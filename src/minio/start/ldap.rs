@@ -21,7 +21,8 @@ pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored
     let is_off = environment.switch(&variable("ENABLE"))? == Some(false);
     let Some(addresses) = environment.take(ORIGIN).filter(|_| !is_off) else { return Ok(false) };
     let mut is_on = |key: &str| environment.switch(&variable(key)).map(|value| value == Some(true));
-    let (is_insecure, starts_tls) = (is_on("SERVER_INSECURE")?, is_on("SERVER_STARTTLS")?);
+    let is_insecure = is_on("SERVER_INSECURE")?;
+    let starts_tls = is_on("SERVER_STARTTLS")?;
     if is_on("TLS_SKIP_VERIFY")? {
         let name = variable("TLS_SKIP_VERIFY");
         ignored.push(format!("{name} is ignored: put the directory's certificate authority into CAs of --certs-dir"));

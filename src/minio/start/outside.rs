@@ -56,7 +56,8 @@ pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &m
     let mut has_one = false;
     for ending in endings {
         let name = |key: &str| format!("{AUDIT}{key}{ending}");
-        let (url, token) = (environment.take(&name("ENDPOINT")), environment.take(&name("AUTH_TOKEN")));
+        let url = environment.take(&name("ENDPOINT"));
+        let token = environment.take(&name("AUTH_TOKEN"));
         if environment.switch(&name("ENABLE"))? != Some(true) {
             ignored.push(format!("{} is not `on`, so that webhook is not used", name("ENABLE")));
             continue;

@@ -40,7 +40,8 @@ struct Host {
 impl Volumes {
     /// Parses the directory patterns. `s3` is the address at which this process listens.
     pub fn parse(patterns: &[&str], s3: SocketAddr) -> Result<Self> {
-        let (mut hosts, mut directories) = (Vec::<Host>::new(), Vec::new());
+        let mut hosts = Vec::<Host>::new();
+        let mut directories = Vec::new();
         for pattern in patterns {
             ensure!(!pattern.contains(','), "{pattern}: the name of a data directory cannot have a comma");
             for volume in ellipses::expand(pattern)? {
@@ -80,7 +81,8 @@ impl Host {
         let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
         let (authority, path) = rest.split_once('/').filter(|(_, path)| !path.is_empty())?;
         let authority: Authority = authority.parse().ok()?;
-        let (name, port) = (authority.host().to_ascii_lowercase(), authority.port_u16().unwrap_or(usual_port));
+        let name = authority.host().to_ascii_lowercase();
+        let port = authority.port_u16().unwrap_or(usual_port);
         let directories = vec![PathBuf::from(format!("/{path}"))];
         Some(Self { origin: format!("{scheme}://{name}:{port}"), name, port, directories })
     }
@@ -120,7 +122,8 @@ fn find_own(hosts: &[Host], s3: SocketAddr) -> Result<usize> {
     if let [own] = named[..] {
         return Ok(own);
     }
-    let (may_change, begun) = (!those(&|host| host.bare_name().parse::<IpAddr>().is_err()).is_empty(), Instant::now());
+    let may_change = !those(&|host| host.bare_name().parse::<IpAddr>().is_err()).is_empty();
+    let begun = Instant::now();
     loop {
         match those(&|host| host.is_reached_at(s3.ip()))[..] {
             [own] => return Ok(own),

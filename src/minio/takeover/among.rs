@@ -57,7 +57,8 @@ impl Takeover {
     /// Prepares the takeover for a host of a list, without changing anything. Such a host may learn only from the
     /// others that there is data to take over.
     pub fn for_host_list(directories: &[PathBuf], link: Arc<Link>, secrets: Secrets) -> Result<Self> {
-        let (record, trace) = (Record::read(directories), Trace::read(directories));
+        let record = Record::read(directories);
+        let trace = Trace::read(directories);
         if let Some(record) = &record {
             ensure!(record.is_complete || !trace.is_after(&record.trace), RAN_MEANWHILE);
             link.set_due(!record.is_complete);
@@ -65,7 +66,8 @@ impl Takeover {
             link.set_due(true);
         }
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
-        let (state, readers) = (Arc::new(Mutex::new(State { record, done })), Arc::new(Semaphore::new(READERS_MAX)));
+        let state = Arc::new(Mutex::new(State { record, done }));
+        let readers = Arc::new(Semaphore::new(READERS_MAX));
         let among = Some(HostListTakeover { link, secrets, has_arrived: AtomicBool::new(false), readers });
         Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, among, trace, state })
     }
@@ -76,8 +78,10 @@ impl Takeover {
     }
 
     pub fn status(&self) -> Option<TakeoverStatus> {
-        let (among, state) = (self.among.as_ref()?, self.state.lock());
-        let (record, done) = (state.record.clone(), state.done);
+        let among = self.among.as_ref()?;
+        let state = self.state.lock();
+        let record = state.record.clone();
+        let done = state.done;
         drop(state);
         Some(TakeoverStatus {
             is_due: among.link.is_due() || record.is_some(),
@@ -93,7 +97,8 @@ impl Takeover {
     /// Serves a file request of the first host. Returns `None` if no takeover is under way, or this host is too busy.
     pub async fn serve_file(&self, path: PathBuf, wish: FileRequest) -> Option<FileResponse> {
         let among = self.among.as_ref().filter(|among| among.link.is_due())?;
-        let (permit, directories) = (among.readers.clone().try_acquire_owned().ok()?, self.directories.clone());
+        let permit = among.readers.clone().try_acquire_owned().ok()?;
+        let directories = self.directories.clone();
         let read = move || {
             let _held = permit;
             offer::answer(&directories, &path, wish)
@@ -105,7 +110,8 @@ impl Takeover {
     /// takeover is complete.
     pub(super) async fn lead_or_follow(&self, among: &HostListTakeover) -> Result<Option<(MinioData, Trace)>> {
         among.has_arrived.store(true, Ordering::SeqCst);
-        let (client, mut logged) = (among.link.client()?, Instant::now());
+        let client = among.link.client()?;
+        let mut logged = Instant::now();
         let others = loop {
             let (others, obstacles) = among.ask_all(&client).await;
             if self.adopt(among, &others)? {
@@ -173,7 +179,8 @@ impl HostListTakeover {
         let origins = self.link.others();
         let asked = origins.iter().map(|origin| self.link.channel.ask(client, origin, Question::Takeover));
         let answers = join_all(asked.collect::<Vec<_>>()).await;
-        let (mut others, mut obstacles) = (Vec::new(), Vec::new());
+        let mut others = Vec::new();
+        let mut obstacles = Vec::new();
         for (origin, answer) in origins.into_iter().zip(answers) {
             match answer {
                 Ok(Answer::Takeover(standing)) => others.push((origin, *standing)),
@@ -186,7 +193,8 @@ impl HostListTakeover {
 
     /// Waits until every host answers. Returns whether MinIO has run on any of them.
     pub(super) async fn wait_for_all_hosts(&self) -> Result<bool> {
-        let (client, mut has_minio_run) = (self.link.client()?, false);
+        let client = self.link.client()?;
+        let mut has_minio_run = false;
         for origin in self.link.others() {
             let answer = self.link.ask_until_answered(&client, &origin, Question::Takeover).await;
             has_minio_run |= matches!(answer, Answer::Takeover(standing) if standing.has_minio_run);

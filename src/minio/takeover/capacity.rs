@@ -21,12 +21,15 @@ const SETTLE_POLL: Duration = Duration::from_millis(250);
 
 /// Fails if the data does not fit. The cluster's figures include the disks of all `hosts`.
 pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Result<()> {
-    let (begun, disks) = (Instant::now(), (node.system.status().drives.len() * hosts) as u64);
+    let begun = Instant::now();
+    let disks = (node.system.status().drives.len() * hosts) as u64;
     let time_max = if disks > 1 { SETTLE_TIME_MAX } else { SETTLE_TIME_ALONE_MAX };
     loop {
-        let (safety, is_late) = ((node.safety)(), begun.elapsed() >= time_max);
+        let safety = (node.safety)();
+        let is_late = begun.elapsed() >= time_max;
         let has_redundancy = disks == 1 || safety.layout.width > safety.failures_to_tolerate.max(1);
-        let (needed, usable) = (needed_bytes(size, &safety, disks), with_redundancy(safety.room_bytes, &safety));
+        let needed = needed_bytes(size, &safety, disks);
+        let usable = with_redundancy(safety.room_bytes, &safety);
         let figures = format!(
             "MinIO has {} in {}. With Onggi's redundancy ({}), they need about {}, and {} can be used ({})",
             bytes(size.bytes),
@@ -55,7 +58,8 @@ pub async fn check(node: &ImportContext<'_>, size: &Size, hosts: usize) -> Resul
 pub fn needed_bytes(size: &Size, safety: &Safety, disks: u64) -> u64 {
     let shards = usize::try_from(safety.layout.data).ok().filter(|shards| *shards > 1).unwrap_or(0);
     let small: u64 = size.small_bytes.iter().take(shards).sum();
-    let (copies, voters) = (safety.failures_to_tolerate + 1, (2 * safety.failures_to_tolerate + 1).min(disks));
+    let copies = safety.failures_to_tolerate + 1;
+    let voters = (2 * safety.failures_to_tolerate + 1).min(disks);
     with_redundancy(size.bytes - small, safety).saturating_add(small * copies + size.versions * METADATA_BYTES * voters)
 }
 

@@ -72,13 +72,15 @@ fn serve(path: &Path, wish: FileRequest) -> io::Result<FileResponse> {
         // Opening a pipe would block forever.
         FileRequest::Read { .. } if kind != FileKind::File => Err(io::Error::other("it is no regular file")),
         FileRequest::Read { offset, bytes } => {
-            let (mut file, mut read) = (File::open(path)?, Vec::new());
+            let mut file = File::open(path)?;
+            let mut read = Vec::new();
             file.seek(SeekFrom::Start(offset))?;
             file.take(bytes.min(ANSWER_BYTES_MAX) as u64).read_to_end(&mut read)?;
             Ok(FileResponse::Bytes(STANDARD.encode(read)))
         }
         FileRequest::List { skipped } => {
-            let (mut entries, mut bytes) = (Vec::new(), 0);
+            let mut entries = Vec::new();
+            let mut bytes = 0;
             for entry in DiskPath::local(path).entries()?.skip(skipped) {
                 if bytes >= ANSWER_BYTES_MAX {
                     return Ok(FileResponse::Entries(entries, true));
@@ -104,7 +106,8 @@ pub struct RemoteHost {
 impl RemoteHost {
     fn ask(&self, path: &Path, wish: FileRequest) -> io::Result<FileResponse> {
         let (sender, receiver) = mpsc::sync_channel(1);
-        let (other, question) = (self.clone(), Question::File { path: path.to_owned(), wish });
+        let other = self.clone();
+        let question = Question::File { path: path.to_owned(), wish };
         // If the runtime shuts down, it drops the task, which ends the wait.
         self.runtime.spawn(async move {
             let answer = other.link.ask_until_answered(&other.client, &other.origin, question).await;

@@ -46,7 +46,8 @@ pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
 
 /// Removes MinIO's files, and returns a sentence for the operator.
 pub fn remove(arguments: &RemoveArguments) -> Result<String> {
-    let (mut directories, mut checked) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut checked = Vec::new();
     for pattern in &arguments.directories {
         for directory in ellipses::expand(pattern)? {
             directories.push(fs::canonicalize(&directory).with_context(|| directory.clone())?);
@@ -147,7 +148,8 @@ fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result
 }
 
 fn retire(directory: &Path) -> io::Result<()> {
-    let (system, removed) = (directory.join(SYSTEM), directory.join(SYSTEM_REMOVED));
+    let system = directory.join(SYSTEM);
+    let removed = directory.join(SYSTEM_REMOVED);
     if system.exists() {
         if removed.exists() {
             fs::remove_dir_all(&removed)?;

@@ -112,11 +112,13 @@ fn message(pieces: usize, piece_bytes: usize) -> Message {
 /// Starts a relay to `address` that counts how often the server sends something.
 async fn counted(address: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (relay, replies) = (listener.local_addr().unwrap(), Arc::<AtomicUsize>::default());
+    let relay = listener.local_addr().unwrap();
+    let replies = Arc::<AtomicUsize>::default();
     let counter = replies.clone();
     tokio::spawn(async move {
         while let Ok((near, _)) = listener.accept().await {
-            let (near, far) = (near.into_split(), TcpStream::connect(address).await.unwrap().into_split());
+            let near = near.into_split();
+            let far = TcpStream::connect(address).await.unwrap().into_split();
             for (mut from, mut to, counter) in [(near.0, far.1, None), (far.0, near.1, Some(counter.clone()))] {
                 tokio::spawn(async move {
                     let mut buffer = vec![0; 256 * 1024];
@@ -200,7 +202,8 @@ async fn a_call_on_a_dead_connection_fails_before_others_that_do_not_move() {
 
 #[tokio::test]
 async fn a_stranger_is_told_that_it_is_one() {
-    let (pair, stranger) = (Pair::new(), Pair::new());
+    let pair = Pair::new();
+    let stranger = Pair::new();
     let address = pair.serve().await;
     let route = Pair { here: stranger.here, there: pair.there }.route(&[address]);
     let error = route.call("put", message(0, 0)).await.unwrap_err();

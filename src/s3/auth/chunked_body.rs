@@ -190,7 +190,8 @@ impl ChunkedDecoder {
         }
         let (name, value) = line.split_once(':').ok_or(ErrorCode::MalformedTrailerError)?;
         let blank = [' ', '\t'];
-        let (name, value) = (name.trim_matches(blank).to_ascii_lowercase(), value.trim_matches(blank).to_owned());
+        let name = name.trim_matches(blank).to_ascii_lowercase();
+        let value = value.trim_matches(blank).to_owned();
         let repeated = self.trailers.iter().any(|(have, _)| *have == name);
         if name == "x-amz-trailer-signature" && self.trailer_signature.is_none() {
             self.trailer_signature = Some(value);

@@ -266,9 +266,10 @@ impl SignatureV4 {
     }
 
     pub fn verify(&self, request: &SignedRequest<'_>, secret: &SecretKey, keys: &SigningKeys) -> Result<BodyIntegrity> {
-        let (names, hash) = (&self.signed_headers, &self.payload_hash);
-        let (canonical, scope) =
-            (canonical_request(request, names, self.left_out, hash, true), self.credential.scope());
+        let names = &self.signed_headers;
+        let hash = &self.payload_hash;
+        let canonical = canonical_request(request, names, self.left_out, hash, true);
+        let scope = self.credential.scope();
         // minio-go signs the values of a repeated parameter in the order in which it sends them.
         let unsorted =
             || string_to_sign(&self.date_time, &scope, &canonical_request(request, names, self.left_out, hash, false));
@@ -330,7 +331,8 @@ mod tests {
             region,
             service: "s3".to_owned(),
         };
-        let (one, other) = (SecretKey::new("one"), SecretKey::new("other"));
+        let one = SecretKey::new("one");
+        let other = SecretKey::new("other");
         let of_one = keys.get(&one, &credential("r".to_owned())).key;
         assert_eq!(keys.get(&one, &credential("r".to_owned())).key, of_one);
         assert_ne!(keys.get(&other, &credential("r".to_owned())).key, of_one);

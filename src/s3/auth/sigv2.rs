@@ -90,7 +90,8 @@ impl SignatureV2 {
             return Err(S3Error::invalid_argument(message, "Authorization", ""));
         };
         let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
-        let (amz_date, date) = (text("x-amz-date"), text("date"));
+        let amz_date = text("x-amz-date");
+        let date = text("date");
         let signed_s = amz_date.or(date).and_then(parse_date);
         let signed_s = signed_s
             .ok_or_else(|| S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header"))?;

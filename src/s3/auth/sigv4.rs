@@ -173,7 +173,10 @@ impl Credential {
     /// Parses from the right, because an access key may contain slashes.
     pub fn parse(text: &str) -> Option<Self> {
         let mut fields = text.rsplitn(5, '/');
-        let (terminator, service, region, date) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+        let terminator = fields.next()?;
+        let service = fields.next()?;
+        let region = fields.next()?;
+        let date = fields.next()?;
         let access_key = fields.next()?;
         let well_formed = terminator == "aws4_request"
             && !access_key.is_empty()
@@ -196,7 +199,8 @@ impl Credential {
     /// the header and in the query.
     pub fn check(&self, date_time: &str, options: &AuthOptions, code: ErrorCode) -> Result<(), S3Error> {
         if self.service != options.service {
-            let (service, ours) = (&self.service, options.service);
+            let service = &self.service;
+            let ours = options.service;
             let message = format!("incorrect service \"{service}\". This endpoint belongs to \"{ours}\".");
             return Err(malformed(code, &message));
         }

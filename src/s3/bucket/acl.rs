@@ -356,8 +356,9 @@ pub async fn get_bucket_acl(services: &Services, request: Request) -> Result<Rep
 
 pub async fn put_bucket_acl(services: &Services, mut request: Request) -> Result<Reply> {
     let access = load_bucket_access(services, &request).await?.into_owned();
-    let (bucket, principal, restricted) =
-        (request.bucket()?.clone(), request.principal.clone(), request.restricted.take());
+    let bucket = request.bucket()?.clone();
+    let principal = request.principal.clone();
+    let restricted = request.restricted.take();
     let asked = requested_acl(services, &access, access.owner(), request).await?;
     authorize::reauthorize(services, restricted.as_ref(), &acl_facts(&asked), &[])?;
     let setting = BucketSetting::Acl(access.acl_of_bucket(&asked)?);
@@ -375,7 +376,8 @@ pub async fn put_object_acl(services: &Services, mut request: Request) -> Result
     let target = request.object()?;
     let found = services.objects.find(&request.principal, &target, request.version()?).await?;
     let access = load_bucket_access(services, &request).await?.into_owned();
-    let (restricted, mut principal) = (request.restricted.take(), request.principal.clone());
+    let restricted = request.restricted.take();
+    let mut principal = request.principal.clone();
     let owner = found.acl.as_ref().map_or(access.owner(), |acl| acl.owner);
     let asked = requested_acl(services, &access, owner, request).await?;
     let acl = access.acl_of_object(found.acl.as_ref(), &asked)?;

@@ -53,7 +53,9 @@ const SOURCE_KEY_HEADERS: [&str; 3] = [
 /// headers were checked.
 pub fn from_headers(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
     let text = |name| headers.get(name).map_or("", |value| value.to_str().unwrap_or("?"));
-    let (kind, key_id, context) = (text(HEADER), text(KEY_ID), text(CONTEXT));
+    let kind = text(HEADER);
+    let key_id = text(KEY_ID);
+    let context = text(CONTEXT);
     if kind != KMS && !(key_id.is_empty() && context.is_empty()) {
         let message = "Server Side Encryption with AWS KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms";
         return Err(S3Error::invalid_argument(message, HEADER.as_str(), kind));

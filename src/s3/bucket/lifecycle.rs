@@ -165,7 +165,8 @@ fn parse_upload_days(abort: &Element) -> Result<u32> {
 }
 
 fn parse_count(element: &Element, action: &str, max: u32) -> Result<u32> {
-    let (name, text) = (element.name.as_str(), element.text.trim());
+    let name = element.name.as_str();
+    let text = element.text.trim();
     let count: i32 = text.parse().map_err(|_| malformed())?;
     let wrong = match u32::try_from(count) {
         Ok(count) if (1..=max).contains(&count) => return Ok(count),
@@ -257,7 +258,8 @@ pub const SMALL_OBJECTS: HeaderName = HeaderName::from_static("x-amz-transition-
 /// Adds the header that says when an object expires.
 pub fn write(expiry: Option<&Expiry>, headers: &mut HeaderMap) {
     if let Some(Expiry { at_ms, rule }) = expiry {
-        let (date, rule) = (timestamp::http_date(*at_ms), utf8_percent_encode(rule, NON_ALPHANUMERIC));
+        let date = timestamp::http_date(*at_ms);
+        let rule = utf8_percent_encode(rule, NON_ALPHANUMERIC);
         reply::insert(headers, EXPIRATION, format!("expiry-date=\"{date}\", rule-id=\"{rule}\""));
     }
 }

@@ -59,7 +59,8 @@ fn parse_status(document: &[u8]) -> Result<Option<LogTarget>> {
         },
         Some(_) => return Err(malformed()),
     };
-    let (bucket, prefix) = (enabled.require("TargetBucket")?, enabled.require("TargetPrefix")?);
+    let bucket = enabled.require("TargetBucket")?;
+    let prefix = enabled.require("TargetPrefix")?;
     Ok(Some(LogTarget { bucket: bucket.text.trim().to_owned(), prefix: prefix.text.clone(), keys }))
 }
 
@@ -87,7 +88,8 @@ pub async fn get_bucket_logging(services: &Services, request: Request) -> Result
 }
 
 pub async fn put_bucket_logging(services: &Services, request: Request) -> Result<Reply> {
-    let (bucket, sender) = (request.bucket()?.clone(), request.sender());
+    let bucket = request.bucket()?.clone();
+    let sender = request.sender();
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let target = parse_status(&document)?;
     if let Some(target) = &target {
@@ -364,7 +366,9 @@ impl PendingLogRecord {
     /// Formats one line of the access log. As on Amazon S3, only the main record has the request line and headers,
     /// because the other records may go to another user's log.
     fn record(&self, logged: &LoggedAccess, is_main: bool) -> String {
-        let (facts, bucket, total) = (&self.facts, &logged.bucket, self.facts.begun.elapsed());
+        let facts = &self.facts;
+        let bucket = &logged.bucket;
+        let total = self.facts.begun.elapsed();
         let (status, error_code) = logged.outcome.unwrap_or((self.status, self.error_code));
         let query = Query::parse(facts.uri.query().unwrap_or("")).unwrap_or_default();
         let [referrer, agent, host] =
@@ -472,7 +476,8 @@ fn without_secrets(uri: &Uri) -> String {
 /// method is used.
 fn operation_name(operation: Operation, method: Option<&Method>) -> String {
     let row = operation.row();
-    let (is_copy, of_object) = (operation.name().contains("Copy"), row.scope == Scope::Object);
+    let is_copy = operation.name().contains("Copy");
+    let of_object = row.scope == Scope::Object;
     let resource = match (operation, row.marker.sub_resource()) {
         (Operation::UploadPart | Operation::UploadPartCopy, _) => "PART".to_owned(),
         (Operation::Preflight, _) => "PREFLIGHT".to_owned(),

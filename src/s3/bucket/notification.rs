@@ -92,7 +92,8 @@ fn parse_filter(filter: &Element) -> Result<[Option<String>; 2]> {
     let mut affixes = [None, None];
     let mut seen = HashSet::new();
     for rule in &rules.children {
-        let (name, value) = (rule.require("Name")?.text.trim().to_ascii_lowercase(), &rule.require("Value")?.text);
+        let name = rule.require("Name")?.text.trim().to_ascii_lowercase();
+        let value = &rule.require("Value")?.text;
         let Some(at) = AFFIXES.iter().position(|affix| *affix == name) else {
             return Err(S3Error::invalid_argument(
                 "filter rule name must be either prefix or suffix",

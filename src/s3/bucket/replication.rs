@@ -302,7 +302,8 @@ pub async fn get_bucket_replication(services: &Services, request: Request) -> Re
 }
 
 pub async fn put_bucket_replication(services: &Services, request: Request) -> Result<Reply> {
-    let (bucket, sender) = (request.bucket()?.clone(), request.sender());
+    let bucket = request.bucket()?.clone();
+    let sender = request.sender();
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let rules = parse_configuration(&document)?;
     check_accounts(&request.principal, &rules)?;

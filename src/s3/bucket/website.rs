@@ -74,7 +74,8 @@ fn text(element: &Element, name: &str) -> Option<String> {
 
 impl RedirectTarget {
     fn parse(element: &Element) -> Result<Self> {
-        let (protocol, host) = (text(element, "Protocol"), text(element, "HostName"));
+        let protocol = text(element, "Protocol");
+        let host = text(element, "HostName");
         if protocol.as_ref().is_some_and(|protocol| protocol != "http" && protocol != "https") {
             let message = "Invalid protocol, protocol can be http or https. If not defined the protocol will be selected automatically.";
             return Err(S3Error::invalid_request(message));

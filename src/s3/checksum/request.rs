@@ -176,7 +176,8 @@ fn check_type(algorithm: ChecksumAlgorithm, kind: ChecksumType) -> Result<()> {
     if algorithm.has_type(kind) {
         return Ok(());
     }
-    let (kind, algorithm) = (type_name(kind), algorithm_name(algorithm).to_ascii_lowercase());
+    let kind = type_name(kind);
+    let algorithm = algorithm_name(algorithm).to_ascii_lowercase();
     Err(S3Error::invalid_request(format!(
         "The {kind} checksum type cannot be used with the {algorithm} checksum algorithm."
     )))

@@ -88,7 +88,9 @@ pub fn decode(text: &str) -> String {
 /// Decodes a word `=?charset?encoding?text?=` at the start of `text`. Returns its text and its encoded length.
 fn decode_word(text: &str) -> Option<(String, usize)> {
     let mut fields = text.strip_prefix("=?")?.splitn(3, '?');
-    let (charset, encoding, tail) = (fields.next()?, fields.next()?, fields.next()?);
+    let charset = fields.next()?;
+    let encoding = fields.next()?;
+    let tail = fields.next()?;
     let (payload, _) = tail.split_once("?=")?;
     let bytes = match encoding {
         "B" | "b" => STANDARD.decode(payload).ok()?,

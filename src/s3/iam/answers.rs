@@ -259,7 +259,8 @@ fn write_version(xml: &mut XmlWriter, kind: &IamKind, name: &str) {
 }
 
 fn write_user(xml: &mut XmlWriter, caller: &Principal, ListedIdentity { user, attachments }: &ListedIdentity) {
-    let (name, kind) = (user.shown_name(), element_prefix(&user.kind));
+    let name = user.shown_name();
+    let kind = element_prefix(&user.kind);
     let arn = identity_arn(caller.user, user);
     xml.text("Path", &user.path);
     xml.text(&format!("{kind}Name"), name);

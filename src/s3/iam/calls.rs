@@ -247,7 +247,8 @@ impl Call {
         if caller.limits.is_some() && !asks_for_itself {
             return Err(IamFault::denied("A limited access key cannot manage IAM users"));
         }
-        let (identity, account) = (&services.identity, caller.user);
+        let identity = &services.identity;
+        let account = caller.user;
         let changed = match self.verb.as_str() {
             "CreateUser" => return self.create(services, caller).await.map(Some),
             "UpdateUser" | "UpdateUserDescription" => IamChange::Update(self.update()?),
@@ -291,7 +292,8 @@ impl Call {
     }
 
     async fn create(&self, services: &Services, caller: &Principal) -> Result<Content> {
-        let (identity, new) = (&services.identity, self.new_user(caller)?);
+        let identity = &services.identity;
+        let new = self.new_user(caller)?;
         let session_s = self.session_s()?.filter(|seconds| *seconds != SESSION_SECONDS);
         if session_s.is_some() {
             identity.require_level(Level(3)).await?;
@@ -386,10 +388,13 @@ impl Call {
             let pair = identity.create_iam_key(caller.user, name).await?;
             self.log(caller, name);
             let created_ms = identity.access_key(&pair.access_key).await?.key.created_ms;
-            let (user, access_key, secret) = (name.to_owned(), pair.access_key, pair.secret);
+            let user = name.to_owned();
+            let access_key = pair.access_key;
+            let secret = pair.secret;
             return Ok(Some(Content::NewKey { user, access_key, secret, created_ms }));
         }
-        let (user, access_key) = (self.owner_of_key(services, caller).await?, self.required("AccessKeyId")?);
+        let user = self.owner_of_key(services, caller).await?;
+        let access_key = self.required("AccessKeyId")?;
         if user == caller.name {
             return Err(IamFault::denied("Access keys of the account's owner are managed on the web page"));
         }
@@ -453,7 +458,8 @@ impl Call {
     }
 
     fn tags(&self) -> Result<Pairs> {
-        let (keys, values) = (self.list("Tags.member.", ".Key"), self.list("Tags.member.", ".Value"));
+        let keys = self.list("Tags.member.", ".Key");
+        let values = self.list("Tags.member.", ".Value");
         let is_valid = |key: &String| {
             !key.is_empty() && keys.iter().filter(|other| other.to_lowercase() == key.to_lowercase()).count() == 1
         };
@@ -473,7 +479,8 @@ impl Call {
     }
 
     fn log(&self, caller: &Principal, iam_user: &str) {
-        let (user, action) = (&caller.name, self.action);
+        let user = &caller.name;
+        let action = self.action;
         tracing::info!(target: "onggi::audit", %user, action, iam_user, "IAM changed");
     }
 }

@@ -205,7 +205,8 @@ mod tests {
     #[test]
     fn attributes() {
         let checksum = |kind| Checksum { algorithm: ChecksumAlgorithm::Crc32, kind, value: vec![0; 4] };
-        let (whole, part) = (checksum(ChecksumType::Composite), checksum(ChecksumType::FullObject));
+        let whole = checksum(ChecksumType::Composite);
+        let part = checksum(ChecksumType::FullObject);
         let attributes = ObjectAttributes {
             wanted: wanted("ETag, Checksum,ObjectParts,StorageClass,ObjectSize").unwrap(),
             etag: &ETag { md5: [7; 16], parts: Some(2) },

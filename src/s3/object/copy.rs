@@ -138,7 +138,8 @@ pub async fn copy_object(services: &Services, request: Request) -> Result<Reply>
 
 async fn copy(services: &Services, request: &Request) -> Result<Reply> {
     let target = request.object()?;
-    let (mut options, named) = (options(request)?, CopySource::from_request(request)?);
+    let mut options = options(request)?;
+    let named = CopySource::from_request(request)?;
     // There is only one storage class, but a client that specifies it wants the object to be rewritten.
     let changes = options.headers.is_some()
         || options.redirect.is_some()

@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn versions_and_markers() {
-        let (etag, storage_class) = (ETag { md5: [1; 16], parts: None }, StorageClass::Standard);
+        let etag = ETag { md5: [1; 16], parts: None };
+        let storage_class = StorageClass::Standard;
         let entry = |version_id: &str, is_latest, object| VersionEntry {
             key: "k",
             version_id: version_id.to_owned(),

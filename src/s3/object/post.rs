@@ -149,7 +149,8 @@ fn size_error(code: ErrorCode, bound_name: &'static str, bound: u64, bytes: u64)
 /// Builds the response that the form specifies: a redirect, a status, or 204.
 fn success(form: &PostForm, bucket_url: &str, target: &ObjectTarget, written: &ObjectWritten) -> Result<Reply> {
     let mut reply = reply::written(written);
-    let (bucket, key) = (target.bucket.as_str(), target.key.as_str());
+    let bucket = target.bucket.as_str();
+    let key = target.key.as_str();
     let location = format!("{bucket_url}/{}", KeyEncoding::Url.encode(key));
     let redirect = form.get("success_action_redirect").or(form.get("redirect")).filter(|url| is_web_url(url));
     if let Some(redirect) = redirect {

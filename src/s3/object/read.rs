@@ -153,7 +153,9 @@ impl ObjectRead {
 
     /// Writes the headers that need further permissions beyond reading the object.
     fn write_details(&self, request: &Request, reply: &mut HeaderMap) -> Result<()> {
-        let (restricted, version, found) = (request.restricted.as_ref(), request.version()?, &self.found);
+        let restricted = request.restricted.as_ref();
+        let version = request.version()?;
+        let found = &self.found;
         let tags = &found.object.tags;
         let may = |actions| {
             restricted.is_none()

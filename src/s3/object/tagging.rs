@@ -84,7 +84,8 @@ pub async fn get_object_tagging(services: &Services, request: Request) -> Result
 }
 
 pub async fn put_object_tagging(services: &Services, request: Request) -> Result<Reply> {
-    let (target, version) = (request.object()?, request.version()?);
+    let target = request.object()?;
+    let version = request.version()?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
     let tags = bucket::parse_tagging(&document)?;
     check_object_tags(&tags)?;

@@ -118,7 +118,8 @@ fn no_element_is_passed_over_at_any_depth() {
                 parse(document.as_bytes(), root).map_err(|error| error.code)
             };
             for name in taken.split(' ') {
-                let (name, is_list) = (name.trim_end_matches('*'), name.ends_with('*'));
+                let is_list = name.ends_with('*');
+                let name = name.trim_end_matches('*');
                 answer(&format!("<{name}/>")).unwrap();
                 assert_eq!(answer(&format!("<{name}/><{name}/>")).is_ok(), is_list, "{name} in {element} of {root}");
                 assert_eq!(answer(&format!("<{name}><New/></{name}>")).unwrap_err(), ErrorCode::NotImplemented);

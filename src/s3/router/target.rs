@@ -109,7 +109,8 @@ fn route_path(method: &Method, path: &str, query: &Query) -> Result<Route> {
     let bucket = arn.as_deref().and_then(parse_bucket_arn);
     // After this response, Terraform uses the S3 API instead.
     let (Some(row), Some(bucket)) = (row, bucket) else { return Err(ErrorCode::MethodNotAllowed.into()) };
-    let (operation, target) = (row.operation, Target::Bucket { bucket: BucketName::parse(bucket)? });
+    let operation = row.operation;
+    let target = Target::Bucket { bucket: BucketName::parse(bucket)? };
     Ok(Route { operation, target, query: query.clone() })
 }
 
@@ -180,7 +181,8 @@ mod tests {
 
     #[test]
     fn tags_by_arn() {
-        let (tags, account) = ("/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Aphotos", Some("000000000000"));
+        let tags = "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Aphotos";
+        let account = Some("000000000000");
         assert_eq!(routed(&Method::GET, tags, account), "ListTagsForResource photos");
         assert_eq!(routed(&Method::POST, tags, account), "TagResource photos");
         assert_eq!(

@@ -208,7 +208,8 @@ fn compatibility_page_is_made_from_the_table() {
     for algorithm in ChecksumAlgorithm::ALL {
         let types = [ChecksumType::Composite, ChecksumType::FullObject].into_iter();
         let types: Vec<_> = types.filter(|kind| algorithm.has_type(*kind)).map(checksum::type_name).collect();
-        let (name, header) = (checksum::algorithm_name(algorithm), checksum::header_name(algorithm));
+        let name = checksum::algorithm_name(algorithm);
+        let header = checksum::header_name(algorithm);
         writeln!(page, "| {name} | `{header}` | {} |", types.join(" or ")).unwrap();
     }
     page.push_str(

@@ -47,15 +47,20 @@ impl Random {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let argument = |number: usize, default: usize| std::env::args().nth(number).map_or(Ok(default), |it| it.parse());
-    let (documents, words) = (argument(1, 100_000)?, argument(2, 800)?);
-    let (folder, mut random) = (tempfile::tempdir()?, Random(1));
+    let documents = argument(1, 100_000)?;
+    let words = argument(2, 800)?;
+    let folder = tempfile::tempdir()?;
+    let mut random = Random(1);
     let [western, korean] =
         [false, true].map(|is_korean| (0..VOCABULARY).map(|rank| random.word(rank, is_korean)).collect::<Vec<_>>());
     let limits = Limits { cache_bytes: 128 << 20, commit_bytes: 128 << 20, free_bytes_min: 0 };
     let open = || Arc::new(Indexes::new(folder.path().join("search"), limits)).for_drive(1, &[7; 32]);
 
-    let (index, begun) = (open(), Instant::now());
-    let (mut changes, mut text_bytes, mut slowest) = (Changes::new(), 0, Duration::ZERO);
+    let index = open();
+    let begun = Instant::now();
+    let mut changes = Changes::new();
+    let mut text_bytes = 0;
+    let mut slowest = Duration::ZERO;
     for number in 1..=documents {
         let mut text = String::new();
         for _ in 0..=random.below(2 * words) {
@@ -75,11 +80,13 @@ fn main() -> Result<(), Box<dyn Error>> {
             slowest = slowest.max(begun.elapsed());
         }
     }
-    let (mut files, mut bytes) = (0, 0);
+    let mut files = 0;
+    let mut bytes = 0;
     for file in std::fs::read_dir(folder.path().join("search/1"))? {
         (files, bytes) = (files + 1, bytes + file?.metadata()?.len());
     }
-    let (took, percent) = (begun.elapsed(), 100.0 * bytes as f64 / text_bytes as f64);
+    let took = begun.elapsed();
+    let percent = 100.0 * bytes as f64 / text_bytes as f64;
     println!("{documents} documents, {text_bytes} bytes of text, in {took:.1?}; slowest commit {slowest:.1?}");
     println!("index: {bytes} bytes in {files} files, {percent:.1}% of the text");
 
@@ -91,7 +98,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("Korean word", korean[300].clone()),
         ("Korean syllable", korean[0].clone()),
     ] {
-        let (index, query) = (open(), Query::new(&words).ok_or("the query has no word")?);
+        let index = open();
+        let query = Query::new(&words).ok_or("the query has no word")?;
         let [(cold, hits), (warm, _)] = [(); 2].map(|()| {
             let begun = Instant::now();
             let hits = index.find(&query).documents.len();

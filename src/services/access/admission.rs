@@ -420,7 +420,8 @@ impl RestrictedCaller {
     /// Registers a recheck before the commit, so that the request can write only while the accesses in `decided` are
     /// still allowed. `needed` is the permission that the object's ACL granted.
     pub fn recheck_before_commit(&self, services: &Services, decided: Vec<Access>, needed: Option<ObjectGrant>) {
-        let (policies, identity) = (services.policies.clone(), services.identity.clone());
+        let policies = services.policies.clone();
+        let identity = services.identity.clone();
         let admitted = Arc::new((policies, identity, self.sender.clone(), self.bucket.clone(), decided));
         let owner = self.access.owner();
         standing::recheck_before_commit_since(self.since, move || {

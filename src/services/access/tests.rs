@@ -191,7 +191,8 @@ fn who_owns_a_new_object() {
         let acl = access(&Value::Null, record(ownership)).acl_of_new_object(writer, &canned(name)).unwrap();
         acl.map_or(OWNER, |acl| acl.owner)
     };
-    let (full, read) = ("bucket-owner-full-control", "bucket-owner-read");
+    let full = "bucket-owner-full-control";
+    let read = "bucket-owner-read";
     for preferred in [Ownership::Unset, Ownership::BucketOwnerPreferred] {
         assert_eq!(owner(preferred, Some(ANA), "private"), ANA);
         assert_eq!(owner(preferred, Some(ANA), read), ANA);

@@ -156,7 +156,8 @@ impl Trust {
     /// trusts its own IAM user.
     pub fn admits(&self, sender: &RequestSender, owner: UserId, ask: &Access) -> bool {
         let Some(caller) = &sender.principal else { return false };
-        let (facts, budget) = (sender.all_facts(), Budget::default());
+        let facts = sender.all_facts();
+        let budget = Budget::default();
         let asker = sender.requester(&facts, &budget, owner, "");
         let Some(allowing) = self.allowed_principals(asker, ask, |whom| whom.includes(caller)) else { return false };
         let Some(limits) = sender.limits() else { return !allowing.is_empty() };

@@ -132,7 +132,8 @@ impl AccountService {
         }
         let Ok(permit) = self.touches.clone().try_acquire_owned() else { return };
         let expires_ms = (grant.kind == GrantKind::Console).then(|| now.after(CONSOLE_LIFE));
-        let (accounts, user) = (self.clone(), token.user);
+        let accounts = self.clone();
+        let user = token.user;
         let change = OwnerChange::TouchGrant(TouchGrant { grant: grant.grant, expires_ms, under: None });
         spawn(async move {
             if let Err(error) = accounts.commit(user, change).await {

@@ -52,7 +52,8 @@ impl FailureLimiter {
     /// Charges one attempt to the user name and the address. Call this before checking a password. The error is the
     /// time to wait.
     pub fn begin(&self, user: &str, address: IpAddr, now: Instant) -> Result<Attempt<'_>, Duration> {
-        let (user, address) = (self.cell_of(&user_name::key(user)), self.cell_of(&network(address)));
+        let user = self.cell_of(&user_name::key(user));
+        let address = self.cell_of(&network(address));
         charge(&self.addresses, address, ADDRESS_BUDGET, self.elapsed_ms(now))?;
         if let Err(wait) = charge(&self.users, user, USER_BUDGET, self.elapsed_ms(now)) {
             refund(&self.addresses, address, ADDRESS_BUDGET);

@@ -230,7 +230,8 @@ impl HandoverService {
     }
 
     async fn copy_file(&self, way: &HandoverRoute, path: &str, file: &FileRecord, entry: Entry) -> Result<()> {
-        let (head, path) = (&file.head, tree_path(&format!("{}{path}", way.folder))?);
+        let head = &file.head;
+        let path = tree_path(&format!("{}{path}", way.folder))?;
         if self.is_copied(way, At::Path(path.clone()), file).await? {
             return Ok(());
         }

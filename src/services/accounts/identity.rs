@@ -60,7 +60,8 @@ pub struct NewUser {
 
 impl IdentityService {
     pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys, accounts: AccountService) -> Self {
-        let (secret_box, drive_keys) = (Arc::new(SecretBox::new(master_key)), DriveKeys::derive(master_key));
+        let secret_box = Arc::new(SecretBox::new(master_key));
+        let drive_keys = DriveKeys::derive(master_key);
         let sessions = Arc::new(SecretBox::new(master_key.derived("onggi session token v1").without_earlier()));
         Self { metadata, secret_box, drive_keys, accounts, cache: Arc::default(), sessions }
     }

@@ -150,7 +150,8 @@ impl AccountService {
         second: SecondStep,
         address: IpAddr,
     ) -> Result<PasswordRecord> {
-        let (device, client) = (String::new(), String::new());
+        let device = String::new();
+        let client = String::new();
         let sign_in = SignIn { user: name.to_owned(), password, second, device, client, address };
         let proven = self.authenticate(&sign_in).await?;
         // Another user may have this name in the meantime.
@@ -193,7 +194,9 @@ impl AccountService {
             Err(error) => Err(error),
         };
         if let Err(error) = &proven {
-            let (user, address, client) = (sign_in.user.escape_debug(), sign_in.address, sign_in.client.escape_debug());
+            let user = sign_in.user.escape_debug();
+            let address = sign_in.address;
+            let client = sign_in.client.escape_debug();
             // The usual first step must not look like an attack to tools that block addresses.
             if matches!(error, AccountError::FactorNeeded(_)) {
                 tracing::info!(target: "onggi::audit", %user, %address, %client, "sign-in needs a second factor");
@@ -235,7 +238,9 @@ impl AccountService {
     }
 
     fn audit_sign_in(&self, proven: &VerifiedUser, sign_in: &SignIn, action: &'static str) {
-        let (user, address, client) = (&proven.user.name, sign_in.address, sign_in.client.escape_debug());
+        let user = &proven.user.name;
+        let address = sign_in.address;
+        let client = sign_in.client.escape_debug();
         tracing::info!(target: "onggi::audit", %user, %address, %client, action, "signed in");
     }
 }

@@ -95,8 +95,8 @@ impl SingleSignOnOptions {
         let provider = |issuer: &onggi_base::config::setting::SafeUrl| {
             Arc::new(Provider::new(issuer.0.clone(), http.clone(), config.token_file_of(&issuer.0)))
         };
-        let (main, for_roles) =
-            (config.issuer.as_ref().map(provider), config.role_issuers.iter().map(provider).collect());
+        let main = config.issuer.as_ref().map(provider);
+        let for_roles = config.role_issuers.iter().map(provider).collect();
         Ok(Self { config: Arc::new(config.clone()), main, for_roles })
     }
 }
@@ -160,7 +160,8 @@ impl SingleSignOn {
     /// Begins a sign-in. Returns the provider's URL to redirect to, and the cookie that the browser must send when it
     /// returns to `path` on `host`. `finish` returns `next`.
     pub async fn begin(&self, host: &str, path: &str, next: String) -> Result<(String, String), SignOnError> {
-        let (description, config) = (self.main_provider()?.description().await?, &self.options.config);
+        let description = self.main_provider()?.description().await?;
+        let config = &self.options.config;
         let endpoint = description.authorization_endpoint.as_ref();
         let endpoint = endpoint.ok_or_else(|| SignOnError::Unreachable("it has no page to sign in".into()))?;
         let origin = config.web_origin.as_ref().map_or_else(|| format!("https://{host}"), |origin| origin.0.clone());
@@ -310,7 +311,8 @@ impl SingleSignOn {
         refresh: Option<Secret>,
         issued_ms: u64,
     ) -> Result<UserRecord, SignOnError> {
-        let (config, subject) = (&self.options.config, self.subject_of(claims)?);
+        let config = &self.options.config;
+        let subject = self.subject_of(claims)?;
         if !config.own_users {
             return Err(SignOnError::NotAdmitted("people have no users of their own here (`oidc.own_users`)".into()));
         }
@@ -373,7 +375,8 @@ fn new_name(claims: &Claims, claim: &str) -> Result<String, SignOnError> {
 
 impl SingleSignOn {
     pub async fn web_identity(&self, token: &str) -> Result<WebIdentity, SignOnError> {
-        let (token, config) = (Token::parse(token.trim())?, &self.options.config);
+        let token = Token::parse(token.trim())?;
+        let config = &self.options.config;
         let mut providers = self.options.main.iter().chain(&self.options.for_roles);
         let provider = providers.find(|provider| provider.issuer == token.issuer());
         let provider = provider.ok_or(SignOnError::Invalid("no operator has named its issuer"))?;
@@ -430,7 +433,8 @@ impl SingleSignOn {
     /// Returns the account of `oidc.account`, and the stored names of the groups and policies that the bearer gets in
     /// it.
     pub async fn links_of(&self, bearer: &WebIdentity) -> Result<(UserId, Vec<String>), SignOnError> {
-        let (claims, config) = (bearer.person_claims()?, &self.options.config);
+        let claims = bearer.person_claims()?;
+        let config = &self.options.config;
         let account = match self.identity.user_by_name(&config.account).await {
             Err(Error::Refused(_)) => return Err(SignOnError::NotAdmitted("`oidc.account` names no user".into())),
             account => account?.id,
@@ -524,7 +528,8 @@ impl SingleSignOn {
         };
         let unknown = |why: SignOnError| {
             let has_run = self.started.elapsed() >= STARTUP_GRACE.min(self.options.config.unchecked_max);
-            let (user, why) = (person.user.0, quoted(&why.to_string()));
+            let user = person.user.0;
+            let why = quoted(&why.to_string());
             if has_run && self.is_overdue(person) {
                 tracing::warn!(
                     user,

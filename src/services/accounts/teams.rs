@@ -109,7 +109,8 @@ impl TeamService {
             .with_joined_teams(plan.join.clone())
             .run_with(self.commit(TeamChange::FollowGroups { user, groups }))
             .await?;
-        let (joined, left) = (plan.join.len() + plan.create.len(), plan.leave.len());
+        let joined = plan.join.len() + plan.create.len();
+        let left = plan.leave.len();
         tracing::info!(target: "onggi::audit", user = user.0, joined, left, "the user's teams follow their groups");
         Ok(())
     }

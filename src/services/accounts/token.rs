@@ -92,7 +92,8 @@ impl Token {
         let (user, rest) = bytes.split_first_chunk::<8>()?;
         let (grant, rest) = rest.split_first_chunk::<8>()?;
         let lineage = Lineage(*rest.first_chunk()?);
-        let (user, grant) = (UserId(u64::from_be_bytes(*user)), GrantId(u64::from_be_bytes(*grant)));
+        let user = UserId(u64::from_be_bytes(*user));
+        let grant = GrantId(u64::from_be_bytes(*grant));
         Some(Self { kind, user, grant, text: Secret::new(text), lineage })
     }
 
@@ -154,7 +155,8 @@ mod tests {
     fn the_kind_is_part_of_what_is_hashed() {
         let access = Token::generate(TokenKind::Access, UserId(7), GrantId(1)).into_text();
         let disguised = format!("onr_{}", &access.expose()[4..]);
-        let (access, disguised) = (Token::parse(access.expose()).unwrap(), Token::parse(&disguised).unwrap());
+        let access = Token::parse(access.expose()).unwrap();
+        let disguised = Token::parse(&disguised).unwrap();
         assert!(!hashes_equal(&access.hash(), &disguised.hash()));
         assert_ne!(access.csrf(), disguised.csrf());
     }

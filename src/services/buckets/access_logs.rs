@@ -161,12 +161,14 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 fn key(bucket: &LoggedBucket, default_region: &str, day: Option<u64>, now_ms: u64, unique: u64) -> String {
     let time = OffsetDateTime::UNIX_EPOCH + Duration::from_millis(day.map_or(now_ms, |day| day * DAY_MS));
     // Writing a date of this century cannot fail.
-    let (second, day) = (time.format(SECOND).unwrap_or_default(), time.format(FOLDERS_OF_DAY).unwrap_or_default());
+    let second = time.format(SECOND).unwrap_or_default();
+    let day = time.format(FOLDERS_OF_DAY).unwrap_or_default();
     let LogTarget { prefix, keys, .. } = &bucket.target;
     match keys {
         LogKeys::Simple => format!("{prefix}{second}-{unique:016X}"),
         LogKeys::ByDayOfRequest | LogKeys::ByDayOfDelivery => {
-            let (account, name) = (account_id(bucket.owner), &bucket.name);
+            let account = account_id(bucket.owner);
+            let name = &bucket.name;
             let region = if bucket.location.is_empty() { default_region } else { &bucket.location };
             format!("{prefix}{account}/{region}/{name}/{day}/{second}-{unique:016X}")
         }
@@ -186,7 +188,8 @@ mod tests {
         let now_ms = 1_798_034_709_000;
         let named = |keys, day| {
             let target = LogTarget { bucket: "logs".to_owned(), prefix: "p/".to_owned(), keys };
-            let (name, location) = ("jars".to_owned(), String::new());
+            let name = "jars".to_owned();
+            let location = String::new();
             key(&LoggedBucket { owner: UserId(2), name, location, target }, "us-east-1", day, now_ms, 0xAB)
         };
         assert_eq!(named(LogKeys::Simple, None), "p/2026-12-23-14-05-09-00000000000000AB");

@@ -55,7 +55,8 @@ impl LifecycleService {
         };
         let lifecycle = LifecycleRecord { rules, options };
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
-        let (user, bucket) = (principal.user, in_bucket.bucket.id);
+        let user = principal.user;
+        let bucket = in_bucket.bucket.id;
         let mark = |has_changed| SystemChange::MarkLifecycle { user, bucket, has_changed };
         // The first mark ensures that the rules are never ignored, and the second that they are applied at once.
         self.metadata.commit_system(mark(false)).await?;

@@ -161,7 +161,8 @@ impl LiveEvents {
         self.is_watched.store(true, Ordering::SeqCst);
 
         let end = buffer.first + buffer.events.len() as u64;
-        let (mut events, mut next) = (Vec::new(), from.map_or(end, |from| from.min(end)));
+        let mut events = Vec::new();
+        let mut next = from.map_or(end, |from| from.min(end));
         for event in buffer.events.range((next - buffer.first) as usize..) {
             if events.len() == PAGE_EVENTS {
                 break;
@@ -263,7 +264,8 @@ mod tests {
     use super::*;
 
     fn watch(id: u64) -> Watch {
-        let (bucket, events) = (Some("jars".to_owned()), vec!["s3:ObjectCreated:*".to_owned()]);
+        let bucket = Some("jars".to_owned());
+        let events = vec!["s3:ObjectCreated:*".to_owned()];
         Watch { id, filter: EventFilter { owner: 1, bucket, events, prefix: "in/".into(), suffix: ".jpg".into() } }
     }
 
@@ -274,7 +276,8 @@ mod tests {
 
     #[test]
     fn a_watcher_gets_what_it_asked_for_and_nothing_of_other_owners() {
-        let (live, wanted) = (LiveEvents::default(), put(1, "jars", "in/a.jpg"));
+        let live = LiveEvents::default();
+        let wanted = put(1, "jars", "in/a.jpg");
         live.page(&watch(1), None);
         live.add(BucketEvent { name: EventKind::Delete.name().to_owned(), ..wanted.clone() });
         for (owner, bucket, key) in

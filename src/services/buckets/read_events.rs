@@ -97,7 +97,9 @@ impl ReadEventService {
 
     async fn enqueue(&self, name: &'static str, principal: &Principal, found: &FoundObject) -> Result<()> {
         let user = principal.user;
-        let (owner, bucket, now) = (found.owner, found.bucket.id, Instant::now());
+        let owner = found.owner;
+        let bucket = found.bucket.id;
+        let now = Instant::now();
         let record = match self.rules.get(&(user, bucket), now) {
             Some(known) => known,
             None => {

@@ -73,7 +73,8 @@ impl DriveService {
             if has_star(&record) == is_starred {
                 return Ok(());
             }
-            let (namespace, name) = (STAR.0.to_owned(), STAR.1.to_owned());
+            let namespace = STAR.0.to_owned();
+            let name = STAR.1.to_owned();
             record.properties.retain(|property| !is_star(property));
             record.properties.extend(is_starred.then(|| DavProperty { namespace, name, content: "1".to_owned() }));
             if self.set_dav(actor, entry, record).await? {

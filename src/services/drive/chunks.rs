@@ -93,7 +93,8 @@ impl ChunkName {
     /// Returns the name's number, or both numbers of `FIRST-LAST`. Returns `None` for a text.
     fn numbers(self) -> Option<(u64, Option<u64>)> {
         let both = u128::from_be_bytes(self.0);
-        let (first, last) = ((both >> 64) as u64, both as u64);
+        let first = (both >> 64) as u64;
+        let last = both as u64;
         (self.0[0] != TEXT).then_some((first % (1 << 56), (last > 0).then_some(last % (1 << 56))))
     }
 
@@ -110,7 +111,8 @@ impl ChunkName {
     /// Returns a sort key that orders names as Nextcloud does, where digits compare as numbers: 9 comes before 10, and
     /// 01 equals 1.
     fn sort_key(self) -> Vec<u8> {
-        let (text, mut key) = (self.text(), Vec::new());
+        let text = self.text();
+        let mut key = Vec::new();
         for run in text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit()) {
             if run[0].is_ascii_digit() {
                 key.resize(key.len() + DIGITS_MAX.saturating_sub(run.len()), b'0');
@@ -215,7 +217,8 @@ impl DriveService {
             return Err(Error::BodyIncomplete { expected, received: bytes });
         }
         // The chunks are deleted afterwards, so the quota need not hold the file twice.
-        let (mut to, freed) = (to.clone(), if is_one_tree { record.received + record.reserved } else { 0 });
+        let mut to = to.clone();
+        let freed = if is_one_tree { record.received + record.reserved } else { 0 };
         to.principal.quota_bytes = to.principal.quota_bytes.map(|quota| quota.saturating_add(freed));
         let pieces = self.read_chunks(from, session, ranges).await?;
         let details = SessionDetails { path: session.details.path.clone(), ..SessionDetails::default() };
@@ -255,7 +258,9 @@ impl DriveService {
 
     /// Returns whether the chunk of this name is stored, and has this hash.
     async fn has_chunk(&self, actor: &Actor, session: UploadId, name: ChunkName, hash: ContentHash) -> Result<bool> {
-        let (session, order, sent) = (self.session(actor, session).await?, name.sort_key(), hash.finish());
+        let session = self.session(actor, session).await?;
+        let order = name.sort_key();
+        let sent = hash.finish();
         let is_it = |chunk: &Chunk| chunk.range.end - chunk.range.start == sent.bytes && chunk.name.sort_key() == order;
         let chunks = self.chunks(actor, &session).await?;
         let Some(chunk) = chunks.into_iter().find(is_it) else { return Ok(false) };
@@ -270,9 +275,11 @@ impl DriveService {
     }
 
     async fn read_chunks(&self, actor: &Actor, session: &Session, ranges: Vec<Range<u64>>) -> Result<Pieces> {
-        let (stored, content) = (Arc::new(self.stored_session(actor, session).await?), self.content.clone());
+        let stored = Arc::new(self.stored_session(actor, session).await?);
+        let content = self.content.clone();
         let chunks = stream::iter(ranges).then(move |range| {
-            let (stored, content) = (stored.clone(), content.clone());
+            let stored = stored.clone();
+            let content = content.clone();
             async move { Ok::<_, BoxError>(content.read(&stored, range).await?.into_pieces()) }
         });
         Ok(chunks.try_flatten().boxed())
@@ -341,7 +348,8 @@ fn is_stored_in_order(chunks: &[Chunk], received: u64) -> bool {
 /// Checks the names for missing or duplicate bytes. Without the file's length, only the names can reveal them. Chunk
 /// numbers may have gaps.
 fn check_names(chunks: &[Chunk]) -> Result<(), Refusal> {
-    let (mut end, mut unnamed_up_to) = (0, None::<u64>);
+    let mut end = 0;
+    let mut unnamed_up_to = None::<u64>;
     for chunk in chunks {
         let fits = match chunk.name.numbers() {
             Some((first, Some(_))) => first == end,

@@ -42,7 +42,8 @@ impl DriveService {
         details: SessionDetails,
         target: FileTarget,
     ) -> Result<Session> {
-        let (service, actor) = (self.clone(), actor.clone());
+        let service = self.clone();
+        let actor = actor.clone();
         let run = async move { service.copy_and_finish(&actor, partials, details, target).await };
         spawn(standing::in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
     }
@@ -96,7 +97,9 @@ impl DriveService {
 
     /// Returns a session's parts as stored content with a manifest, so that they can be read like an object.
     pub(super) async fn stored_session(&self, actor: &Actor, session: &Session) -> Result<StoredContent> {
-        let (owner, upload, count) = (actor.principal.owner_key(), session.record.session, session.record.parts);
+        let owner = actor.principal.owner_key();
+        let upload = session.record.session;
+        let count = session.record.parts;
         let (bucket, parts) = self
             .read_within(actor, move |view, reach| {
                 let bucket = reach.tree.0.bucket;

@@ -118,7 +118,8 @@ fn decode_hasher<H: SerializableState>(decoder: &mut Decoder<'_>) -> onggi_stora
 
 /// Hashes `piece`, which follows after `at` bytes. Calls `completed` for every block that it completes.
 pub fn hash_blocks(block: &mut Sha256, at: u64, piece: &[u8], mut completed: impl FnMut([u8; 32])) {
-    let (mut at, mut rest) = (at, piece);
+    let mut at = at;
+    let mut rest = piece;
     while !rest.is_empty() {
         let room = BLOCK_BYTES - at % BLOCK_BYTES;
         let take = rest.len().min(usize::try_from(room).unwrap_or(usize::MAX));
@@ -220,7 +221,8 @@ impl PieceHash {
         if !self.bytes.is_multiple_of(BLOCK_BYTES) {
             self.blocks.push(self.block.finalize().into());
         }
-        let (md5, crc32c) = (self.md5.finalize().into(), self.crc.value());
+        let md5 = self.md5.finalize().into();
+        let crc32c = self.crc.value();
         PieceDigests { bytes: self.bytes, md5, crc32c, blocks: self.blocks }
     }
 }
@@ -229,7 +231,9 @@ impl PieceDigests {
     /// Returns the digests of the file that consists of these pieces, in this order. Only the last one may end within a
     /// block.
     pub fn combine<'a>(pieces: impl IntoIterator<Item = &'a Self>) -> ContentDigests {
-        let (mut bytes, mut crc32c, mut whole) = (0, 0, Sha256::new());
+        let mut bytes = 0;
+        let mut crc32c = 0;
+        let mut whole = Sha256::new();
         for piece in pieces {
             bytes += piece.bytes;
             crc32c = combine_crcs(crc32c, piece.crc32c, piece.bytes);
@@ -335,7 +339,8 @@ impl DriveService {
         if known.len() >= KNOWN_MAX {
             return Err(Error::HashPending);
         }
-        let (service, actor) = (self.clone(), actor.clone());
+        let service = self.clone();
+        let actor = actor.clone();
         let computed = spawn(async move {
             let _turn = service.late_hashes.turns.acquire().await.ok()?;
             let hash = service.hash_stored(&actor, entry, rev).await;

@@ -125,7 +125,8 @@ impl ContentSearch {
     /// Removes the indexes that other disks built while they replaced the first one, so that no words of purged files
     /// remain there.
     async fn clear_other_disks(&self, services: &Services) {
-        let (others, key) = (self.0.disks.others(), key(services));
+        let others = self.0.disks.others();
+        let key = key(services);
         let clear = move || {
             for disk in others {
                 for drive in disk.indexes.drives() {

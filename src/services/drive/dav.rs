@@ -74,7 +74,8 @@ impl Locks {
     /// actor's top folder.
     fn into_record(self) -> Option<DavRecord> {
         let (rooted, shown) = &self.top;
-        let (mut seen, mut locks) = (self.seen.clone(), self.record.locks.clone());
+        let mut seen = self.seen.clone();
+        let mut locks = self.record.locks.clone();
         locks.retain(|lock| lock_path_below(rooted, &lock.path).is_none());
         for above in locks.iter().filter_map(|lock| self.to_visible_lock(lock)) {
             seen.remove(seen.iter().position(|lock| *lock == above)?);
@@ -147,7 +148,8 @@ impl DriveService {
 
     async fn store_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
         self.metadata.require_level(Level(2)).await?;
-        let (owner, next) = (Actor { member: None, ..actor.clone() }, DavRecord { step: read.step + 1, ..read });
+        let owner = Actor { member: None, ..actor.clone() };
+        let next = DavRecord { step: read.step + 1, ..read };
         match self.change(&owner, TreeChange::SetDav { entry, next }).await {
             Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(false),
             changed => changed.map(|_| true),
@@ -159,7 +161,8 @@ impl DriveService {
     /// for a member.
     pub async fn move_if_unchanged(&self, actor: &Actor, seen: &Entry, to: TreePath) -> Result<Entry> {
         let bucket = self.read(actor, |_, tree| Ok(tree.0.bucket)).await?;
-        let (entry, changed_seq) = (seen.record.id, seen.record.changed_seq);
+        let entry = seen.record.id;
+        let changed_seq = seen.record.changed_seq;
         let change = OwnerChange::TreeBelow {
             below: Below { folder: EntryId::ROOT, seen: Some(SeenEntry { entry, changed_seq }), kept: None },
             bucket,

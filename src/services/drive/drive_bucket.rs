@@ -66,7 +66,8 @@ impl DriveBucket<'_> {
         if headers.user_metadata.iter().any(|(name, _)| name == PRIVATE) {
             return Ok(headers);
         }
-        let (tree, at) = (bucket_view::tree_of(self.owner, self.bucket), At::Path(path));
+        let tree = bucket_view::tree_of(self.owner, self.bucket);
+        let at = At::Path(path);
         let found = self.metadata.read_owner(self.owner, move |view| tree::query::find(view, tree, &at)).await?;
         let file = found.as_ref().and_then(|found| found.record.file());
         if file.is_some_and(|file| Attributes::from_revision(&file.head).private.is_some()) {
@@ -191,7 +192,8 @@ impl DriveBucket<'_> {
         path: TreePath,
         rev_to_delete: impl Fn(&EntryRecord) -> Option<u64>,
     ) -> Result<Option<EntryChanged>> {
-        let (tree, at) = (bucket_view::tree_of(self.owner, self.bucket), At::Path(path));
+        let tree = bucket_view::tree_of(self.owner, self.bucket);
+        let at = At::Path(path);
         for _ in 0..RESOLVE_ATTEMPTS_MAX {
             let sought = at.clone();
             let found =

@@ -128,7 +128,8 @@ impl DriveService {
 
     /// Returns a page of the direct children of a deleted folder. `after` is the `next` of the previous page.
     pub async fn trashed_children(&self, actor: &Actor, item: &TrashRecord, after: Option<String>) -> Result<WalkPage> {
-        let (folder, prefix) = (item.entry.id, String::new());
+        let folder = item.entry.id;
+        let prefix = String::new();
         let walk = Walk { folder, prefix, recursive: false, after, unchanged_since: None, limit: TRASH_PAGE };
         self.read(actor, move |view, tree| tree::query::walk(view, tree, &walk)).await
     }
@@ -192,7 +193,8 @@ impl DriveService {
                 Ok((root, trash, bucket::query::owner_totals(view, owner)?.bytes, bucket))
             })
             .await?;
-        let (root, trash): (Totals, Totals) = (root.unwrap_or_default(), trash.unwrap_or_default());
+        let root: Totals = root.unwrap_or_default();
+        let trash: Totals = trash.unwrap_or_default();
         Ok(Usage {
             bucket: bucket.unwrap_or_default(),
             live: root.bytes,
@@ -244,7 +246,8 @@ impl DriveService {
         to: TreePath,
         rename: Option<AutoRename>,
     ) -> Result<Entry> {
-        let (service, actor) = (self.clone(), actor.clone());
+        let service = self.clone();
+        let actor = actor.clone();
         let run = async move { service.copy_in_steps(&actor, from, to, rename).await };
         spawn(standing::in_request_scope(run)).await.map_err(|panic| {
             onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy a folder", panic)
@@ -272,7 +275,9 @@ impl DriveService {
     }
 
     async fn fill_and_link(&self, actor: &Actor, original: &mut Original, copy: EntryId) -> Result<Entry> {
-        let (tree, folder, mut after) = (original.tree, original.folder, None);
+        let tree = original.tree;
+        let folder = original.folder;
+        let mut after = None;
         loop {
             let read = move |view: &dyn MetadataView| tree::query::originals(view, tree, folder, after, STEP_ENTRIES);
             let OriginalsPage { entries, next } = original.moment.read(read).await?;

@@ -90,7 +90,8 @@ impl DriveService {
         recursive: bool,
         with_dav: bool,
     ) -> Result<(Entry, ChildrenPages)> {
-        let (tree, member) = (self.read_within(actor, |_, reach| Ok(reach.tree)).await?, actor.member.clone());
+        let tree = self.read_within(actor, |_, reach| Ok(reach.tree)).await?;
+        let member = actor.member.clone();
         let moment = self.metadata.snapshot(actor.principal.owner_key()).await?;
         let mut moment = moment.with_version(move |view| tree_version(view, tree));
         let found = moment.read(move |view| {
@@ -104,7 +105,8 @@ impl DriveService {
         let limit = tree::query::limit_below(&path, CHILDREN_PAGE);
         let read = move |view: &dyn MetadataView, after| {
             let walk = Walk { folder, prefix: String::new(), recursive, after, unchanged_since: None, limit };
-            let (page, mut entries) = (tree::query::walk(view, tree, &walk)?, Vec::new());
+            let page = tree::query::walk(view, tree, &walk)?;
+            let mut entries = Vec::new();
             for walked in page.entries {
                 let stored = if with_dav { dav::dav(view, tree, walked.record.id)? } else { DavRecord::default() };
                 entries.push((Entry { path: format!("{path}/{}", walked.path), record: walked.record }, stored));
@@ -222,7 +224,8 @@ impl DriveService {
     /// Returns whether `next_page` would return something.
     async fn is_behind(&self, owner: OwnerKey, position: &Position) -> Result<bool> {
         let Stage::Changes { seq, within: None } = position.stage else { return Ok(true) };
-        let (tree, folder) = (space(owner, position.tree), position.folder);
+        let tree = space(owner, position.tree);
+        let folder = position.folder;
         let find = move |view: &dyn MetadataView| tree::query::find(view, tree, &At::Entry(folder));
         let found = self.metadata.read_owner(owner, find).await?;
         // The deletion of the folder is a change, too.
@@ -248,7 +251,8 @@ impl DriveService {
     /// Returns `true` as soon as something has changed, or `false` after `time`. `position` must have been returned to
     /// `user`.
     pub async fn wait(&self, user: UserId, position: &Position, time: Duration) -> Result<bool> {
-        let (deadline, owner) = (Instant::now() + time, user.owner_key());
+        let deadline = Instant::now() + time;
+        let owner = user.owner_key();
         let changes = self.notifier.subscribe(owner);
         loop {
             let woken = changes.notified();
@@ -358,7 +362,8 @@ fn trashed_between(
     after: u64,
     until: u64,
 ) -> ClusterResult<Option<Vec<EntryId>>> {
-    let (mut trashed, mut before) = (Vec::new(), until.saturating_add(1));
+    let mut trashed = Vec::new();
+    let mut before = until.saturating_add(1);
     while trashed.len() < TRASHED_MAX {
         let items = tree::query::trash(view, tree, Some(before), TRASH_STEP)?;
         let newer = items.iter().take_while(|item| item.seq > after);

@@ -74,7 +74,8 @@ impl DriveService {
         limit: usize,
     ) -> Result<LinkPage> {
         self.read(actor, move |view, tree| {
-            let (mut links, mut after) = (Vec::new(), after);
+            let mut links = Vec::new();
+            let mut after = after;
             loop {
                 let scanned = tree::query::links(view, tree, after, SCAN)?;
                 let is_last = scanned.len() < SCAN;

@@ -85,7 +85,8 @@ pub fn entry_name(text: &str) -> Result<EntryName, NameRule> {
 /// Normalizes a name or a part of one, without validating it. Names with equal keys are the same. The key is NFC(full
 /// case folding(NFD(text))).
 pub(super) fn normalize_part(text: &str) -> EntryName {
-    let (composing, decomposing) = (ComposingNormalizer::new_nfc(), DecomposingNormalizer::new_nfd());
+    let composing = ComposingNormalizer::new_nfc();
+    let decomposing = DecomposingNormalizer::new_nfd();
     let decomposed = decomposing.normalize(text);
     let folded = CaseMapper::new().fold_string(&decomposed);
     // Folding can change the order of marks (U+0345). The second NFD corrects it.

@@ -167,7 +167,8 @@ impl DriveService {
         let digests = hashed?.finish();
         claims.check(&digests)?;
         let target = self.inherit_private_flag(actor, target).await?;
-        let (content, file) = (content?, target.file(&digests, ETag { md5: [0; 16], parts: None }));
+        let content = content?;
+        let file = target.file(&digests, ETag { md5: [0; 16], parts: None });
         let put = |path, mode, rename| {
             TreeChange::PutFile(PutFile { path, mode, rename, content: content.clone(), file: file.clone() })
         };

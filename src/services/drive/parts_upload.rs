@@ -36,7 +36,8 @@ impl DriveService {
         let bucket =
             self.read(actor, move |view, tree| bucket::query::bucket_by_id(view, owner, tree.0.bucket)).await?;
         let bucket = bucket.ok_or(Error::Vanished)?;
-        let (upload, key) = (fresh::upload_id(), name::path_text(&target.path)[1..].to_owned());
+        let upload = fresh::upload_id();
+        let key = name::path_text(&target.path)[1..].to_owned();
         let create = CreateUpload {
             upload,
             key: key.clone(),

@@ -45,7 +45,8 @@ impl RewindPosition {
         // Entries that are lost permanently are only counted once.
         let mut counts = if self.passes == 0 { step.counts } else { RewindCounts { lost: 0, ..step.counts } };
         let has_changed = self.has_changed || counts.changes() > 0;
-        let (leaving, passes) = (self.leaving.saturating_add(overlong), self.passes.saturating_add(1));
+        let leaving = self.leaving.saturating_add(overlong);
+        let passes = self.passes.saturating_add(1);
         let next = match step.next {
             Some(cursor) => Some(Self { has_changed, cursor: Some(cursor), leaving, ..self }),
             None if has_changed && passes < PASSES_MAX => Some(Self { passes, ..Self::default() }),
@@ -78,7 +79,9 @@ impl DriveService {
         from: RewindPosition,
     ) -> Result<RewindProgress> {
         let folder = self.folder(actor, folder).await?;
-        let (deadline, mut at, mut counts) = (Instant::now() + CALL_TIME, from, RewindCounts::default());
+        let deadline = Instant::now() + CALL_TIME;
+        let mut at = from;
+        let mut counts = RewindCounts::default();
         while Instant::now() < deadline {
             let rewind = Rewind { folder, to_ms, cursor: at.cursor, limit: STEP_ENTRIES };
             let step = self.read(actor, move |view, tree| tree::query::preview(view, tree, &rewind)).await?;
@@ -98,7 +101,9 @@ impl DriveService {
 
     pub async fn rewind(&self, actor: &Actor, folder: At, to_ms: u64, from: RewindPosition) -> Result<RewindProgress> {
         let folder = self.folder(actor, folder).await?;
-        let (deadline, mut at, mut counts) = (Instant::now() + CALL_TIME, from, RewindCounts::default());
+        let deadline = Instant::now() + CALL_TIME;
+        let mut at = from;
+        let mut counts = RewindCounts::default();
         while Instant::now() < deadline {
             let rewind = Rewind { folder, to_ms, cursor: at.cursor, limit: STEP_ENTRIES };
             let step = match self.change(actor, TreeChange::Rewind(rewind)).await? {
@@ -158,7 +163,9 @@ impl DriveService {
     /// device.
     pub async fn undo_deletes(&self, actor: &Actor, device: String) -> Result<UndoProgress> {
         let since_seq = self.held_device(actor, &device).await?.since_seq;
-        let (deadline, mut entries, mut before) = (Instant::now() + UNDO_TIME, 0, None);
+        let deadline = Instant::now() + UNDO_TIME;
+        let mut entries = 0;
+        let mut before = None;
         // Newest first, so that a folder is restored before the entries that were deleted from it earlier.
         loop {
             let items = self.trash(actor, before, TRASH_PAGE).await?;

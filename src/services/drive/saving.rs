@@ -72,7 +72,8 @@ impl DriveService {
         let is_draft = |happened: &ActivityItem| {
             let Item::Entry(entry) = &happened.item else { return false };
             let mut names = entry.path.rsplit('/');
-            let (name, folder) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
+            let name = names.next().unwrap_or("");
+            let folder = names.next().unwrap_or("");
             // These files exist beside a file whenever it is open, so they are not drafts.
             let is_bystander = ["._", ".DS_Store", "~$", ".~lock."].iter().any(|begin| name.starts_with(begin));
             let is_in_helper = is_helper(folder) && !folder.starts_with(SAVING_FOLDER);

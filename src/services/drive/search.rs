@@ -68,7 +68,8 @@ impl DriveService {
         });
         let top = self.entry(actor, folder).await?;
         let mut matches = Matches { entries: Vec::new(), next: search.after };
-        let (mut last_match, mut path_bytes) = (None, 0);
+        let mut last_match = None;
+        let mut path_bytes = 0;
         for _ in 0..PAGES_MAX {
             let walk = Walk {
                 folder: top.record.id,

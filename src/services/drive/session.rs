@@ -137,7 +137,9 @@ impl DriveService {
     /// `SizeMismatch` if the body is longer than the request announces, or longer than the rest of the file. The
     /// session can still be continued then.
     pub async fn append(&self, actor: &Actor, session: &Session, piece: Piece) -> Result<Appended> {
-        let (service, actor, record) = (self.clone(), actor.clone(), session.record.clone());
+        let service = self.clone();
+        let actor = actor.clone();
+        let record = session.record.clone();
         let run = async move {
             if record.closed {
                 return Err(Error::Refused(Refusal::SessionClosed));
@@ -174,7 +176,8 @@ impl DriveService {
     }
 
     async fn append_sequential(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
-        let (offset, whole) = (piece.offset, piece.whole);
+        let offset = piece.offset;
+        let whole = piece.whole;
         // A client sends stored data again if a response was lost.
         let Some(mut stored_before) = record.received.checked_sub(offset) else {
             return Err(Error::Refused(Refusal::IncorrectOffset { expected: record.received }));
@@ -198,7 +201,8 @@ impl DriveService {
         loop {
             let mut writer = self.metadata.blob_writer(&self.data, owner, false, None).await?;
             let mut running = BodyHash::new(hash.clone());
-            let (mut filled, mut end) = (0, None);
+            let mut filled = 0;
+            let mut end = None;
             // The last part is stored after the end of the body, because a body that continues is not what was
             // announced.
             while filled < part_bytes || pieces.room == 0 {
@@ -233,7 +237,8 @@ impl DriveService {
     }
 
     async fn append_concurrent(&self, actor: &Actor, record: SessionRecord, piece: Piece) -> Result<Appended> {
-        let (offset, expected) = (piece.offset, piece.bytes);
+        let offset = piece.offset;
+        let expected = piece.bytes;
         if !offset.is_multiple_of(BLOCK_BYTES) {
             let expected = offset / BLOCK_BYTES * BLOCK_BYTES;
             return Err(Error::Refused(Refusal::IncorrectOffset { expected }));
@@ -253,7 +258,8 @@ impl DriveService {
                 Next::End => break,
             }
         }
-        let (received, end) = (pieces.taken, offset + pieces.taken);
+        let received = pieces.taken;
+        let end = offset + pieces.taken;
         if let Some(expected) = expected.filter(|&expected| expected != received) {
             return Err(Error::BodyIncomplete { expected, received });
         }

@@ -25,7 +25,8 @@ pub(crate) async fn role_in(
     user: UserId,
 ) -> Result<Option<MemberRole>> {
     let teams = TeamService::new(metadata.clone());
-    let (owner, mut holders) = (owner.owner_key(), teams.cached_teams_of_user(user).await?);
+    let owner = owner.owner_key();
+    let mut holders = teams.cached_teams_of_user(user).await?;
     holders.push(user);
     let read = metadata.read_owner(owner, move |view| {
         let mut roles: Vec<MemberRole> = Vec::new();
@@ -49,9 +50,11 @@ impl DriveService {
         let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy, admin }) };
         let user = member.user;
         self.check_role(&principal, user, least).await?;
-        let (drive, owner) = (self.clone(), principal.clone());
+        let drive = self.clone();
+        let owner = principal.clone();
         standing::recheck_before_commit(move || {
-            let (drive, owner) = (drive.clone(), owner.clone());
+            let drive = drive.clone();
+            let owner = owner.clone();
             async move { drive.check_role(&owner, user, least).await }
         });
         Ok(Actor { principal, device, member: None, deputy: Some(Box::new(member)), admin })

@@ -104,7 +104,8 @@ impl TransferService {
                 checked => checked?,
             }
         }
-        let (is_offer, bytes) = (!needs_no_offer(giver, &to, is_space), bytes_with_history(totals));
+        let is_offer = !needs_no_offer(giver, &to, is_space);
+        let bytes = bytes_with_history(totals);
         if !is_offer {
             self.drive.check_space(&actor_of(to.clone()), Some(bytes)).await?;
         }
@@ -160,7 +161,8 @@ impl TransferService {
     /// Checks that the giver is still enabled and manages the source space. An offer or a transfer out of a space is
     /// valid only as long as that holds.
     async fn check_giver(&self, offer: &TransferRecord) -> Result<()> {
-        let (giver, from) = (offer.giver, offer.from);
+        let giver = offer.giver;
+        let from = offer.from;
         if giver == from {
             return Ok(());
         }
@@ -268,7 +270,8 @@ impl TransferService {
 
     async fn describe(&self, mut job: TransferRecord) -> Result<Transfer> {
         let mut owners = self.owners(&job).await?;
-        let (from, to) = (owners.remove(&job.from), owners.remove(&job.to));
+        let from = owners.remove(&job.from);
+        let to = owners.remove(&job.to);
         if job.state == TransferState::Offered && (from.is_none() || to.is_none()) {
             job.state = TransferState::Ended(TransferEnd::Gone);
         }

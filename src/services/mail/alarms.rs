@@ -74,9 +74,13 @@ impl AlarmWatch {
             return Ok(());
         };
         let announced: BTreeSet<Alarm> = self.recorded.iter().chain(&self.told).cloned().collect();
-        let (mut news, mut raised, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut news = Vec::new();
+        let mut raised = Vec::new();
+        let mut notes = Vec::new();
         for alarm in self.lasting_changes(&announced, &seen, Instant::now()) {
-            let (host, name, time) = (alarm.0, alarm.1.clone(), iso_8601(fresh::unix_ms()));
+            let host = alarm.0;
+            let name = alarm.1.clone();
+            let time = iso_8601(fresh::unix_ms());
             let text = seen.firing.get(&alarm).cloned();
             let is_raised = text.is_some();
             let note = match text {
@@ -140,7 +144,8 @@ async fn mail_directly(mail: &MailService, admins: &[Recipient], notes: &[Note])
     let Some(smtp) = &mail.options.smtp else { return false };
     let mut is_told = false;
     for admin in admins {
-        let (address, id) = (admin.address_for(MailKind::Alarms).unwrap_or(""), format!("{:x}", fresh::random()));
+        let address = admin.address_for(MailKind::Alarms).unwrap_or("");
+        let id = format!("{:x}", fresh::random());
         match mail.send_notes(smtp, admin, address, notes, None, &id).await {
             Ok(()) => is_told = true,
             Err(Failure::Server(_)) => break,
@@ -161,7 +166,8 @@ mod tests {
 
     #[test]
     fn only_a_change_that_lasts_counts_and_silence_ends_nothing() {
-        let (mut watch, start) = (AlarmWatch::new(Duration::from_secs(60)), Instant::now());
+        let mut watch = AlarmWatch::new(Duration::from_secs(60));
+        let start = Instant::now();
         let announced = BTreeSet::from([(2, "Full".to_owned()), (3, "Full".to_owned())]);
         let mut hosts_at = |seconds: u64, fires: bool| {
             let mut seen = AlarmSnapshot::default();

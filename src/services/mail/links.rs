@@ -128,7 +128,9 @@ impl MailService {
     async fn mail_link(&self, to: &Recipient, kind: MailKind, address: String) -> crate::Result<()> {
         let (link, token) = new_link(&to.user.name);
         let note = if kind == MailKind::Address { Note::Address { link } } else { Note::Password { link } };
-        let (user, sign_ins, sealed) = (to.user.id, to.sign_ins, self.seal(&note)?);
+        let user = to.user.id;
+        let sign_ins = to.sign_ins;
+        let sealed = self.seal(&note)?;
         commit(&self.metadata, MailChange::SendMailLink { user, kind, address, sign_ins, token, sealed }).await
     }
 
@@ -165,7 +167,8 @@ impl MailService {
 
     /// Validates a link without using it up, because mail scanners open links too.
     pub async fn open_link(&self, token: &Secret, from: IpAddr) -> Result<OpenedMailLink> {
-        let (name, token) = (name_in(token.expose()).unwrap_or_default(), hash(token.expose()));
+        let name = name_in(token.expose()).unwrap_or_default();
+        let token = hash(token.expose());
         let now = self.metadata.latest_time();
         let opened = self.metadata.read_system(move |view| {
             let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };

@@ -89,7 +89,8 @@ impl MailService {
     }
 
     async fn keep_sending(&self, smtp: &Smtp, cluster: &MetadataClient) {
-        let (mut pause, mut unsettled) = (PAUSE_MIN, None);
+        let mut pause = PAUSE_MIN;
+        let mut unsettled = None;
         loop {
             sleep(pause).await;
             let goes_on = self.send_due(smtp, cluster, &mut unsettled).await.unwrap_or_else(|error| {
@@ -150,7 +151,9 @@ impl MailService {
                     }
                 },
             };
-            let (number, notes, more) = (mail.number, mail.notes.len() as u32, mail.more);
+            let number = mail.number;
+            let notes = mail.notes.len() as u32;
+            let more = mail.more;
             *unsettled = Some(MailChange::SettleMail { to, kind, number, notes, more, result });
             self.commit_result(unsettled).await?;
         }

@@ -242,7 +242,8 @@ impl ObjectHash {
         let md5 = self.md5.finish().await.map_err(|_| Error::Hashing)?;
         let checksum = match self.checksum {
             RunningChecksum::Md5 => {
-                let (algorithm, kind) = (ChecksumAlgorithm::Md5, ChecksumType::FullObject);
+                let algorithm = ChecksumAlgorithm::Md5;
+                let kind = ChecksumType::FullObject;
                 Checksum { algorithm, kind, value: md5.to_vec() }
             }
             RunningChecksum::InPlace(checksum) => checksum.finish(),

@@ -83,7 +83,8 @@ impl ObjectService {
             None => None,
         };
         let InBucket { owner, bucket, found: rules } = admitted;
-        let (acl, storage_class) = (options.acl, options.storage_class);
+        let acl = options.acl;
+        let storage_class = options.storage_class;
         let mut of_version = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
         let place = TargetBucket { user: principal.user, bucket: &bucket };
         self.encryption.key_for_shared_copy(&encryption, source.sealed_key.as_ref(), place, &mut of_version).await?;

@@ -271,7 +271,8 @@ fn parts_of_range(manifest: &ManifestRecord, range: Range<u64>) -> Vec<(usize, R
         if start >= range.end {
             break;
         }
-        let (from, to) = (range.start.max(start), range.end.min(end));
+        let from = range.start.max(start);
+        let to = range.end.min(end);
         if from < to {
             slices.push((index, from - start..to - start));
         }

@@ -44,7 +44,9 @@ impl ObjectLockService {
         bypass_governance: bool,
     ) -> Result<()> {
         let found = self.find(principal, target, version).await?;
-        let (bucket, key, version) = (found.bucket.id, found.key.into_string(), found.version);
+        let bucket = found.bucket.id;
+        let key = found.key.into_string();
+        let version = found.version;
         let change = OwnerChange::SetRetention { bucket, key, version, retention, bypass_governance };
         // A lock can be removed even if the version's key is gone.
         let needed_key = retention.and(found.sealed_key.as_ref());
@@ -59,7 +61,9 @@ impl ObjectLockService {
         is_on: bool,
     ) -> Result<()> {
         let found = self.find(principal, target, version).await?;
-        let (bucket, key, version) = (found.bucket.id, found.key.into_string(), found.version);
+        let bucket = found.bucket.id;
+        let key = found.key.into_string();
+        let version = found.version;
         let change = OwnerChange::SetLegalHold { bucket, key, version, is_on };
         let needed_key = if is_on { found.sealed_key.as_ref() } else { None };
         self.objects.encryption.keys.commit_under(needed_key, self.metadata.commit(found.owner, change)).await.map(drop)

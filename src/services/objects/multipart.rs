@@ -148,7 +148,9 @@ impl MultipartService {
         self.data.check_space(in_bucket.owner)?;
         let rules = in_bucket.found.unwrap_or_default();
         let expiry = rules.upload_expiry(target.key.as_str(), fresh::unix_ms()).map(Expiry::from);
-        let (bucket, upload, key) = (in_bucket.bucket.id, fresh::upload_id(), target.key.into_string());
+        let bucket = in_bucket.bucket.id;
+        let upload = fresh::upload_id();
+        let key = target.key.into_string();
         let CreateOptions { headers, tags, checksum, lock, initiator, acl, encryption, storage_class, origin } =
             options;
         let encryption = match encryption.or_bucket_default(&in_bucket.bucket) {
@@ -218,7 +220,8 @@ impl MultipartService {
         let asked = claimed.or(bound).map(|_| taken.checksum.clone());
         let stored = StoredPart { md5: taken.md5, checksum: asked, modified_ms: fresh::unix_ms(), encryption };
         let part = NewPart { number, content: taken.content, md5: taken.md5, checksum: Some(taken.checksum) };
-        let (key, upload) = (open.upload.key, open.upload.upload);
+        let key = open.upload.key;
+        let upload = open.upload.upload;
         let change = OwnerChange::put_part(sealed_key, open.bucket.id, key, upload, part, principal.quota_bytes);
         self.metadata.commit(open.owner, change).await?;
         Ok(stored)
@@ -345,7 +348,8 @@ impl MultipartService {
 
     /// Returns an upload that is in progress.
     pub async fn find(&self, principal: &Principal, target: &UploadTarget) -> Result<Option<UploadRecord>> {
-        let (key, upload) = (target.target.key.as_str().to_owned(), target.upload);
+        let key = target.target.key.as_str().to_owned();
+        let upload = target.upload;
         let in_bucket = self
             .metadata
             .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {
@@ -363,7 +367,8 @@ impl MultipartService {
         after: u16,
         limit: usize,
     ) -> Result<PartPage> {
-        let (key, upload) = (target.target.key.as_str().to_owned(), target.upload);
+        let key = target.target.key.as_str().to_owned();
+        let upload = target.upload;
         let in_bucket = self
             .metadata
             .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {
@@ -390,7 +395,8 @@ impl MultipartService {
         target: &UploadTarget,
         coming: Option<(u16, EarlyQuotaCheck)>,
     ) -> Result<OpenUpload> {
-        let (key, upload) = (target.target.key.as_str().to_owned(), target.upload);
+        let key = target.target.key.as_str().to_owned();
+        let upload = target.upload;
         let in_bucket = self
             .metadata
             .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {

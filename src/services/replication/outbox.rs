@@ -83,7 +83,8 @@ impl OutboxService {
 
     async fn status_of(&self, user: UserId, bucket: BucketId) -> Result<Vec<OutboxStatus>> {
         let name = self.metadata.read_system(move |view| account::query::user(view, user)).await?.map(|user| user.name);
-        let (owner, name) = (user.key_of(bucket), name.unwrap_or_default());
+        let owner = user.key_of(bucket);
+        let name = name.unwrap_or_default();
         self.metadata.read_owner(owner, move |view| statuses(view, user, bucket, &name)).await
     }
 
@@ -92,7 +93,9 @@ impl OutboxService {
         let (regions, users) = self.metadata.read_system(mirrored_regions_and_users).await?;
         let mut drives = Vec::new();
         for user in users {
-            let (name, owner, regions) = (user.name.clone(), user.id.owner_key(), regions.clone());
+            let name = user.name.clone();
+            let owner = user.id.owner_key();
+            let regions = regions.clone();
             let read = move |view: &dyn MetadataView| drive_in_regions(view, &user, &regions);
             drives.extend(self.metadata.read_owner(owner, read).await?.into_iter().map(|drive| (name.clone(), drive)));
         }
@@ -166,8 +169,8 @@ fn statuses(
     owner_name: &str,
 ) -> onggi_cluster::Result<Vec<OutboxStatus>> {
     let owner = user.key_of(bucket);
-    let (record, rules) =
-        (bucket::query::bucket_by_id(view, owner, bucket)?, replication::query::replication(view, owner, bucket)?);
+    let record = bucket::query::bucket_by_id(view, owner, bucket)?;
+    let rules = replication::query::replication(view, owner, bucket)?;
     let (Some(record), Some(rules)) = (record, rules) else {
         return Ok(Vec::new());
     };

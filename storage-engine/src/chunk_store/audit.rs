@@ -53,7 +53,8 @@ impl Store {
     }
 
     fn list_extents(&self) -> Result<BTreeSet<ExtentId>> {
-        let (fs, directory) = (&self.environment.fs, &self.options.directory);
+        let fs = &self.environment.fs;
+        let directory = &self.options.directory;
         let is_mounted = || fs.open(&directory.with_file_name(NAME), OpenMode::Read).is_ok();
         let paths = match fs.list(directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && is_mounted() => fs

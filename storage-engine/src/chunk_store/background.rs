@@ -87,7 +87,8 @@ impl Background {
     async fn collect_garbage(&self, stop: &CancellationToken) {
         let options = &self.store.options;
         let mut limit = RateLimit::new(options.garbage_bytes_per_second, Instant::now());
-        let (mut collector, mut punched_at) = (GarbageCollector::new(self.store.clone()), Instant::now());
+        let mut collector = GarbageCollector::new(self.store.clone());
+        let mut punched_at = Instant::now();
         while !stop.is_cancelled() {
             if punched_at.elapsed() >= PUNCH_AFTER {
                 collector.punch_all();

@@ -227,7 +227,8 @@ async fn a_scrub_gives_way_to_clients_only_on_a_hard_disk() {
 async fn damage_is_found_in_bytes_that_were_read_from_the_cache_before() {
     let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
     let (store, _) = open(directory.path(), rocks(directory.path()));
-    let (chunk, body) = (blob(1).chunk(0), payload(1, 300_000));
+    let chunk = blob(1).chunk(0);
+    let body = payload(1, 300_000);
     let appended = store.append(chunk, vec![body.clone()]).await.expect("append");
     store.sync(&[appended]).await.expect("sync");
     for _ in 0..3 {

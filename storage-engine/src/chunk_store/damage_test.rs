@@ -37,7 +37,8 @@ fn a_flipped_byte_is_never_served() {
     let bed = bed();
     let path = bed.extent_paths().remove(0);
     let file_bytes = bed.fs.content(&path).len() as u64;
-    let (mut served, mut refused) = (0, 0);
+    let mut served = 0;
+    let mut refused = 0;
     for offset in offsets(file_bytes) {
         for mask in [0x01, 0x80, 0xff] {
             bed.fs.flip_bits(&path, offset, mask);

@@ -78,7 +78,8 @@ fn the_index_is_not_flushed_without_the_space_that_it_may_take() {
     bed.sync().expect("sync");
     bed.free(0).expect("free");
     bed.store.seal_lanes(|_| true).expect("seal");
-    let (used, unflushed) = (bed.fs.used_bytes(), bed.store.index.unflushed_bytes());
+    let used = bed.fs.used_bytes();
+    let unflushed = bed.store.index.unflushed_bytes();
     bed.fs.set_capacity(used + unflushed - 1);
     assert_eq!(bed.collect_garbage(5).expect_err("no space").kind, ErrorKind::Full);
     assert_eq!(bed.store.index.unflushed_bytes(), unflushed, "nothing was written");

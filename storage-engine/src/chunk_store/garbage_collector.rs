@@ -174,9 +174,11 @@ impl GarbageCollector {
     }
 
     fn totals(&self) -> Result<Totals> {
-        let (records, options) = (self.store.index.records(), &self.store.options);
+        let records = self.store.index.records();
+        let options = &self.store.options;
         let sum = |of: fn(&ExtentRecord) -> u64| records.iter().map(|(_, record)| of(record)).sum::<u64>();
-        let (live_bytes, noted_bytes) = (sum(|record| record.live_bytes), sum(|record| record.noted_bytes));
+        let live_bytes = sum(|record| record.live_bytes);
+        let noted_bytes = sum(|record| record.noted_bytes);
         let intact = records.iter().filter(|(id, _)| !self.damaged.contains(id));
         let waste_bytes = intact.map(|(_, record)| record.waste_bytes()).sum();
         let available_bytes = self.store.free_bytes()?.saturating_sub(options.reserve_bytes);
@@ -186,10 +188,12 @@ impl GarbageCollector {
 
     /// Returns the extent whose compaction frees most for each byte that is copied, if that is worth it, and seals it.
     fn choose_extent(&self, totals: &Totals) -> Result<Option<ExtentId>> {
-        let (options, open) = (&self.store.options, self.store.open_extents());
+        let options = &self.store.options;
+        let open = self.store.open_extents();
         let is_needed = totals.waste_bytes > totals.tolerated_bytes;
         let is_worth_it = |(id, record): &(ExtentId, ExtentRecord)| {
-            let (waste, live) = (record.waste_bytes(), record.live_bytes);
+            let waste = record.waste_bytes();
+            let live = record.live_bytes;
             let is_mostly_dead = waste > 0 && waste * 100 >= (waste + live) * options.garbage_percent_min;
             let is_cheap = match record.sealed {
                 true => is_mostly_dead || live * SPARSE_DIVISOR <= record.frames_bytes(),
@@ -216,7 +220,8 @@ impl GarbageCollector {
         file: Arc<dyn DiskFile>,
         totals: &Totals,
     ) -> Result<ExtentCompaction> {
-        let (options, end) = (&self.store.options, record.indexed_through);
+        let options = &self.store.options;
+        let end = record.indexed_through;
         let usable_bytes = self.store.free_bytes()?.saturating_sub(options.reserve_bytes / 2);
         let budget = (options.reserve_bytes / 8).max(totals.available_bytes / 4).min(usable_bytes / 2);
         let scan_from = |start| FrameScan::new(file.clone(), options.disk, extent, start..end);
@@ -237,14 +242,16 @@ impl GarbageCollector {
     }
 
     fn compact_step(&mut self, mut work: ExtentCompaction) -> Result<GarbageStep> {
-        let (begin, moved_before) = (work.scan.position(), self.store.counters.garbage_moved_bytes.get());
+        let begin = work.scan.position();
+        let moved_before = self.store.counters.garbage_moved_bytes.get();
         let mut copies = Vec::new();
         let mut ended = false;
         while !ended && work.scan.position() - begin < STEP_BYTES_MAX {
             let before = work.scan.position();
             let gap = match work.scan.next() {
                 Some(frame) if self.store.index.points_at(frame.header.chunk, frame.place)? => {
-                    let (header, payload) = (&frame.header, work.scan.payload(&frame));
+                    let header = &frame.header;
+                    let payload = work.scan.payload(&frame);
                     work.has_damage |=
                         !self.copy(header.chunk, frame.place, header.created_ms, payload, &mut copies)?;
                     frame.gap

@@ -53,7 +53,9 @@ fn a_long_body_is_written_in_runs_and_synced_once() {
     assert_eq!((first.extent.written_back_through(), first.extent.synced()), (100_000, 0));
 
     bed.append(&[40_000]).and_then(|()| bed.sync()).expect("stores");
-    let (run, frame, sync) = ("write back a file", "write to a file", "sync a file");
+    let run = "write back a file";
+    let frame = "write to a file";
+    let sync = "sync a file";
     assert_eq!(*steps.lock().expect("steps"), [run, run, frame, run, sync]);
 }
 

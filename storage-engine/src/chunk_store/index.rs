@@ -205,7 +205,8 @@ impl Index {
         punched_bytes: u64,
     ) -> Result<()> {
         let _turn = lock(&self.changing);
-        let (mut change, mut noted_bytes) = (Change::new(&self.extents), 0);
+        let mut change = Change::new(&self.extents);
+        let mut noted_bytes = 0;
         for place in noted {
             noted_bytes += hole_bytes(place);
             change.notes.push(IndexWrite::Delete { key: dead_key(place) });
@@ -263,7 +264,8 @@ impl Index {
         let from = after.map_or(chunk_keys().start, |blob| blob_keys(blob).end);
         let mut blobs: Vec<(BlobId, u64)> = Vec::new();
         self.visit(from..chunk_keys().end, &mut |chunk, place| {
-            let (payload_bytes, count) = (u64::from(place.payload_bytes), blobs.len());
+            let payload_bytes = u64::from(place.payload_bytes);
+            let count = blobs.len();
             match blobs.last_mut() {
                 Some((blob, bytes)) if *blob == chunk.blob() => *bytes += payload_bytes,
                 _ if count == limit => return ControlFlow::Break(()),
@@ -277,7 +279,8 @@ impl Index {
     /// Returns the number and payload bytes of the durable chunks of a blob, in order, without those in missing
     /// extents.
     pub fn chunks_of(&self, blob: BlobId) -> Result<Vec<(u32, u32)>> {
-        let (mut chunks, missing) = (Vec::new(), lock(&self.missing).clone());
+        let mut chunks = Vec::new();
+        let missing = lock(&self.missing).clone();
         self.visit(blob_keys(blob), &mut |chunk, place| {
             if !missing.contains(&place.extent) {
                 chunks.push((chunk.number(), place.payload_bytes));
@@ -443,7 +446,8 @@ impl Record for ChunkLocation {
     }
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> Result<Self> {
-        let (extent, offset) = (ExtentId(decoder.varint()?), decoder.varint()?);
+        let extent = ExtentId(decoder.varint()?);
+        let offset = decoder.varint()?;
         let payload_bytes =
             u32::try_from(decoder.varint()?).map_err(|_| Error::corrupt("invalid length of a chunk"))?;
         Ok(Self { extent, offset, payload_bytes })
@@ -483,7 +487,9 @@ impl Record for ExtentRecord {
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> Result<Self> {
         let sealed = decoder.bool()?;
-        let (indexed_through, live_chunks, live_bytes) = (decoder.varint()?, decoder.varint()?, decoder.varint()?);
+        let indexed_through = decoder.varint()?;
+        let live_chunks = decoder.varint()?;
+        let live_bytes = decoder.varint()?;
         if indexed_through < EXTENT_HEADER_BYTES {
             return Err(Error::corrupt("extent record: it ends inside the header"));
         }

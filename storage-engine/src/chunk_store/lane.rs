@@ -161,7 +161,8 @@ impl OpenExtent {
         if needed <= self.allocated {
             return Ok(());
         }
-        let (most, available) = (store.options.preallocation_bytes, store.free_bytes()?.saturating_sub(reserve_bytes));
+        let most = store.options.preallocation_bytes;
+        let available = store.free_bytes()?.saturating_sub(reserve_bytes);
         // On a hard disk, each preallocated range may begin with a seek, for readers too.
         let least = if store.options.rotates { most } else { most / 8 };
         let ahead = (store.index.live_bytes() / PREALLOCATION_DIVISOR)
@@ -181,8 +182,10 @@ impl OpenExtent {
     }
 
     fn write(&mut self, store: &Store, frame: &Frame, origin: Origin) -> Result<Appended> {
-        let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
-        let (extent, offset) = (self.extent.id, self.extent.written());
+        let chunk = frame.header.chunk;
+        let payload_bytes = frame.header.payload_bytes;
+        let extent = self.extent.id;
+        let offset = self.extent.written();
         let frame_place = FramePosition { disk: store.options.disk, extent, offset };
         self.write_zeros_after(offset + frame_bytes(payload_bytes)).context("write zeros into extent")?;
         frame.write(&*self.extent.file, &frame_place).context("write chunk")?;

@@ -300,7 +300,8 @@ mod tests {
     #[test]
     fn arithmetic_at_the_edges() {
         let line = |payload: u32| {
-            let (blocks, last) = (block_count(payload), block_payload_bytes(payload, block_count(payload) - 1));
+            let blocks = block_count(payload);
+            let last = block_payload_bytes(payload, block_count(payload) - 1);
             format!(
                 "{payload}: {blocks} blocks, last {last}, frame {} padding {}",
                 frame_bytes(payload),

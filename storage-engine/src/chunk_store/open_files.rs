@@ -118,7 +118,8 @@ mod tests {
     #[test]
     fn a_file_that_was_removed_while_it_was_opened_is_not_kept_open() {
         let fs = Arc::new(SimulatedDisk::new(1 << 20, Fuse::never()));
-        let (files, extent) = (OpenFiles::new(PathBuf::from("/drive"), fs.clone(), 10), ExtentId(1));
+        let files = OpenFiles::new(PathBuf::from("/drive"), fs.clone(), 10);
+        let extent = ExtentId(1);
         let file = fs.open(&files.path(extent), OpenMode::CreateNew).expect("creates");
         fs.remove(&files.path(extent)).expect("removes");
         files.remove(extent);

@@ -74,7 +74,9 @@ struct Reads {
 
 impl RecentReads {
     pub fn new(rotates: bool) -> Self {
-        let (counts, direct_time, kept_time) = (vec![(0, 0); 2 * RECENT_READS_MAX], Duration::ZERO, Duration::ZERO);
+        let counts = vec![(0, 0); 2 * RECENT_READS_MAX];
+        let direct_time = Duration::ZERO;
+        let kept_time = Duration::ZERO;
         Self(Mutex::new(Reads { counts, direct_time, kept_time, slow_at_ms: None, rotates }))
     }
 
@@ -269,7 +271,8 @@ impl Blocks {
     /// Reads and verifies the blocks. A vectored read puts payload and checksums into two buffers, so that the payload
     /// is contiguous without another copy.
     fn read(&self, file: &dyn DiskFile, offset: u64, caching: Caching) -> std::result::Result<Buffer, ReadFault> {
-        let (mut payload, mut checksums) = (Buffer::new(self.bytes), vec![[0; 4]; self.count]);
+        let mut payload = Buffer::new(self.bytes);
+        let mut checksums = vec![[0; 4]; self.count];
         let blocks = payload.chunks_mut(BLOCK_BYTES as usize).zip(&mut checksums);
         let mut slices: Vec<IoSliceMut<'_>> =
             blocks.flat_map(|(block, checksum)| [IoSliceMut::new(block), IoSliceMut::new(checksum)]).collect();
@@ -365,7 +368,8 @@ mod tests {
 
     #[test]
     fn a_large_body_is_cached_when_it_is_read_often() {
-        let (reads, now) = (RecentReads::new(false), 1_790_000_000_000);
+        let reads = RecentReads::new(false);
+        let now = 1_790_000_000_000;
         let thrice =
             |number, range: &Range<u32>| [(); 3].map(|()| reads.record_and_choose_caching(chunk(number), range, now));
         assert_eq!(thrice(0, &PIECE), [Keep, Only, Only], "the first chunk");
@@ -395,7 +399,8 @@ mod tests {
 
     #[test]
     fn a_slow_disk_is_read_through_the_cache_for_a_while() {
-        let (reads, now) = (RecentReads::new(false), 1_790_000_000_000);
+        let reads = RecentReads::new(false);
+        let now = 1_790_000_000_000;
         let time = |count, took| (0..count).for_each(|_| reads.record_direct_read(took, now));
         time(100, SLOW_READ / 4);
         time(1, 4 * SLOW_READ);

@@ -53,7 +53,8 @@ fn a_full_disk_takes_again_what_was_freed_here_and_there() {
         if has_holes && bytes > 100_000 {
             assert_eq!(bed.store.status().garbage_moved_bytes, 0, "holes need no copies");
         }
-        let (freed, again) = (chunks.div_ceil(every), fill(&mut bed, bytes));
+        let freed = chunks.div_ceil(every);
+        let again = fill(&mut bed, bytes);
         assert!(again * 10 >= freed * 8, "{bytes} bytes, holes {has_holes}: {again} of {freed}");
         bed.verify();
         assert_eq!(bed.scrub().expect("scrub"), 0);
@@ -68,7 +69,8 @@ fn steady_overwriting_takes_little_more_than_the_live_bytes() {
         if !has_holes {
             bed.fs.refuse_holes();
         }
-        let (mut collector, count) = (GarbageCollector::new(bed.store.clone()), 5_000_000 / bytes as usize);
+        let mut collector = GarbageCollector::new(bed.store.clone());
+        let count = 5_000_000 / bytes as usize;
         for round in 0..4 * count {
             bed.append(&[bytes]).expect("append");
             bed.sync().expect("sync");
@@ -101,7 +103,8 @@ fn a_crash_at_any_step_of_reclaiming_loses_nothing_and_the_space_still_comes_bac
                 after.sweep();
                 after.collect_garbage(100).expect("collect");
                 after.verify();
-                let (used, live) = (after.fs.used_bytes(), after.store.status().live_bytes);
+                let used = after.fs.used_bytes();
+                let live = after.store.status().live_bytes;
                 assert!(used < live + 80_000, "{used} bytes for {live}: {crash:?} after {operations}");
             }
             if has_ended {

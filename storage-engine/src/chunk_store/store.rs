@@ -198,7 +198,8 @@ impl Store {
     /// or two if a new one was begun. A hard disk syncs one file at a time, so short bodies share its first lane. Long
     /// bodies are spread over the other lanes, so that they are read with few seeks.
     fn choose_lane(&self, frame: &Frame) -> &Mutex<Lane> {
-        let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
+        let chunk = frame.header.chunk;
+        let payload_bytes = frame.header.payload_bytes;
         let lanes = match &self.lanes[..] {
             [shared, others @ ..] if self.options.rotates && !others.is_empty() => {
                 if chunk.number() == 0 && payload_bytes <= SHORT_BODY_BYTES_MAX {

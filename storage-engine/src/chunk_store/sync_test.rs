@@ -72,7 +72,8 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let ((began_tx, began), (end, ends)) = (channel(), channel());
+        let (began_tx, began) = channel();
+        let (end, ends) = channel();
         let file = GatedFile { began: Mutex::new(began_tx), ends: Mutex::new(ends) };
         let extent = Arc::new(Extent::new(ExtentId(1), Arc::new(file), None));
         let index = Arc::new(Index::open(Arc::new(MemoryIndexStore::new(Fuse::never()))).expect("index"));
@@ -89,7 +90,9 @@ impl Bench {
     }
 
     fn sync(&self, end: u64) -> Receiver<Result<()>> {
-        let (extent, index, poison) = (self.extent.clone(), self.index.clone(), self.poison.clone());
+        let extent = self.extent.clone();
+        let index = self.index.clone();
+        let poison = self.poison.clone();
         let (released, waiter) = channel();
         std::thread::spawn(move || {
             let counters = Counters::default();

@@ -188,7 +188,8 @@ impl TestBed {
             *promise = Promise::Open;
         });
         let dice = self.roll();
-        let (sync_failed, next_blob) = (self.sync_failed, self.next_blob);
+        let sync_failed = self.sync_failed;
+        let next_blob = self.next_blob;
         Self { fs, index, store, recovery, unsynced: Vec::new(), model, sync_failed, next_blob, dice }
     }
 
@@ -221,7 +222,8 @@ impl TestBed {
                 (result, _) => panic!("{chunk:?} is {promise:?}, but {:?}", result.map(|read| read.len())),
             }
             if *promise == Promise::Durable {
-                let (from, to) = (bytes / 3, bytes - bytes / 4);
+                let from = bytes / 3;
+                let to = bytes - bytes / 4;
                 let part = self.store.read(*chunk, from..to).expect("part of a durable chunk");
                 assert_eq!(part, payload(*chunk, *bytes).slice(from as usize..to as usize));
             }

@@ -48,7 +48,8 @@ pub struct IoGuard<'a> {
 
 impl Drop for IoGuard<'_> {
     fn drop(&mut self) {
-        let (took, mut state) = (self.begun.elapsed(), self.calls.0.lock());
+        let took = self.begun.elapsed();
+        let mut state = self.calls.0.lock();
         if state.pending.remove(&self.number).is_some_and(|call| call.is_write) {
             state.since_sample.longest_write = state.since_sample.longest_write.max(took);
         }
@@ -58,7 +59,8 @@ impl Drop for IoGuard<'_> {
 
 impl InFlightCalls {
     pub fn begin(&self, is_write: bool) -> IoGuard<'_> {
-        let (begun, mut state) = (Instant::now(), self.0.lock());
+        let begun = Instant::now();
+        let mut state = self.0.lock();
         let number = state.next;
         state.next += 1;
         state.pending.insert(number, Call { is_write, intervals: 0, samples: 0 });
@@ -102,7 +104,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_ages_by_samples_and_a_read_never_fails_the_disk() {
-        let (calls, minute) = (InFlightCalls::default(), Duration::from_secs(60));
+        let calls = InFlightCalls::default();
+        let minute = Duration::from_secs(60);
         let read = calls.begin(false);
         assert_eq!(calls.sample(), Activity { read_age: 1, ..Activity::default() });
         assert_eq!(calls.count_interval(), 0);

@@ -239,7 +239,8 @@ impl Health {
         if self.free_bytes.load(Ordering::Relaxed) < self.reserve.vote_bytes {
             return Err(Error::new(ErrorKind::Full, "the disk has no space for a probe"));
         }
-        let (path, _pending) = (self.directory.join(PROBE), self.poison.track_write());
+        let path = self.directory.join(PROBE);
+        let _pending = self.poison.track_write();
         // A crash may have left a probe file behind.
         let _ = self.fs.remove(&path);
         let file = self.fs.open(&path, OpenMode::CreateNew).context("create probe")?;
@@ -249,7 +250,8 @@ impl Health {
 
     /// Regularly measures the free space, and checks that the disk is mounted and responds. Never returns.
     pub async fn watch(self: Arc<Self>, clock: Arc<dyn Clock>) {
-        let (mut looking, mut counted): (Option<Task<()>>, _) = (None, clock.now());
+        let mut looking: Option<Task<()>> = None;
+        let mut counted = clock.now();
         loop {
             tokio::time::sleep(REFRESH_INTERVAL).await;
             if clock.now().saturating_duration_since(counted) >= REFRESH_INTERVAL / 2 {

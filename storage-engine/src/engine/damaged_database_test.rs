@@ -72,7 +72,8 @@ async fn the_scrub_finds_a_flipped_bit_and_the_disk_still_takes_writes() {
 
 #[tokio::test]
 async fn after_a_scrub_a_crash_needs_nothing_from_a_damaged_write_ahead_log() {
-    let (directory, crashed) = (tempfile::tempdir().expect("directory"), tempfile::tempdir().expect("directory"));
+    let crashed = tempfile::tempdir().expect("directory");
+    let directory = tempfile::tempdir().expect("directory");
     let engine = open(&filled(directory.path()).await).await;
     let (done, synced) = tokio::sync::oneshot::channel();
     let entry = Bytes::from(vec![7; 3000]);

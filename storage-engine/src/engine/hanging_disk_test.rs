@@ -39,7 +39,8 @@ struct Bench {
 
 impl Bench {
     async fn new() -> Self {
-        let (fs, database) = (SimulatedDisk::new(1 << 40, Fuse::never()), MemoryDatabase::default());
+        let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+        let database = MemoryDatabase::default();
         let log_hangs = Arc::<AtomicBool>::default();
         let hangs = log_hangs.clone();
         database.witness.set_callback(move |step| {
@@ -56,7 +57,8 @@ impl Bench {
 
     fn append(&self, index: u64) -> oneshot::Receiver<Result<()>> {
         let (done, result) = oneshot::channel();
-        let (engine, entry) = (self.engine.clone(), Bytes::from_static(b"entry"));
+        let engine = self.engine.clone();
+        let entry = Bytes::from_static(b"entry");
         tokio::spawn(async move {
             engine.log_store().append(1, vec![(index, entry)], |result| done.send(result).expect("is awaited")).await;
         });
@@ -93,7 +95,8 @@ fn is_of_the_disk(error: &Error) -> bool {
 async fn whoever_waits_for_the_log_gets_an_error() {
     let bench = Bench::new().await;
     bench.log_hangs.store(true, Ordering::SeqCst);
-    let (mut first, mut second) = (bench.append(0), bench.append(1));
+    let mut first = bench.append(0);
+    let mut second = bench.append(1);
     pass(Duration::from_secs(25)).await;
     assert_eq!(bench.failure(), None, "it is only slow");
     assert!(first.try_recv().is_err() && second.try_recv().is_err());
@@ -148,7 +151,8 @@ async fn whoever_waits_for_a_chunk_gets_an_error() {
     bench.fs.hold_syncs.store(true, Ordering::SeqCst);
     let waiters: Vec<_> = (0..2)
         .map(|_| {
-            let (chunks, appended) = (chunks.clone(), appended.clone());
+            let chunks = chunks.clone();
+            let appended = appended.clone();
             tokio::spawn(async move { chunks.sync(&[appended]).await })
         })
         .collect();
@@ -165,8 +169,10 @@ fn callers_that_give_up_do_not_take_the_threads_of_other_disks() {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().max_blocking_threads(2 * THREADS_MAX).build();
     runtime.expect("a runtime").block_on(async {
-        let (hanging, other) = (Bench::new().await, Bench::new().await);
-        let (chunk, payload) = (BlobId::new(OwnerKey(1), 1, 1).chunk(0), vec![Bytes::from_static(b"chunk")]);
+        let hanging = Bench::new().await;
+        let other = Bench::new().await;
+        let payload = vec![Bytes::from_static(b"chunk")];
+        let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(0);
         let appended = [hanging.engine.chunk_store().append(chunk, payload.clone()).await.expect("appends")];
         hanging.fs.hold_syncs.store(true, Ordering::SeqCst);
         for _ in 0..3 * THREADS_MAX {

@@ -35,7 +35,9 @@ mod tests {
     #[test]
     fn work_that_waits_for_a_timer_ends_quietly_with_the_runtime() {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_time().build().unwrap();
-        let (handle, (begin, begun), (end, ended)) = (runtime.handle().clone(), channel(), channel());
+        let handle = runtime.handle().clone();
+        let (begin, begun) = channel();
+        let (end, ended) = channel();
         runtime.spawn_blocking(move || {
             let waited = wait_for(&handle, async move {
                 begin.send(()).unwrap();

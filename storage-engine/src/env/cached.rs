@@ -31,7 +31,8 @@ pub fn read(file: &File, buffers: &mut [IoSliceMut<'_>], offset: u64) -> bool {
 
 #[expect(unsafe_code, reason = "no crate has a safe `cachestat`")]
 fn is_cached(file: &File, offset: u64, bytes: u64) -> io::Result<bool> {
-    let (range, mut counts) = ([offset, bytes], [0_u64; 5]);
+    let range = [offset, bytes];
+    let mut counts = [0_u64; 5];
     // SAFETY: the kernel reads two u64 from `range` and writes five to `counts`, and keeps neither (cachestat(2)).
     if unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0) } != 0 {
         return Err(io::Error::last_os_error());
@@ -75,8 +76,8 @@ mod tests {
     #[test]
     fn only_what_is_in_memory_is_read_and_the_disk_is_not_asked_for_the_rest() {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
-        let (path, whole) =
-            (directory.path().join("extent"), (0..300_000).map(|at| (at / 7) as u8).collect::<Vec<u8>>());
+        let path = directory.path().join("extent");
+        let whole = (0..300_000).map(|at| (at / 7) as u8).collect::<Vec<u8>>();
         std::fs::write(&path, &whole).expect("file");
         let file = File::open(&path).expect("opens");
         let cached = |start: usize, end: usize| {

@@ -73,7 +73,8 @@ impl DirectFile {
         let mut state = self.state.lock();
         let last_page = std::mem::take(&mut state.last_page);
         let before = if offset == state.written { &last_page[..] } else { &[] };
-        let (mut slices, offset) = ([&[IoSlice::new(before)], slices].concat(), offset - before.len() as u64);
+        let mut slices = [&[IoSlice::new(before)], slices].concat();
+        let offset = offset - before.len() as u64;
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         let end = offset + bytes as u64;
         let page_end = end.next_multiple_of(PAGE_BYTES as u64);
@@ -155,7 +156,8 @@ fn copy_for_disk(source: &[u8], target: &mut [u8]) {
     let unaligned = target.as_ptr().align_offset(16).min(target.len());
     let (head, aligned) = target.split_at_mut(unaligned);
     head.copy_from_slice(&source[..unaligned]);
-    let ((to, tail), (from, last)) = (aligned.as_chunks_mut::<16>(), source[unaligned..].as_chunks::<16>());
+    let (to, tail) = aligned.as_chunks_mut::<16>();
+    let (from, last) = source[unaligned..].as_chunks::<16>();
     tail.copy_from_slice(last);
     // SAFETY: each load and store covers one array of 16 bytes, and those of `to` are aligned to their size. Every
     // x86-64 processor has these instructions. The fence ends the stores before anything else can touch `target`.
@@ -215,7 +217,8 @@ mod tests {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
         let path = directory.path().join("extent");
         let file = RealDisk.open(&path, OpenMode::CreateNew).expect("file");
-        let (mut expected, mut end) = (Vec::new(), 0);
+        let mut expected = Vec::new();
+        let mut end = 0;
         for (number, step) in steps.iter().enumerate() {
             let mut write = |offset: usize, bytes: usize| {
                 let frame = pattern(bytes, number);
@@ -306,7 +309,8 @@ mod tests {
     #[test]
     fn direct_reads_begin_and_end_anywhere() {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
-        let (path, whole) = (directory.path().join("extent"), pattern(2 * BUFFER_BYTES + 5000, 2));
+        let path = directory.path().join("extent");
+        let whole = pattern(2 * BUFFER_BYTES + 5000, 2);
         std::fs::write(&path, &whole).expect("file");
         if DirectFile::open(&path).is_none() {
             onggi_not_tested::not_tested!("the file system has no direct reads");

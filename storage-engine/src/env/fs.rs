@@ -157,7 +157,8 @@ impl RealFile {
     /// Writes through the page cache.
     fn write_buffered(&self, slices: Vec<IoSlice<'_>>, offset: u64) -> io::Result<()> {
         // The kernel may also write less than requested.
-        let (mut offset, mut slices) = (offset, slices);
+        let mut offset = offset;
+        let mut slices = slices;
         let mut remaining = slices.as_mut_slice();
         while !remaining.is_empty() {
             let count = remaining.len().min(SLICES_MAX);
@@ -254,7 +255,8 @@ impl DiskFile for RealFile {
         use std::os::fd::AsRawFd;
 
         let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-        let (offset, length) = (bytes.start.cast_signed(), (bytes.end - bytes.start).cast_signed());
+        let offset = bytes.start.cast_signed();
+        let length = (bytes.end - bytes.start).cast_signed();
         // SAFETY: the call takes no pointer, and the descriptor is open for as long as `self` exists.
         if unsafe { libc::sync_file_range(self.file.as_raw_fd(), offset, length, flags) } == 0 {
             return Ok(());

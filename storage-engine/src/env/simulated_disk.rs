@@ -150,7 +150,8 @@ impl SimulatedDisk {
 
     /// Returns a hash of the names and current contents of all files.
     pub fn fingerprint(&self) -> u64 {
-        let (state, mut hasher) = (self.state(), DefaultHasher::new());
+        let state = self.state();
+        let mut hasher = DefaultHasher::new();
         state.names.iter().for_each(|(path, inode)| (path, &state.inodes[inode].current).hash(&mut hasher));
         hasher.finish()
     }
@@ -482,7 +483,8 @@ impl Change {
     fn apply(&self, content: &mut Vec<u8>) {
         match self {
             Self::Write { offset, bytes } => {
-                let (start, end) = (*offset as usize, *offset as usize + bytes.len());
+                let start = *offset as usize;
+                let end = *offset as usize + bytes.len();
                 content.resize(content.len().max(end), 0);
                 content[start..end].copy_from_slice(bytes);
             }

@@ -94,7 +94,8 @@ impl FutureSender {
 /// helper thread. The two run in lockstep: while one runs, the other waits.
 async fn run_in_lockstep<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let (errands, waiting) = channel();
-    let (dice, runtime) = (next_random(), Handle::current());
+    let dice = next_random();
+    let runtime = Handle::current();
     let thread = thread::spawn(move || {
         DICE.set(dice);
         // Without this, the thread would use real time.
@@ -163,7 +164,8 @@ mod tests {
     #[test]
     fn work_that_waits_takes_turns() {
         let waited = simulate(1, async || {
-            let (runtime, begun) = (Handle::current(), tokio::time::Instant::now());
+            let runtime = Handle::current();
+            let begun = tokio::time::Instant::now();
             let work = spawn_waiting(move || {
                 assert_eq!(begun.elapsed(), Duration::ZERO, "the same time there");
                 let waits = [1, 2].map(|hours| {

@@ -92,7 +92,8 @@ fn the_same_in_memory() {
 fn crash_in_memory(seed: u64) -> u64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {
-        let (fs, database) = (SimulatedDisk::new(u64::MAX, Fuse::never()), MemoryDatabase::default());
+        let fs = SimulatedDisk::new(u64::MAX, Fuse::never());
+        let database = MemoryDatabase::default();
         let mut run = Run::start(seed, open_in_memory(&fs, &database));
         let mut came_back_short = 0;
         for _window in 0..4 {
@@ -325,7 +326,8 @@ impl Image {
         let mut image = self.clone();
         image.files.insert("log-mark".into(), synced.files[Path::new("log-mark")].clone());
         for (path, bytes) in image.files.iter_mut().filter(|(path, _)| is_wal(path)) {
-            let (durable, end) = (synced.files.get(path).map_or(0, |log| records_end(log)), records_end(bytes));
+            let durable = synced.files.get(path).map_or(0, |log| records_end(log));
+            let end = records_end(bytes);
             let from = durable + dice.below((end - durable) as u64 + 1) as usize;
             let to = from + dice.below((end - from) as u64 + 1) as usize;
             match dice.below(4) {

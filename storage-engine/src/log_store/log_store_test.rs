@@ -171,7 +171,8 @@ async fn groups_share_syncs_and_completions_keep_the_order_of_the_queue() {
     let store = Bench::new().open();
     let order = Arc::new(Mutex::new(Vec::new()));
     for number in 0..640 {
-        let (group, index) = (number % 16, u64::from(number / 16));
+        let group = number % 16;
+        let index = u64::from(number / 16);
         let seen = order.clone();
         let append = store.append(group, entries(index..index + 1, "a"), move |result| {
             result.expect("appends");

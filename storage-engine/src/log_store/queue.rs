@@ -31,7 +31,8 @@ impl Queue {
     /// Starts the writer thread. It ends on a stop message, or when the queue is dropped.
     pub fn start(writer: Writer) -> Result<Self> {
         let (sender, requests) = channel();
-        let (queue, shared) = (Arc::new(Mutex::new(requests)), writer.shared.clone());
+        let queue = Arc::new(Mutex::new(requests));
+        let shared = writer.shared.clone();
         let requests = Arc::downgrade(&queue);
         let thread = thread::Builder::new().name("log-writer".into()).spawn(move || run_writer(writer, &queue));
         Ok(Self { sender, requests, writer: Mutex::new(Some(thread.context("start log writer")?)), shared })

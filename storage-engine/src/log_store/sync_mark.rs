@@ -112,7 +112,8 @@ mod tests {
 
     #[test]
     fn the_first_mark_is_there_after_a_power_loss() {
-        let (fs, directory) = (SimulatedDisk::new(1 << 20, Fuse::never()), Path::new("/drive"));
+        let fs = SimulatedDisk::new(1 << 20, Fuse::never());
+        let directory = Path::new("/drive");
         let mut mark = SyncMark::open(&fs, directory, 5).unwrap();
         mark.store(9);
         let fs = fs.after_crash(Crash::LoseAll, &mut || 0, Fuse::never());

@@ -59,7 +59,8 @@ impl Writer {
     /// Waits for a request, and then takes all others that are queued, so that everything that arrived during the last
     /// sync is one round. Returns `false` if the writer must stop after this round.
     fn collect(&mut self, queue: &Receiver<Message>, requests: &mut Vec<Request>) -> bool {
-        let (mut bytes, mut deadline) = (0, None);
+        let mut bytes = 0;
+        let mut deadline = None;
         let mut next = queue.recv().ok();
         loop {
             match next {
@@ -181,6 +182,7 @@ impl Writer {
 }
 
 fn delete_entries(batch: &mut WriteBatch, group: u32, entries: &Range<u64>) {
-    let (from, to) = (key::entry(group, entries.start), key::entry(group, entries.end));
+    let from = key::entry(group, entries.start);
+    let to = key::entry(group, entries.end);
     batch.delete_keys(LOG, &from, &to, entries.end.saturating_sub(entries.start));
 }

@@ -42,7 +42,10 @@ fn compress_avx2(states: &mut [[u32; 4]; LANES], blocks: [&[[u8; BLOCK_BYTES]]; 
         let of = |lane: usize| states[lane][word].cast_signed();
         _mm256_set_epi32(of(7), of(6), of(5), of(4), of(3), of(2), of(1), of(0))
     };
-    let (mut a, mut b, mut c, mut d) = (of_word(0), of_word(1), of_word(2), of_word(3));
+    let mut a = of_word(0);
+    let mut b = of_word(1);
+    let mut c = of_word(2);
+    let mut d = of_word(3);
     let count = blocks.iter().map(|blocks| blocks.len()).min().unwrap_or(0);
     #[expect(clippy::needless_range_loop, reason = "each turn takes the same block of all lanes")]
     for number in 0..count {

@@ -158,7 +158,8 @@ impl Compactor {
             return None;
         }
         rocks.inner.database.files()?;
-        let (deletes, is_uncounted) = (Default::default(), [true; FAMILIES]);
+        let deletes = Default::default();
+        let is_uncounted = [true; FAMILIES];
         Some(Self {
             rocks,
             disk,
@@ -207,7 +208,8 @@ impl Compactor {
         let usages = ColumnFamily::ALL.map(|cf| files.usage(cf));
         let records = ColumnFamily::Metadata as usize;
         self.flush_tombstones(written.map_or(0, |deletes| deletes[records].keys), &usages[records])?;
-        let (bytes, available_bytes) = (usages.iter().map(Usage::bytes).sum(), self.disk.status().available_bytes);
+        let bytes = usages.iter().map(Usage::bytes).sum();
+        let available_bytes = self.disk.status().available_bytes;
         let tolerated_bytes = tolerated_garbage(bytes, GARBAGE_BYTES_MIN, available_bytes).max(FULL_GARBAGE_BYTES_MIN);
         self.is_short = tolerated_bytes < tolerated_garbage(bytes, GARBAGE_BYTES_MIN, u64::MAX);
         let pressure =
@@ -275,7 +277,8 @@ impl Compactor {
             return Ok(None);
         }
         let blob_files = files.blob_files(cf).map_err(|error| fault("list the blob files of rocksdb", error))?;
-        let (status, reserve) = (self.disk.status(), self.disk.reserve());
+        let status = self.disk.status();
+        let reserve = self.disk.reserve();
         let budget = (reserve.store_bytes / 8).max(status.available_bytes / 4).min(8 * SLICE_BYTES);
         let Some((last, live_bytes)) = oldest_to_rewrite(&blob_files, budget) else { return Ok(None) };
         let table_bytes = usage.table_bytes.min(SLICE_BYTES);
@@ -350,7 +353,10 @@ impl Compactor {
 /// and their live bytes, or `None` if rewriting is not worth it. RocksDB rewrites only the oldest files, so garbage in
 /// later ones is reached by rewriting all before them.
 pub(super) fn oldest_to_rewrite(files: &[BlobFile], budget: u64) -> Option<(u64, u64)> {
-    let (mut live_bytes, mut garbage_bytes, mut chosen, mut is_worth_it) = (0, 0, None, false);
+    let mut live_bytes = 0;
+    let mut garbage_bytes = 0;
+    let mut chosen = None;
+    let mut is_worth_it = false;
     for file in files {
         (live_bytes, garbage_bytes) = (live_bytes + file.live_bytes, garbage_bytes + file.garbage_bytes);
         is_worth_it |= garbage_bytes > live_bytes / MIN_GAIN_DIVISOR;

@@ -106,7 +106,8 @@ impl Bench {
 
     /// Runs until the compactor stays idle. Returns the steps that did something.
     fn settle(&mut self) -> usize {
-        let (mut steps, mut idle) = (0, 0);
+        let mut steps = 0;
+        let mut idle = 0;
         while idle < 3 {
             self.health.refresh().expect("measures");
             let has_worked = self.compactor.step().expect("steps");

@@ -170,7 +170,8 @@ impl Database {
         let text = self.0.property_value_cf(self.handle(cf), "rocksdb.sstables")?.unwrap_or_default();
         let file = |line: &str| {
             let field = |name| line.split_whitespace().skip_while(|word| *word != name).nth(1)?.parse::<u64>().ok();
-            let (bytes, garbage_bytes) = (field("total_blob_bytes:")?, field("garbage_blob_bytes:")?);
+            let bytes = field("total_blob_bytes:")?;
+            let garbage_bytes = field("garbage_blob_bytes:")?;
             let live_bytes = bytes.saturating_sub(garbage_bytes);
             Some(BlobFile { number: field("blob_file_number:")?, live_bytes, garbage_bytes })
         };
@@ -185,7 +186,9 @@ impl Database {
         files.retain(|file| Some(file.level) == last_level);
         files.sort_by(|one, other| one.start_key.cmp(&other.start_key));
         files.pop();
-        let (mut slices, mut first, mut sum) = (Vec::new(), None, 0);
+        let mut slices = Vec::new();
+        let mut first = None;
+        let mut sum = 0;
         for file in files {
             sum += file.size as u64;
             if let Some(last) = file.end_key.filter(|_| sum >= bytes) {

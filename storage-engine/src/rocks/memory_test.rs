@@ -60,14 +60,16 @@ fn step(both: &[Rocks; 2], snapshots: &mut Vec<[Snapshot; 2]>) {
     match roll(10) {
         0..4 => write(both),
         4 => {
-            let (cf, key) = (META, key());
+            let cf = META;
+            let key = key();
             let [real, memory] = both.each_ref().map(|rocks| rocks.get(cf, &key).expect("reads"));
             assert_eq!(real, memory);
             let [real, memory] = both.each_ref().map(|rocks| rocks.get_persisted(cf, &key).expect("reads"));
             assert_eq!(real, memory);
         }
         5 | 6 => {
-            let (range, direction) = (range(), [Direction::Forward, Direction::Reverse][roll(2) as usize]);
+            let range = range();
+            let direction = [Direction::Forward, Direction::Reverse][roll(2) as usize];
             for cf in [META, LOG] {
                 let [real, memory] = both.each_ref().map(|rocks| entries(rocks.scan(cf, &range, direction)));
                 assert_eq!(real, memory, "{range:?} {direction:?}");
@@ -76,7 +78,8 @@ fn step(both: &[Rocks; 2], snapshots: &mut Vec<[Snapshot; 2]>) {
         7 => snapshots.push(both.each_ref().map(Rocks::snapshot)),
         8 if !snapshots.is_empty() => {
             let at = roll(snapshots.len() as u64) as usize;
-            let (range, key) = (range(), key());
+            let range = range();
+            let key = key();
             let seen = snapshots[at].each_ref().map(|snapshot| {
                 (entries(snapshot.scan(META, &range, Direction::Forward)), snapshot.get(META, &key).expect("reads"))
             });
@@ -92,7 +95,10 @@ fn write(both: &[Rocks; 2]) {
     let cf = if logged { LOG } else { META };
     let mut batches = both.each_ref().map(Rocks::batch);
     for _ in 0..=roll(3) {
-        let (key, other, change, value) = (key(), key(), roll(5), roll(1000).to_be_bytes());
+        let other = key();
+        let key = key();
+        let change = roll(5);
+        let value = roll(1000).to_be_bytes();
         for batch in &mut batches {
             match change {
                 0 => batch.delete(cf, &key),

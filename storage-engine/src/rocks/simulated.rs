@@ -41,7 +41,8 @@ enum Kind<'a> {
 impl Rocks {
     /// Wraps an in-memory database, which has no files and no threads.
     pub fn in_memory(database: MemoryDatabase, poison: Poison) -> Self {
-        let (database, activity) = (Database::Memory(database), Default::default());
+        let database = Database::Memory(database);
+        let activity = Default::default();
         Self {
             inner: Arc::new(RocksState {
                 database,

@@ -26,7 +26,8 @@ impl Verification {
 
     /// Verifies about `bytes_max` more bytes. Returns how many it read, or `None` at the end. Blocks.
     pub fn step(&mut self, bytes_max: u64) -> Result<Option<u64>> {
-        let (rocks, mut bytes) = (&self.rocks, 0);
+        let rocks = &self.rocks;
+        let mut bytes = 0;
         while let Some(cf) = ColumnFamily::ALL.get(self.family) {
             let range = KeyRange::starting_at(self.from.clone());
             let mut scan = Scan::new(rocks, rocks.inner.database.scan_past_cache(*cf, &range), None);

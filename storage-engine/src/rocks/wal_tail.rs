@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn replay_does_not_go_on_behind_zeros() {
-        let (directory, crashed) = (tempfile::tempdir().expect("directory"), tempfile::tempdir().expect("directory"));
+        let crashed = tempfile::tempdir().expect("directory");
+        let directory = tempfile::tempdir().expect("directory");
         let rocks = open(directory.path());
         for key in [b"a", b"b", b"c"] {
             let mut batch = rocks.batch();

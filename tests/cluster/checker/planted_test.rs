@@ -167,7 +167,9 @@ fn versions_that_vanish_change_places_or_come_back() {
         ];
         in_order(Keeps::Versions, &steps)
     };
-    let (one, two, marker) = (Listed::Value(1), Listed::Value(2), Listed::Marker(Some(900)));
+    let one = Listed::Value(1);
+    let two = Listed::Value(2);
+    let marker = Listed::Marker(Some(900));
     passes(&versions(&[marker, two, one]));
     passes(&versions(&[Listed::Marker(None), two, one]));
     is_found(&versions(&[marker, one, two]));

@@ -40,14 +40,17 @@ struct Run {
 impl Run {
     fn new(keeps: Keeps) -> Self {
         let clients = (0..CLIENTS).map(|_| None).collect();
-        let (store, lost, history) = (Store::new(), Vec::new(), History::new(keeps));
+        let store = Store::new();
+        let lost = Vec::new();
+        let history = History::new(keeps);
         Self { keeps, store, clients, lost, history, now: 0, values: 0 }
     }
 
     /// Runs one random event: an operation starts, takes effect, or is answered.
     fn step(&mut self, dice: u32) {
         self.now += 1;
-        let (client, dice) = (dice as usize % CLIENTS, dice / CLIENTS as u32);
+        let client = dice as usize % CLIENTS;
+        let dice = dice / CLIENTS as u32;
         if dice % 11 == 0 && !self.lost.is_empty() {
             let mut late = self.lost.remove(dice as usize / 11 % self.lost.len());
             self.happen(&mut late);
@@ -72,9 +75,11 @@ impl Run {
     }
 
     fn call(&mut self, dice: u32) -> Pending {
-        let (key, dice) = (KEYS[dice as usize % KEYS.len()], dice / KEYS.len() as u32);
+        let key = KEYS[dice as usize % KEYS.len()];
+        let dice = dice / KEYS.len() as u32;
         self.values += 1;
-        let (value, some) = (self.values, 1 + u64::from(dice / 16) % self.values);
+        let value = self.values;
+        let some = 1 + u64::from(dice / 16) % self.values;
         let action = match (dice % 16, self.keeps) {
             (0..=3, _) => Action::Put { value, condition: Condition::None },
             (4, _) => Action::Put { value, condition: Condition::Absent },
@@ -137,12 +142,15 @@ impl Run {
     }
 
     fn record(&mut self, client: usize, pending: &Pending, reply: Reply) {
-        let (client, called, replied) = (client as u32, pending.called, self.now);
+        let client = client as u32;
+        let called = pending.called;
+        let replied = self.now;
         if !pending.lists {
             let operation = Operation { client, called, replied, action: pending.action.clone(), reply };
             self.history.operations.push((pending.key.to_owned(), operation));
         } else if reply != Reply::Unknown {
-            let (prefix, found) = (String::new(), pending.found.clone());
+            let prefix = String::new();
+            let found = pending.found.clone();
             let listing = Listing { client, called, replied, prefix, after: None, until: None, found };
             self.history.listings.push(listing);
         }

@@ -66,7 +66,8 @@ impl Search {
 
     pub fn run(&self, configurations_max: usize) -> Result<(), Found> {
         let empty = vec![0_u64; self.operations.len().div_ceil(64)];
-        let (mut placed, mut unanswered) = (empty.clone(), empty);
+        let mut placed = empty.clone();
+        let mut unanswered = empty;
         let mut state = KeyState::default();
         let mut tried = Tried::new();
         let mut path: Vec<Frame> = Vec::new();
@@ -141,8 +142,8 @@ impl Search {
         }
         self.candidates(placed, unanswered).into_iter().any(|next| {
             let Operation { action, reply: told, .. } = &self.operations[next];
-            let ((without, reply_without), (with, reply_with)) =
-                (before.apply(self.keeps, action), after.apply(self.keeps, action));
+            let (without, reply_without) = before.apply(self.keeps, action);
+            let (with, reply_with) = after.apply(self.keeps, action);
             let enables = match told {
                 Reply::Unknown => without == *before && with != *after,
                 told => agrees(&reply_with, told) && !agrees(&reply_without, told),
@@ -194,7 +195,8 @@ impl Search {
 
     /// Describes the end of the longest order that was found, and the operations that could not follow.
     fn explain(&self, placed: &[u64], state: &KeyState) -> String {
-        let (count, all) = (placed.iter().map(|word| word.count_ones()).sum::<u32>(), self.operations.len());
+        let count = placed.iter().map(|word| word.count_ones()).sum::<u32>();
+        let all = self.operations.len();
         let mut text = format!("after {count} of {all} operations the key is {state:?}; next would be one of\n");
         for at in self.candidates(placed, &vec![0; placed.len()]).into_iter().rev() {
             let Operation { client, called, replied, action, reply } = &self.operations[at];

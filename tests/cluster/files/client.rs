@@ -170,7 +170,8 @@ impl Client {
         assert_eq!(begun.status(), 200, "{:?}", begun.body());
         let location = begun.headers()["location"].to_str().unwrap();
         let session = location[location.find("/files/").unwrap()..].to_owned();
-        let (mut at, started) = (0, Instant::now());
+        let mut at = 0;
+        let started = Instant::now();
         loop {
             let end = (at + random.random_range(200_000..1_500_000)).min(body.len());
             let range = match at == body.len() {

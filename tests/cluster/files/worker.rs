@@ -34,7 +34,9 @@ pub fn folder(number: u32) -> String {
 
 impl Worker {
     pub fn new(number: u32, client: Client, seed: u64) -> Self {
-        let (ledger, revisions, trash) = (Ledger::default(), BTreeMap::new(), Vec::new());
+        let ledger = Ledger::default();
+        let revisions = BTreeMap::new();
+        let trash = Vec::new();
         let random = StdRng::seed_from_u64(seed);
         Self { folder: folder(number), client, random, ledger, names: 0, revisions, trash }
     }
@@ -83,9 +85,11 @@ impl Worker {
     }
 
     async fn upload_in_pieces(&mut self) {
-        let (path, body) = (self.new_path(), self.body(300_000..2_500_000));
+        let path = self.new_path();
+        let body = self.body(300_000..2_500_000);
         let (asked, answer) = self.client.store_in_pieces(&json!({ "path": path }), &body, &mut self.random).await;
-        let (stored, hash) = (ok(&asked, &answer), content_hash(&body));
+        let stored = ok(&asked, &answer);
+        let hash = content_hash(&body);
         let after = Files::from([(path.clone(), hash.clone())]);
         self.ledger.note(Change { before: Files::new(), after }, true);
         self.learn_revision(path, &stored, hash);
@@ -127,7 +131,8 @@ impl Worker {
         let Some((path, now)) = self.any_file() else { return };
         let Some(revisions) = self.revisions.get(&path).cloned() else { return };
         let (rev, then) = revisions[self.random.random_range(0..revisions.len())].clone();
-        let (before, after) = (Files::from([(path.clone(), now)]), Files::from([(path.clone(), then.clone())]));
+        let before = Files::from([(path.clone(), now)]);
+        let after = Files::from([(path.clone(), then.clone())]);
         let restore = ApiRequest::call("restore", &json!({ "path": path, "rev": rev }));
         if let Some(stored) = self.change(&restore, Change { before, after }).await {
             self.learn_revision(path, &stored, then);
@@ -197,7 +202,8 @@ impl Worker {
     }
 
     fn body(&mut self, bytes: std::ops::Range<usize>) -> Bytes {
-        let (bytes, seed) = (self.random.random_range(bytes), self.random.random());
+        let bytes = self.random.random_range(bytes);
+        let seed = self.random.random();
         pattern(bytes, seed).into()
     }
 }

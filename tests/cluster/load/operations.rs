@@ -164,8 +164,8 @@ impl Worker {
             assert!(page.is_truncated() != Some(true), "{key}: more versions than a page holds");
             let mut listed: BTreeMap<String, Listed> = BTreeMap::new();
             for version in page.versions() {
-                let (id, value) =
-                    (version.version_id().unwrap(), self.bucket.recorder.value_of_etag(key, version.e_tag()));
+                let id = version.version_id().unwrap();
+                let value = self.bucket.recorder.value_of_etag(key, version.e_tag());
                 self.bucket.recorder.learn_version(id, value);
                 listed.insert(id.to_owned(), Listed::Value(value));
             }
@@ -199,8 +199,9 @@ impl Worker {
             let more = page.is_truncated() == Some(true);
             let until = found.keys().next_back().filter(|_| more).cloned();
             assert!(!more || until.is_some(), "an empty page is marked as truncated");
-            let (client, prefix, after) =
-                (self.number, prefix.to_owned(), std::mem::replace(&mut after, until.clone()));
+            let client = self.number;
+            let prefix = prefix.to_owned();
+            let after = std::mem::replace(&mut after, until.clone());
             self.bucket.recorder.list(Listing { client, called, replied, prefix, after, until, found });
             if !more {
                 return true;

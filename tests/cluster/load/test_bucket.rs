@@ -35,7 +35,8 @@ impl TestBucket {
             fleet.ask(&["key", "create", name])
         });
         let text = |field: &str| key[field].as_str().unwrap().to_owned();
-        let (access_key, secret_key) = (text("access_key"), text("secret_key"));
+        let access_key = text("access_key");
+        let secret_key = text("secret_key");
         let bucket = Self { name: name.to_owned(), keeps, recorder: Recorder::new(keeps), access_key, secret_key };
         let client = patient(&bucket.client(&fleet.members[0].s3));
         client.create_bucket().bucket(name).send().await.unwrap();
@@ -55,7 +56,9 @@ impl TestBucket {
         let all = block_in_place(|| fleet.ask(&["bucket", "list"]));
         let found = all["buckets"].as_array().unwrap().iter().find(|found| found["name"] == *self.name).unwrap();
         let count = |name: &str| found[name].as_u64().unwrap();
-        let (objects, versions, delete_markers) = (count("objects"), count("versions"), count("delete_markers"));
+        let objects = count("objects");
+        let versions = count("versions");
+        let delete_markers = count("delete_markers");
         Counters { objects, versions, delete_markers, bytes: count("bytes") }
     }
 

@@ -39,7 +39,9 @@ async fn a_drive_in_two_regions_loses_nothing() {
     block_in_place(|| send_users(&home, &away));
     let at_away = Client::sign_in(&away, USER).await;
 
-    let (stop, steps, contents) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default(), Contents::default());
+    let stop = Arc::<AtomicBool>::default();
+    let steps = Arc::<AtomicUsize>::default();
+    let contents = Contents::default();
     let people: Vec<JoinHandle<()>> = [&at_home, &at_away]
         .into_iter()
         .flat_map(|client| [client; PEOPLE])
@@ -97,7 +99,8 @@ fn send_users(home: &Fleet, away: &Fleet) {
 async fn wait_until_same(home: &Fleet, at_home: &Client, at_away: &Client) -> Replica {
     let begun = Instant::now();
     loop {
-        let (here, there) = (at_home.list("").await, at_away.list("").await);
+        let here = at_home.list("").await;
+        let there = at_away.list("").await;
         let drives = block_in_place(|| home.ask(&["region", "status"]))["drives"].take();
         if drives["behind"] == json!([]) && here == there {
             println!("the same after {:.1?}", begun.elapsed());

@@ -117,11 +117,13 @@ fn loaded_key(number: usize) -> String {
 
 /// Returns when each object was first listed, to within some milliseconds.
 async fn arrivals(away: &Client, count: usize) -> BTreeMap<usize, Instant> {
-    let (mut arrived, mut first_missing) = (BTreeMap::new(), 0_usize);
+    let mut arrived = BTreeMap::new();
+    let mut first_missing = 0_usize;
     while arrived.len() < count {
         let last_known = first_missing.checked_sub(1).map(loaded_key);
         let page = away.list_objects_v2().bucket(BUCKET).prefix("lag/").set_start_after(last_known).send();
-        let (page, now) = (page.await.unwrap(), Instant::now());
+        let page = page.await.unwrap();
+        let now = Instant::now();
         for object in page.contents() {
             let number = object.key().unwrap().rsplit('/').next().unwrap().parse().unwrap();
             arrived.entry(number).or_insert(now);

@@ -50,7 +50,8 @@ fn accesses(row: &Row, plain: &Wire, version: &str) -> Vec<(Wire, Action)> {
             with(&[("x-amz-object-lock-legal-hold", "ON")], Action::PutObjectLegalHold),
         ]);
     }
-    let (any, bypass) = ([("if-match", "*")], [("x-amz-bypass-governance-retention", "true")]);
+    let any = [("if-match", "*")];
+    let bypass = [("x-amz-bypass-governance-retention", "true")];
     all.extend(match row.operation {
         Operation::ListBuckets => vec![with(&[], Action::ListAllMyBuckets)],
         Operation::CreateBucket => vec![
@@ -117,7 +118,9 @@ async fn a_deny_holds_for_every_operation_at_every_door() {
         requests.push((format!("form {version:?}"), Form::signed(key, version).request(&world.host)));
     }
 
-    let (before, mut connection, mut passed) = (world.state(), Connection::new(world.server.address), Vec::new());
+    let before = world.state();
+    let mut connection = Connection::new(world.server.address);
+    let mut passed = Vec::new();
     for (what, request) in &requests {
         let answer = connection.send(request).await;
         // DeleteObjects refuses each key alone.

@@ -85,7 +85,8 @@ impl Signer {
         wire.set_header("x-amz-content-sha256", payload);
         let names = signed_names(wire);
         let signature = self.signature(wire, &names, payload);
-        let (access_key, scope) = (&self.access_key, self.scope());
+        let access_key = &self.access_key;
+        let scope = self.scope();
         wire.set_header(
             "authorization",
             format!(
@@ -147,7 +148,8 @@ impl Signer {
         }
         if with_trailer {
             let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &payload) as u32;
-            let (name, value) = ("x-amz-checksum-crc32", STANDARD.encode(crc.to_be_bytes()));
+            let name = "x-amz-checksum-crc32";
+            let value = STANDARD.encode(crc.to_be_bytes());
             let digest = hex::encode(Sha256::digest(format!("{name}:{value}\n")));
             let signature = self.continued("AWS4-HMAC-SHA256-TRAILER", &previous, &digest);
             framed.trailer = Some((name.to_owned(), value, signature));

@@ -172,7 +172,8 @@ async fn a_link_works_without_signing_in_for_seven_days_at_most() {
     let ana = At::new(&node, "ana", "docs", json!({ "versioning": true })).await;
     ana.upload("key=a/b%3F%20%C3%BC.txt", b"first").await.ok();
     ana.upload("key=a/b%3F%20%C3%BC.txt&if_exists=replace", b"second").await.ok();
-    let (key, first) = ("a/b? ü.txt", ana.versions("a/b? ü.txt").await[1]["version"].clone());
+    let key = "a/b? ü.txt";
+    let first = ana.versions("a/b? ü.txt").await[1]["version"].clone();
     for (asked, expected) in [
         (json!({ "key": key, "seconds": 7 * 24 * 3600 }), "second"),
         (json!({ "key": key, "seconds": 60, "version": first }), "first"),
@@ -344,7 +345,8 @@ async fn another_account_reaches_what_the_policy_gives_and_nothing_more() {
 
     bob.upload("key=in/small", b"of bob").await.ok();
     let begin = [("x-upload-content-length", "1")];
-    let (piece, query) = ([("content-range", "bytes 0-0/1")], [("content-range", "bytes */1")]);
+    let piece = [("content-range", "bytes 0-0/1")];
+    let query = [("content-range", "bytes */1")];
     let begun = bob.send(Method::POST, "/upload?uploadType=resumable&key=in/large", &begin, b"").await;
     bob.send(Method::PUT, begun.header("location"), &piece, b"b").await.ok();
     bob.send(Method::PUT, begun.header("location"), &query, b"").await.ok();

@@ -50,7 +50,8 @@ async fn nobody_gets_at_an_account_that_is_not_theirs() {
     let access = ana.text_of("access_token");
     let owner = Proof::Bearer(&access);
     let made = call(&node, owner, Method::POST, "/account/app_passwords", Some(json!({"name": "a"}))).await;
-    let (app, app_password) = (made.text_of("id"), made.text_of("password"));
+    let app = made.text_of("id");
+    let app_password = made.text_of("password");
     let sessions = get(&node, owner, "/account/sessions").await.json();
     let session = sessions["sessions"][0]["id"].as_str().unwrap().to_owned();
     let page = Page::open(&node, "ana", PASSWORD).await;
@@ -67,7 +68,8 @@ async fn nobody_gets_at_an_account_that_is_not_theirs() {
 
     let revoked = sign_in(&node, "ana", PASSWORD).await;
     form(&node, "/oauth2/revoke", &[("token", &revoked.text_of("access_token"))]).await;
-    let (revoked, refresh) = (revoked.text_of("access_token"), ana.text_of("refresh_token"));
+    let revoked = revoked.text_of("access_token");
+    let refresh = ana.text_of("refresh_token");
     let flipped = if access.ends_with('A') { "B" } else { "A" };
     let guessed = format!("{}{flipped}", &access[..access.len() - 1]);
     let strangers = [

@@ -12,7 +12,8 @@ use crate::node::{ACCESS_KEY, Node, SECRET_KEY, onggi};
 fn a_password_is_asked_for_and_not_shown() {
     let node = Node::start(&[]);
     let right = format!("{PASSWORD}\n");
-    let (new, again) = ("New password for ana: ", "Repeat the password: ");
+    let new = "New password for ana: ";
+    let again = "Repeat the password: ";
     let create = node.admin_command(ACCESS_KEY, SECRET_KEY, &["user", "create", "ana", "--password"]);
     for (answers, outcome) in [
         (vec![(new, right.as_str()), (again, "another\n")], "the passwords do not match"),
@@ -44,7 +45,8 @@ fn at_terminal(command: &Command, answers: &[(&str, &str)]) -> String {
         };
     }
     let mut script = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut keyboard, mut screen) = (script.stdin.take().unwrap(), script.stdout.take().unwrap());
+    let mut keyboard = script.stdin.take().unwrap();
+    let mut screen = script.stdout.take().unwrap();
     let mut shown = Vec::new();
     for (question, answer) in answers {
         while !shown.ends_with(question.as_bytes()) {

@@ -65,7 +65,8 @@ async fn files_go_to_somebody_else_though_the_node_dies_meanwhile() {
     let directory = TempDir::new().unwrap();
     let data_dir = directory.path().join("data");
     let node = Node::start_in(&data_dir, &[]);
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     let mut expected = vec!["/Files of ana/empty/".to_owned(), "/Files of ana/year/".to_owned()];
     ana.call("/files/create_folder", json!({"path": "/empty"})).await.ok();
     for number in 0..300 {

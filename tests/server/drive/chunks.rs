@@ -12,7 +12,8 @@ use crate::node::Node;
 const FILE: &str = "/remote.php/dav/files/ana/file";
 
 async fn ask(ana: &Client<'_>, method: &str, name: &str, total: usize, body: &[u8]) -> Answer {
-    let (method, total) = (Method::from_bytes(method.as_bytes()).unwrap(), total.to_string());
+    let method = Method::from_bytes(method.as_bytes()).unwrap();
+    let total = total.to_string();
     let headers = [("destination", FILE), ("oc-total-length", total.as_str())];
     ana.send(method, &format!("/remote.php/dav/uploads/ana/t/{name}"), &headers, Bytes::copy_from_slice(body)).await
 }
@@ -85,7 +86,8 @@ async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
 
     assert_eq!(ask(&ana, "MKCOL", "", 3, b"").await.status, 201);
     assert_eq!(ask(&ana, "PUT", "0", 3, b"x").await.status, 201);
-    let (first, from_the_start) = ("/remote.php/dav/uploads/ana/t/1", [("oc-chunk-offset", "0")]);
+    let first = "/remote.php/dav/uploads/ana/t/1";
+    let from_the_start = [("oc-chunk-offset", "0")];
     assert_eq!(ana.send(Method::PUT, first, &from_the_start, Bytes::from_static(b"xyz")).await.status, 201);
     finishes_as(&ana, b"xyz").await;
 }

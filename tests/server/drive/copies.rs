@@ -52,7 +52,8 @@ async fn used(client: &Client<'_>) -> u64 {
 async fn ask_and_leave(client: &Client<'_>, name: &str) -> String {
     // A copy may be complete before this test sees that it began. Then try again.
     for number in 0..100 {
-        let (to, before) = (format!("/{name} {number}"), used(client).await);
+        let to = format!("/{name} {number}");
+        let before = used(client).await;
         let under_way = async { while used(client).await == before {} };
         tokio::select! {
             answer = client.call("/files/copy", json!({ "from": "/big", "to": to })) => drop(answer.ok()),

@@ -76,7 +76,8 @@ async fn who_waits_is_woken() {
 #[tokio::test]
 async fn a_cursor_is_for_one_user() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     let cursor = ana.call("/files/list", json!({})).await.ok()["cursor"].clone();
     for call in ["/files/list/continue", "/files/wait"] {
         assert_eq!(bob.call(call, json!({ "cursor": cursor })).await.error(), (410, "cursor_reset".into()));

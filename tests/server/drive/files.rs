@@ -105,7 +105,8 @@ async fn no_door_lets_a_file_run_in_the_pages_name() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let page = ana.put("/page.html", "", b"<script src=/page.js></script>").await.ok();
-    let (id, rev) = (page["id"].as_str().unwrap(), page["rev"].as_str().unwrap());
+    let id = page["id"].as_str().unwrap();
+    let rev = page["rev"].as_str().unwrap();
     let link = ana.call("/links/create", json!({ "path": "/page.html" })).await.ok();
     let shared = link["url"].as_str().unwrap().rsplit_once("/s/").unwrap().1.to_owned();
     let temporary = ana.call("/2/files/get_temporary_link", json!({ "path": "/page.html" })).await.ok();
@@ -131,7 +132,8 @@ async fn no_door_lets_a_file_run_in_the_pages_name() {
 #[tokio::test]
 async fn a_browser_asks_again_and_is_not_told_that_another_file_is_the_one_it_knows() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     let get = async |client: &Client<'_>, path: &str, headers: &[(&str, &str)]| {
         client.send(Method::GET, &format!("/files/download?inline=1&path={path}"), headers, "".into()).await
     };
@@ -150,7 +152,8 @@ async fn a_browser_asks_again_and_is_not_told_that_another_file_is_the_one_it_kn
     ana.put("/A/b.txt", "", b"bbb").await.ok();
     ana.call("/files/copy", json!({ "from": "/A", "to": "/B" })).await.ok();
     let first = get(&ana, "/B/a.txt", &[]).await;
-    let (tag, date) = (first.header("etag"), first.header("last-modified"));
+    let tag = first.header("etag");
+    let date = first.header("last-modified");
     ana.call("/files/delete", json!({ "path": "/B/a.txt" })).await.ok();
     ana.call("/files/move", json!({ "from": "/B/b.txt", "to": "/B/a.txt" })).await.ok();
     assert_eq!(get(&ana, "/B/a.txt", &[("if-none-match", tag)]).await.body, "bbb");

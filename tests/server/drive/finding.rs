@@ -31,7 +31,8 @@ async fn activity(client: &Client<'_>, query: &str, asked: Value) -> Vec<String>
 #[tokio::test]
 async fn activity_tells_what_happened_in_a_folder_and_nothing_else() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     let go = async |from: &str, to: &str| ana.call("/files/move", json!({ "from": from, "to": to })).await.ok();
     let delete = async |path: &str| ana.call("/files/delete", json!({ "path": path })).await.ok();
     for path in ["/in/a", "/in/b", "/in/c", "/in/d", "/in/e", "/in/f", "/in/g", "/out/secret", "/out/hidden", "/other"]
@@ -98,8 +99,8 @@ async fn a_star_stays_with_its_entry() {
     // Nextcloud's clients call it a favourite.
     let dav = async |method: &str, name: &str, element: &str, inner: &str| {
         let body = format!(r#"<{element} xmlns="DAV:" xmlns:oc="http://owncloud.org/ns">{inner}</{element}>"#);
-        let (method, path) =
-            (Method::from_bytes(method.as_bytes()).unwrap(), format!("/remote.php/dav/files/ana/{name}"));
+        let method = Method::from_bytes(method.as_bytes()).unwrap();
+        let path = format!("/remote.php/dav/files/ana/{name}");
         ana.send(method, &path, &[], body.into()).await.text().to_owned()
     };
     for (name, before, after) in [("b", 1, 0), ("d", 0, 1)] {

@@ -20,7 +20,8 @@ struct Flow {
 impl LimitedProxy {
     /// Starts a proxy that is open. `node`: `host:port`.
     pub fn to(node: &str) -> Self {
-        let (listener, node) = (TcpListener::bind("127.0.0.1:0").unwrap(), node.to_owned());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let node = node.to_owned();
         let proxy = Self { address: listener.local_addr().unwrap(), flow: Arc::default() };
         let flow = proxy.flow.clone();
         proxy.open();
@@ -29,7 +30,9 @@ impl LimitedProxy {
                 // The test has ended, and its node with it.
                 let Ok(server) = TcpStream::connect(&node) else { return };
                 for (from, to) in [(&client, &server), (&server, &client)] {
-                    let (from, to, flow) = (from.try_clone().unwrap(), to.try_clone().unwrap(), flow.clone());
+                    let from = from.try_clone().unwrap();
+                    let to = to.try_clone().unwrap();
+                    let flow = flow.clone();
                     thread::spawn(move || flow.carry(from, to));
                 }
             }

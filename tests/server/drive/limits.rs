@@ -14,7 +14,8 @@ const LARGE_BYTES: usize = 48 << 20;
 #[tokio::test]
 async fn archives_that_nobody_reads_are_limited_in_number() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     ana.put("/f/large", "", &vec![b'0'; LARGE_BYTES]).await.ok();
     bob.put("/f/small", "", b"small").await.ok();
     let before = node.resident_mib();

@@ -60,7 +60,8 @@ fn because(status: u16, code: &str) -> (u16, String) {
 #[tokio::test]
 async fn a_shared_folder_has_what_roles_allow() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     for (path, body) in [("/desk/plans/a.txt", "a"), ("/desk/secret.txt", "secret"), ("/b.txt", "b")] {
         ana.put(path, "", body.as_bytes()).await.ok();
     }
@@ -123,11 +124,9 @@ async fn a_shared_folder_has_what_roles_allow() {
 #[tokio::test]
 async fn nobody_gets_further_than_they_were_let_in() {
     let node = Node::start(&[]);
-    let (ana, ben, eve) = (
-        Client::for_user(&node, "ana").await,
-        Client::for_user(&node, "ben").await,
-        Client::for_user(&node, "eve").await,
-    );
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
+    let eve = Client::for_user(&node, "eve").await;
     ana.put("/in/a.txt", "", b"a").await.ok();
     ana.put("/secret.txt", "", b"secret").await.ok();
     let_in(&ana, "/in", "ben", "editor").await;
@@ -217,7 +216,8 @@ async fn nobody_gets_further_than_they_were_let_in() {
 #[tokio::test]
 async fn members_hear_of_changes_and_of_nothing_else() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     ana.put("/in/a.txt", "", b"a").await.ok();
     let_in(&ana, "/in", "ben", "viewer").await;
     let member = enter(&ben, "in").await;
@@ -244,7 +244,8 @@ async fn members_hear_of_changes_and_of_nothing_else() {
 #[tokio::test]
 async fn a_shared_file_opens_nothing_beside_it() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     let first = ana.put("/desk/plan.txt", "", b"first").await.ok();
     let secret = ana.put("/desk/secret.txt", "", b"secret").await.ok();
     ana.put("/desk/old.txt", "", b"old").await.ok();
@@ -314,7 +315,8 @@ async fn other_users_are_suggested_unless_the_operator_says_no() {
 async fn a_shared_folder_from_a_terminal() {
     let node = Node::start(&[]);
     let _users = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
-    let (ana, ben) = (Machine::for_user(&node, "ana", "laptop"), Machine::for_user(&node, "ben", "desk"));
+    let ana = Machine::for_user(&node, "ana", "laptop");
+    let ben = Machine::for_user(&node, "ben", "desk");
     let run = |machine: &Machine, arguments: &[&str]| {
         let output = machine.command().args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", error_of(&output));

@@ -33,7 +33,8 @@ impl<'n> Dav<'n> {
     /// `line` is a method, a path, and perhaps a destination.
     async fn with(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
         let words: Vec<&str> = line.split(' ').collect();
-        let (to, mut headers) = (words.get(2).map(|to| self.url(to)), headers.to_vec());
+        let to = words.get(2).map(|to| self.url(to));
+        let mut headers = headers.to_vec();
         headers.extend(to.as_deref().map(|to| ("destination", to)));
         let method = Method::from_bytes(words[0].as_bytes()).unwrap();
         self.client.send(method, &self.url(words[1]), &headers, Bytes::from(body.to_owned())).await
@@ -154,7 +155,8 @@ async fn the_matrix_of_roles() {
 #[tokio::test]
 async fn a_save_through_other_names_keeps_the_file_and_its_members() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     ana.has(&["/own.txt", "/in/a.txt", "/one.txt"]).await;
     for path in ["/own.txt", "/in", "/one.txt"] {
         ana.share(path, "ben", "editor").await;
@@ -197,7 +199,8 @@ async fn a_save_through_other_names_keeps_the_file_and_its_members() {
 #[tokio::test]
 async fn a_save_through_a_random_name_keeps_the_file_in_each_api() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     let client = &ana.client;
     let id = client.put("/a.txt", "", b"first").await.ok()["id"].as_str().unwrap().to_owned();
     ana.share("/a.txt", "ben", "editor").await;
@@ -219,7 +222,8 @@ async fn a_save_through_a_random_name_keeps_the_file_in_each_api() {
                 client.call("/2/files/move_v2", json!({ "from_path": "/x7Qp2k", "to_path": "/a.txt" })).await,
             ),
             "google" => {
-                let (name, headers) = (Bytes::from(r#"{"name":"a.txt"}"#), [("content-type", "application/json")]);
+                let name = Bytes::from(r#"{"name":"a.txt"}"#);
+                let headers = [("content-type", "application/json")];
                 (
                     client.send(Method::DELETE, &format!("/drive/v3/files/{id}"), &[], Bytes::new()).await,
                     client.send(Method::PATCH, &format!("/drive/v3/files/{draft}"), &headers, name).await,
@@ -237,7 +241,8 @@ async fn a_save_through_a_random_name_keeps_the_file_in_each_api() {
 #[tokio::test]
 async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     ana.has(&["/one"]).await;
     ana.share("/one", "ben", "editor").await;
     let windows = "Sat, 14 Jul 2012 10:00:00 GMT";
@@ -261,7 +266,8 @@ async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
 #[tokio::test]
 async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     ana.has(&["/x/in/sub/a", "/y/IN/b"]).await;
     let mut last = String::new();
     let mut has_changed = async || {
@@ -309,7 +315,8 @@ async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
 #[tokio::test]
 async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     ana.has(&["/desk/in/a", "/desk/one", "/desk/other"]).await;
     ana.share("/desk/in", "ben", "editor").await;
     ana.share("/desk/one", "ben", "editor").await;
@@ -320,7 +327,8 @@ async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
     for (of_ben, of_ana) in [("~/in/a", "/desk/in/a"), ("~/one", "/desk/one")] {
         let lock = ben.ask(&format!("LOCK {of_ben}")).await;
         assert!(lock.text().contains(&format!("<d:lockroot><d:href>{}<", ben.url(of_ben))), "{}", lock.text());
-        let (token, put) = (lock.header("lock-token"), format!("PUT {of_ben}"));
+        let token = lock.header("lock-token");
+        let put = format!("PUT {of_ben}");
         assert_eq!([ana.status(&format!("PUT {of_ana}")).await, ben.status(&put).await], [423, 423]);
         assert_eq!(ben.with(&put, &[("if", &format!("<{}> ({token})", ben.url(of_ben)))], "").await.status, 204);
         assert_eq!(unlock(&ben, of_ben, &other).await, 409);
@@ -347,7 +355,8 @@ async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
 #[tokio::test]
 async fn an_infinite_depth_goes_into_shares() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     ana.has(&["/in/sub/a", "/secret"]).await;
     ana.share("/in", "ben", "viewer").await;
     ben.has(&["/own/deep/b"]).await;
@@ -382,8 +391,8 @@ async fn a_date_or_another_server_stops_a_change() {
     ] {
         assert_eq!(ana.with(line, &before, body).await.status, 412, "{line}");
     }
-    let (elsewhere, here) =
-        (format!("https://other.example{}", ana.url("/b")), format!("{}{}", node.web, ana.url("/b")));
+    let elsewhere = format!("https://other.example{}", ana.url("/b"));
+    let here = format!("{}{}", node.web, ana.url("/b"));
     assert_eq!(ana.with("MOVE /a", &[("destination", elsewhere.as_str())], "").await.status, 502);
     let in_time = [("if-unmodified-since", "Sun, 09 Sep 2001 01:46:40 GMT"), ("destination", here.as_str())];
     assert_eq!(ana.with("MOVE /a", &in_time, "").await.status, 201);
@@ -396,7 +405,8 @@ async fn a_date_or_another_server_stops_a_change() {
 #[tokio::test]
 async fn chunks_and_moves_respect_the_owner() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Dav::for_user(&node, "ana").await, Dav::for_user(&node, "ben").await);
+    let ana = Dav::for_user(&node, "ana").await;
+    let ben = Dav::for_user(&node, "ben").await;
     node.admin_ok(&["user", "quota", "ana", "1MiB"]);
     ana.has(&["/in/sub/a"]).await;
     ana.share("/in", "ben", "editor").await;

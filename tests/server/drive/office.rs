@@ -58,7 +58,8 @@ impl<'n> Open<'n> {
             |start: &str| page.text().split_once(start).unwrap().1.split('"').next().unwrap().replace("&amp;", "&");
         let action = after("action=\"");
         let fields: HashMap<_, _> = form_urlencoded::parse(action.split_once('?').unwrap().1.as_bytes()).collect();
-        let (source, token) = (fields["WOPISrc"].to_string(), after("name=\"access_token\" value=\""));
+        let source = fields["WOPISrc"].to_string();
+        let token = after("name=\"access_token\" value=\"");
         let editor = Client { node: user.node, token: String::new() };
         let mut open = Self { editor, source, token, timestamp: String::new() };
         open.timestamp = open.get("").await.text_of("LastModifiedTime");
@@ -144,11 +145,13 @@ async fn a_save_replaces_only_what_the_editor_has_seen() {
 #[tokio::test]
 async fn a_token_opens_one_file_and_ends_with_the_rights_of_its_user() {
     let node = with_editor().await;
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     for path in ["/f/a.odt", "/f/b.pages", "/f/c.zip", "/secret.odt"] {
         ana.put(path, "", b"text").await.ok();
     }
-    let (own, secret) = (Open::new(&ana, "path=/f/a.odt").await, Open::new(&ana, "path=/secret.odt").await);
+    let own = Open::new(&ana, "path=/f/a.odt").await;
+    let secret = Open::new(&ana, "path=/secret.odt").await;
     let page = get(&ana, "/files/office?path=/f/a.odt").await;
     let policy = page.header("content-security-policy");
     assert!(

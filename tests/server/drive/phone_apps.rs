@@ -47,7 +47,8 @@ fn values(answer: &Answer, name: &str) -> String {
 
 /// Ana has three pictures of the years 2001 to 2008 and a text, and shares `/trip` with ben.
 async fn ana_and_ben(node: &Node) -> (Client<'_>, Client<'_>) {
-    let (ana, ben) = (Client::for_user(node, "ana").await, Client::for_user(node, "ben").await);
+    let ana = Client::for_user(node, "ana").await;
+    let ben = Client::for_user(node, "ben").await;
     let mut picture = Cursor::new(Vec::new());
     RgbImage::new(200, 100).write_to(&mut picture, ImageFormat::Png).unwrap();
     ana.put("/trip/notes.txt", "", b"notes").await.ok();
@@ -122,9 +123,11 @@ async fn a_preview_needs_the_rights_of_its_file() {
         search(client, user, &clause("eq", "d:displayname", name)).await
     };
     assert_eq!(values(&named(&ana, "ana", "notes.txt").await, "nc:has-preview"), "false");
-    let (own, shared) = (named(&ana, "ana", "old.png").await, named(&ben, "ben", "Sea.png").await);
+    let own = named(&ana, "ana", "old.png").await;
+    let shared = named(&ben, "ben", "Sea.png").await;
     assert_eq!(values(&own, "nc:has-preview"), "true");
-    let (own, shared) = (values(&own, "oc:fileid"), values(&shared, "oc:fileid"));
+    let own = values(&own, "oc:fileid");
+    let shared = values(&shared, "oc:fileid");
     let by_id = |id: &str| format!("core/preview?fileId={id}&x=128&y=100&a=1&mode=cover");
     ana.call("/files/delete", json!({ "path": "/old.png" })).await.ok();
     for (client, address) in [

@@ -32,7 +32,8 @@ fn numbers(parts: &Value) -> Vec<u64> {
 #[tokio::test]
 async fn parts_go_to_s3_and_become_a_file() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     ana.put("/made/file%20%231.bin", "", b"an older revision").await.ok();
     let body: Vec<u8> = (0..11 * MIB).map(|at| (at / 1000) as u8).collect();
     let asked = json!({ "path": "/made/file #1.bin", "size": body.len(), "part_size": 5 * MIB, "mode": "overwrite" });

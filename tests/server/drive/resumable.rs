@@ -72,7 +72,8 @@ async fn bytes_before_a_break_count_and_survive_a_crash() {
     break_off(&ana, &session, &bytes[..6_000_000]).await;
     until("something is stored", async || stored(&ana, &session).await > 0).await;
     let before = stored(&ana, &session).await;
-    let (token, path) = (ana.token.clone(), session.rsplit_once("/files/").unwrap().1.to_owned());
+    let token = ana.token.clone();
+    let path = session.rsplit_once("/files/").unwrap().1.to_owned();
     node.kill();
     let node = Node::start_in(&data_dir, &[]);
     let ana = Client { node: &node, token };

@@ -37,13 +37,15 @@ async fn a_drive_goes_back_to_how_it_was_and_forth_again() {
     for path in ["/A/kept.txt", "/A/changed.txt", "/A/gone.txt", "/B/moved.txt", "/B/old.txt"] {
         ana.put(path, "", b"of then").await.ok();
     }
-    let (then, before) = (moment().await, ana.paths("").await);
+    let then = moment().await;
+    let before = ana.paths("").await;
     ana.put("/A/changed.txt", "&mode=overwrite", b"of now").await.ok();
     ana.call("/files/delete", json!({ "path": "/A/gone.txt" })).await.ok();
     ana.call("/files/move", json!({ "from": "/B/moved.txt", "to": "/A/elsewhere.txt" })).await.ok();
     ana.put("/C/new.txt", "", b"of now").await.ok();
     ana.call("/files/move", json!({ "from": "/B/old.txt", "to": "/C/old.txt" })).await.ok();
-    let (later, after) = (moment().await, ana.paths("").await);
+    let later = moment().await;
+    let after = ana.paths("").await;
 
     let token = ana.token.clone();
     node.kill();

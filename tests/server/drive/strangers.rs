@@ -169,7 +169,8 @@ async fn every_route_asks_for_a_proof() {
     let ana = Client::for_user(&node, "ana").await;
     let over = Client::sign_in(&node, "ana").await;
     form(&node, "/oauth2/revoke", &[("token", &over.token)]).await;
-    let (dropbox, google) = (door(DROPBOX), door(GOOGLE));
+    let dropbox = door(DROPBOX);
+    let google = door(GOOGLE);
     assert!(dropbox.len() > 30 && google.len() > 10, "the format of the tables has changed: {dropbox:?} {google:?}");
     let described = operations(&node, "token", false).await;
     let mut routes: Vec<Route> = described.into_iter().map(|operation| (operation.method, operation.path)).collect();
@@ -201,7 +202,8 @@ async fn every_route_asks_for_a_proof() {
 #[tokio::test]
 async fn nobody_gets_at_a_tree_that_is_not_theirs() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     let things = Things::for_owner(&ana).await;
     let is_of_accounts = |path: &str| path.starts_with("/account/") || path.starts_with("/console/");
     let mut described = operations(&node, "token", false).await;
@@ -241,7 +243,8 @@ async fn nobody_gets_at_a_tree_that_is_not_theirs() {
 #[tokio::test]
 async fn no_other_door_leads_to_a_tree_that_is_not_theirs() {
     let node = Node::start(&[]);
-    let (ana, bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let bob = Client::for_user(&node, "bob").await;
     let things = Things::for_owner(&ana).await;
     let mut routes = door(GOOGLE);
     // This route would end bob's session.

@@ -76,8 +76,10 @@ async fn a_large_file_goes_and_comes_also_when_the_command_is_killed() {
     let machine = Machine::through(&format!("https://{}", proxy.address), &node, "ana", "laptop");
     let bytes = pattern(BYTES, 4);
     machine.write("big.bin", &bytes);
-    let (local, to) = (machine.at("big.bin"), machine.at("fetched"));
-    let (local, to_text) = (local.to_str().unwrap(), to.to_str().unwrap());
+    let local = machine.at("big.bin");
+    let to = machine.at("fetched");
+    let local = local.to_str().unwrap();
+    let to_text = to.to_str().unwrap();
 
     let put = ["put", local, "--to", "/"];
     let (memory, session) = kill_upload(&proxy, &machine, &put);

@@ -103,7 +103,8 @@ async fn pictures_are_made_small_and_upright() {
 #[tokio::test]
 async fn a_kept_thumbnail_needs_the_rights_of_its_file() {
     let node = Node::start(&[]);
-    let (ana, ben) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "ben").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let ben = Client::for_user(&node, "ben").await;
     let visitor = Client { node: &node, token: String::new() };
     let old = ana.put("/in/a.png", "", &flag(20, ImageFormat::Png)).await.ok();
     ana.put("/in/a.png", "&mode=overwrite", &flag(40, ImageFormat::Png)).await.ok();

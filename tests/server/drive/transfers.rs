@@ -53,7 +53,8 @@ async fn what_is_stored_of_a_file_is_what_it_held_at_one_moment() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
     let machine = Machine::for_user(&node, "ana", "laptop");
-    let (image, log) = (machine.at("machine.img"), machine.at("all.log"));
+    let image = machine.at("machine.img");
+    let log = machine.at("all.log");
     // Both ends of the file have the same number, except for the moment between two writes.
     let file = File::create(&image).unwrap();
     file.set_len(BYTES).unwrap();

@@ -114,7 +114,8 @@ impl Writer {
     }
 
     async fn put(&mut self) -> Step {
-        let (key, piece) = (self.any_key(), self.piece());
+        let key = self.any_key();
+        let piece = self.piece();
         let request = self.client.put_object().bucket(PLAIN).key(&key).body(piece.content().into()).send();
         let outcome = self.faults.settle("put", request).await;
         self.note(&key, outcome, Some(piece.into()))
@@ -129,7 +130,8 @@ impl Writer {
 
     /// Afterwards two keys share their stored bytes.
     async fn copy(&mut self) -> Step {
-        let (from, to) = (self.any_key(), self.any_key());
+        let from = self.any_key();
+        let to = self.any_key();
         let Some(value) = self.objects.get(&from).and_then(|object| object.stored.clone()) else {
             return Step::Continue(());
         };
@@ -143,7 +145,8 @@ impl Writer {
     }
 
     async fn put_only_if_new(&mut self) -> Step {
-        let (key, piece) = (self.any_key(), self.piece());
+        let key = self.any_key();
+        let piece = self.piece();
         let request = self.client.put_object().bucket(PLAIN).key(&key).if_none_match("*");
         let outcome = self.faults.settle("put if new", request.body(piece.content().into()).send()).await;
         let exists = self.objects.get(&key).is_some_and(|object| object.stored.is_some());
@@ -186,7 +189,8 @@ impl Writer {
     }
 
     async fn put_version(&mut self) -> Step {
-        let (key, piece) = (self.any_versioned_key(), self.small_piece());
+        let key = self.any_versioned_key();
+        let piece = self.small_piece();
         if self.versions.get(&key).is_some_and(|versions| versions.stored.len() >= VERSIONS_MAX) {
             return self.delete_version_of(key).await;
         }

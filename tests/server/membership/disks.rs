@@ -438,7 +438,8 @@ async fn three_hosts_of_two_disks_lose_one() {
     wait_for_spread(&first, &[(1, 16), (2, 16)]);
     let users = Users::create(&first).await;
     users.put(&first, "before").await;
-    let (second, third) = (places[1].join(&first), places[2].join(&first));
+    let second = places[1].join(&first);
+    let third = places[2].join(&first);
     wait("three replicas on three hosts", || {
         let nodes = first.admin_json(&["node", "list"]);
         let host_of: BTreeMap<u64, u64> = nodes["nodes"]
@@ -494,7 +495,8 @@ async fn three_hosts_of_two_disks_lose_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_is_full_takes_no_objects_from_others_either() {
     let directory = TempDir::new().unwrap();
-    let (place, waiting) = (Place::new(&directory, &["full"]), Place::new(&directory, &["roomy"]));
+    let place = Place::new(&directory, &["full"]);
+    let waiting = Place::new(&directory, &["roomy"]);
     let first = place.start();
     first.s3_client().create_bucket().bucket("bucket").send().await.unwrap();
     let second = waiting.join(&first);

@@ -48,7 +48,8 @@ async fn the_authority_and_the_root_credentials_outlast_the_first_disk() {
     let place = Place::new(&directory, &["a", "b", "c"]);
     let [first, second, third] = &place.data_dirs[..] else { unreachable!("there are three disks") };
     let node = start(&place, |command| command);
-    let (before, trusted) = (files(first), directory.path().join("trusted.pem"));
+    let before = files(first);
+    let trusted = directory.path().join("trusted.pem");
     assert!(before.iter().all(Option::is_some));
     fs::copy(node.authority(), &trusted).unwrap();
     wait("all disks have the files", || files(second) == before && files(third) == before);

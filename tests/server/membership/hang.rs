@@ -50,14 +50,17 @@ fn status_has(node: &Node, field: &str, text: &str) -> Option<bool> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_hung_is_opened_again_once_its_call_has_ended() {
     let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
-    let (place, of_pair) = (Place::new(&directories[0], &["a", "b", "c"]), Place::new(&directories[1], &["a", "b"]));
-    let (node, pair) = (place.start(), of_pair.start());
+    let place = Place::new(&directories[0], &["a", "b", "c"]);
+    let of_pair = Place::new(&directories[1], &["a", "b"]);
+    let node = place.start();
+    let pair = of_pair.start();
     wait_for_copies(&node, 3);
     wait_for_copies(&pair, 2);
     let users = Users::create(&node).await;
     users.put(&node, "before").await;
 
-    let (hang, hang_of_pair) = (Hang::begin(&place.data_dirs[2]), Hang::begin(&of_pair.data_dirs[1]));
+    let hang = Hang::begin(&place.data_dirs[2]);
+    let hang_of_pair = Hang::begin(&of_pair.data_dirs[1]);
     wait("the disk is named", || status_has(&node, "warnings", "is slow or hangs") == Some(true));
     wait("one of two is named", || status_has(&pair, "warnings", "has kept a write waiting") == Some(true));
     for store in [&node, &pair] {

@@ -23,7 +23,8 @@ fn body(number: usize) -> Vec<u8> {
 
 /// Every fourth one is an upload of one part.
 async fn put(client: &Client, number: usize) {
-    let (key, body) = (format!("key-{number}"), body(number).into());
+    let key = format!("key-{number}");
+    let body = body(number).into();
     if !number.is_multiple_of(4) {
         client.put_object().bucket("bucket").key(key).body(body).send().await.unwrap();
         return;
@@ -62,7 +63,8 @@ fn has_alarm(status: &serde_json::Value) -> bool {
 fn recover(directory: &TempDir, left: &[PathBuf]) {
     let disks = || left.iter().flat_map(|path| ["--data-dir", path.to_str().unwrap()]);
     let file = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
-    let (report, plan) = (file("report"), file("plan"));
+    let report = file("report");
+    let plan = file("plan");
     for (words, into) in [
         (["report"].into_iter().chain(disks()).collect(), &report),
         (vec!["plan", "--lost", "3,4", &report], &plan),
@@ -80,7 +82,8 @@ async fn what_is_lost_is_named_left_out_of_a_backup_and_given_up() {
     let place = Place::new(&directory, &["a", "b", "c", "d"]);
     let node = place.start();
     wait_until_safe(&node);
-    let (client, ana) = (patient(&node.s3_client()), DriveClient::for_user(&node, "ana").await);
+    let client = patient(&node.s3_client());
+    let ana = DriveClient::for_user(&node, "ana").await;
     client.create_bucket().bucket("bucket").send().await.unwrap();
     for number in 0..COUNT {
         put(&client, number).await;

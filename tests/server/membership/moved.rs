@@ -36,7 +36,8 @@ fn all_machines_get_new_addresses_at_once() {
 #[test]
 fn no_store_is_founded_where_a_disk_was_mounted() {
     let directory = TempDir::new().unwrap();
-    let (state, point) = (directory.path().join("state"), directory.path().join("disk"));
+    let state = directory.path().join("state");
+    let point = directory.path().join("disk");
     let data_dir = point.join("data");
     let command = || {
         let mut command = server(&data_dir);

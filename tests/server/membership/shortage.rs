@@ -19,7 +19,8 @@ use crate::s3_client::{patient, pattern};
 use crate::until::until;
 
 fn start_with_limits(place: &Place, soft: u32, hard: u32) -> Node {
-    let (server, mut command) = (place.command(), Command::new("sh"));
+    let server = place.command();
+    let mut command = Command::new("sh");
     command.args(["-c", &format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$@\""), "sh"]);
     command.arg(server.get_program()).args(server.get_args()).args(["--set", "storage.write_buffer_bytes=8MiB"]);
     for (name, value) in server.get_envs() {

@@ -27,7 +27,8 @@ async fn the_first_upload_after_the_restart_is_not_refused() {
     let node = place.start();
     wait_until_safe(&node);
     patient(&node.s3_client()).create_bucket().bucket("bucket").send().await.unwrap();
-    let (client, body) = (node.s3_client(), pattern(100_000, 1));
+    let client = node.s3_client();
+    let body = pattern(100_000, 1);
     let address = node.s3.trim_start_matches("http://");
     let open = TcpStream::connect(address).unwrap();
 

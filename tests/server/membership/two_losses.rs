@@ -35,7 +35,8 @@ fn wait_until_survives(node: &Node, disks: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_one_disk_stored_is_recoded_on_six_and_survives_the_loss_of_two() {
     let directory = TempDir::new().unwrap();
-    let (one, six) = (Place::new(&directory, &SIX[..1]), Place::new(&directory, &SIX));
+    let one = Place::new(&directory, &SIX[..1]);
+    let six = Place::new(&directory, &SIX);
     let node = start(&one, |command| command);
     let client = patient(&node.s3_client());
     client.create_bucket().bucket("large").send().await.unwrap();

@@ -35,9 +35,11 @@ fn keys(compared: &Value, what: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn verify_compares_both_sides() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     introduce(&here, &there);
-    let (home, elsewhere) = (here.s3_client(), there.s3_client());
+    let home = here.s3_client();
+    let elsewhere = there.s3_client();
     for client in [&home, &elsewhere] {
         versioned_bucket(client, "photos").await;
     }
@@ -96,7 +98,8 @@ async fn what_was_given_up_is_sent_when_an_operator_asks_for_it() {
     let here = Node::start_in(directory.path(), &[&["--cluster-name", "here"], &LOCAL[..]].concat());
     let there = cluster("there");
     introduce(&here, &there);
-    let (home, elsewhere) = (here.s3_client(), there.s3_client());
+    let home = here.s3_client();
+    let elsewhere = there.s3_client();
     for client in [&home, &elsewhere] {
         versioned_bucket(client, "photos").await;
     }

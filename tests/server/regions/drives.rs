@@ -25,7 +25,8 @@ async fn wait_for_paths(client: &Client<'_>, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn people_go_on_elsewhere_and_come_back() {
     let directory = TempDir::new().unwrap();
-    let (here, there) = (home(directory.path()), cluster("there"));
+    let here = home(directory.path());
+    let there = cluster("there");
     introduce(&here, &there);
     let large = pattern(20 << 20, 3);
     {
@@ -39,8 +40,10 @@ async fn people_go_on_elsewhere_and_come_back() {
         let elsewhere = Client::sign_in(&there, "ana").await;
         wait_for_paths(&elsewhere, &["/film.bin", "/old/", "/old/gone.txt", "/plan.txt"]).await;
         assert!(elsewhere.get("/film.bin").await.body == large);
-        let (known, copy) = (ana.call("/files/metadata", json!({ "path": "/film.bin" })), "/files/metadata");
-        let (known, copy) = (known.await.ok(), elsewhere.call(copy, json!({ "path": "/film.bin" })).await.ok());
+        let known = ana.call("/files/metadata", json!({ "path": "/film.bin" }));
+        let copy = "/files/metadata";
+        let known = known.await.ok();
+        let copy = elsewhere.call(copy, json!({ "path": "/film.bin" })).await.ok();
         assert_eq!((&known["content_hash"], &known["size"]), (&copy["content_hash"], &copy["size"]));
     }
     here.kill();

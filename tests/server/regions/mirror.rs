@@ -183,7 +183,8 @@ async fn versions(client: &Client) -> Vec<(String, String, bool)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_that_needs_a_second_factor_opens_no_other_region() {
-    let (here, there) = (LoggedNode::start("here"), LoggedNode::start("there"));
+    let here = LoggedNode::start("here");
+    let there = LoggedNode::start("there");
     introduce(&here.node, &there.node);
     create_user(&here.node, "ana");
     there.node.admin_ok(&["region", "accounts", "home", "take"]);
@@ -199,7 +200,8 @@ async fn a_password_that_needs_a_second_factor_opens_no_other_region() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_application_fails_over_and_back_with_its_credentials() {
-    let (here, there) = (LoggedNode::start("here"), LoggedNode::start("there"));
+    let here = LoggedNode::start("here");
+    let there = LoggedNode::start("there");
     introduce(&here.node, &there.node);
     // The same user must have another number in each region.
     create_user(&there.node, "somebody");
@@ -281,7 +283,8 @@ async fn an_application_fails_over_and_back_with_its_credentials() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     introduce(&here, &there);
     let (access_key, secret) = user_with_key(&here, "ana");
     let (bobs_key, bobs_secret) = user_with_key(&there, "bob");
@@ -335,7 +338,8 @@ async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_names_a_clash_of_users_until_it_is_resolved() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     create_user(&there, "ben");
     DriveClient::for_user(&here, "ben").await.put("/plan.txt", "", b"1").await.ok();
     replicated_owner(&here, &there).await;

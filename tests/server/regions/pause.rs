@@ -15,7 +15,8 @@ use crate::until::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_and_status_say_how_far_each_rule_is_behind() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     introduce(&here, &there);
     let home = here.s3_client();
     versioned_bucket(&home, "photos").await;
@@ -27,7 +28,8 @@ async fn metrics_and_status_say_how_far_each_rule_is_behind() {
     }
     let status = || here.admin_json(&["region", "status"])["outboxes"].clone();
     let metrics = async |rule: &Value| {
-        let (bucket, number) = (&rule["bucket_number"], &rule["rule_number"]);
+        let bucket = &rule["bucket_number"];
+        let number = &rule["rule_number"];
         let labels = format!("{{bucket={bucket},rule=\"{number}\",region=\"there\"}} ");
         let answer = get(&here, &format!("{}/metrics", here.web)).await.unwrap();
         let text = String::from_utf8_lossy(answer.body()).into_owned();
@@ -69,11 +71,13 @@ async fn drive_in_both<'a>(here: &'a Node, there: &'a Node) -> (Client<'a>, Clie
 /// Home fetches the files, and the limit is set in the other region.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_a_region_fetches_keep_to_its_limit() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     let (ana, elsewhere) = drive_in_both(&here, &there).await;
 
     there.admin_ok(&["region", "limit", "home", "2MiB"]);
-    let (begun, film) = (Instant::now(), pattern(10 << 20, 3));
+    let begun = Instant::now();
+    let film = pattern(10 << 20, 3);
     elsewhere.put("/film", "", &film).await.ok();
     // Without this change, home would ask for news only after ten seconds, which would look like a limit.
     ana.put("/second", "", b"2").await.ok();
@@ -85,7 +89,8 @@ async fn files_that_a_region_fetches_keep_to_its_limit() {
 /// Replication is paused in the other region only, and home must stop, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn drives_rest_whichever_side_pauses() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     let (ana, elsewhere) = drive_in_both(&here, &there).await;
 
     there.admin_ok(&["region", "pause", "home"]);

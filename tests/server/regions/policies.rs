@@ -28,7 +28,8 @@ async fn is_denied(client: &Client, key: &str, if_none_match: Option<&str>) -> b
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deny_arrives_as_it_is_or_else_wider() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     let (at_home, elsewhere) = replicated_owner(&here, &there).await;
     versioned_bucket(&at_home, "photos").await;
     set_policy(&at_home, &deny_writes(&json!({"Null": {"s3:if-none-match": "true"}}))).await;
@@ -52,7 +53,8 @@ async fn a_deny_arrives_as_it_is_or_else_wider() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn versions_wait_while_the_region_refuses_a_policy_with_a_deny() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     introduce(&here, &there);
     // Each region has its own ana, so the destination takes versions but no settings.
     let [at_home, elsewhere] = [&here, &there].map(|node| {

@@ -72,8 +72,10 @@ pub(super) async fn wait_until_in_sync(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_was_rolled_back_gets_what_it_lost_and_nothing_else() {
-    let (home, other) = (Machine::new("here"), Machine::new("there"));
-    let (here, there) = (home.start(), other.start());
+    let home = Machine::new("here");
+    let other = Machine::new("there");
+    let here = home.start();
+    let there = other.start();
     introduce(&here, &there);
     let (access_key, secret) = user_with_key(&here, "ana");
     let leaked = here.admin_json(&["key", "create", "ana"]);
@@ -126,8 +128,10 @@ async fn wait_for_file(here: &Node, there: &Node) {
 /// The other region sends nothing after the snapshot, so its own marks do not show the rollback.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_gets_its_own_versions_back_from_one_that_was_restarted() {
-    let (home, other) = (Machine::new("here"), Machine::new("there"));
-    let (here, there) = (home.start(), other.start());
+    let home = Machine::new("here");
+    let other = Machine::new("there");
+    let here = home.start();
+    let there = other.start();
     introduce(&here, &there);
     for node in [&here, &there] {
         versioned_bucket(&node.s3_client(), "photos").await;
@@ -153,7 +157,8 @@ async fn a_region_gets_its_own_versions_back_from_one_that_was_restarted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_destination_is_filled_again_while_it_has_a_rule() {
-    let (here, there) = (cluster("here"), cluster("there"));
+    let here = cluster("here");
+    let there = cluster("there");
     let (at_home, elsewhere) = replicated_owner(&here, &there).await;
     versioned_bucket(&at_home, "photos").await;
     follow(&at_home, "there", "photos").await;

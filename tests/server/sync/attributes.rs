@@ -25,7 +25,8 @@ fn attributes_of(path: &Path) -> (i64, bool) {
 async fn a_date_and_the_executable_bit_follow_without_new_contents() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
-    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
+    let one = Machine::for_user(&node, "ana", "one");
+    let two = Machine::for_user(&node, "ana", "two");
     // The second one goes through an upload session when it changes.
     let names = ["small", "large"];
     one.write("small", b"#!/bin/sh");
@@ -66,7 +67,8 @@ async fn put_and_get_carry_them_too() {
 async fn a_private_file_stays_private() {
     let node = Node::start(&[]);
     let ana = Client::for_user(&node, "ana").await;
-    let (one, two) = (Machine::for_user(&node, "ana", "one"), Machine::for_user(&node, "ana", "two"));
+    let one = Machine::for_user(&node, "ana", "one");
+    let two = Machine::for_user(&node, "ana", "two");
     one.write("key", b"secret");
     fs::set_permissions(one.at("key"), Permissions::from_mode(0o600)).unwrap();
     one.write("ssh/key", b"secret");

@@ -94,7 +94,8 @@ async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
 #[tokio::test]
 async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     let node = Node::start(&[]);
-    let (ana, _bob) = (Client::for_user(&node, "ana").await, Client::for_user(&node, "bob").await);
+    let ana = Client::for_user(&node, "ana").await;
+    let _bob = Client::for_user(&node, "bob").await;
     let bobs = Machine::for_user(&node, "bob", "laptop");
     ana.put("/Team/Docs/plan.txt", "", b"plan").await.ok();
     let set_role =

@@ -33,7 +33,8 @@ async fn runs_out_of(what: &str, limit: usize, held: usize) {
     let node = Node::start(&[]);
     let (ana, laptop) = (Client::for_user(&node, "ana").await, Machine::for_user(&node, "ana", "laptop"));
     (1..=FOLDERS).for_each(|number| fs::create_dir(laptop.at(&format!("{number:02}"))).unwrap());
-    let (plain, log) = (laptop.sync_command(), laptop.home().join("log"));
+    let plain = laptop.sync_command();
+    let log = laptop.home().join("log");
     let mut command = in_a_namespace(&format!("{}; exec \"$@\"", set_limit(what, limit)));
     command.arg(plain.get_program()).args(plain.get_args());
     let sync = Running(command.stdout(Stdio::null()).stderr(File::create(&log).unwrap()).spawn().unwrap());

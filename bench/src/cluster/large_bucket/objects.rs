@@ -16,7 +16,9 @@ pub const OBJECTS_MAX: u64 = 10_000_000_000;
 
 /// A thousand keys in a folder, and a hundred folders for each tenant. A third of each key is random.
 pub fn key(number: u64) -> String {
-    let (tenant, album, image) = (number / 100_000, number / 1000 % 100, number % 1000);
+    let tenant = number / 100_000;
+    let album = number / 1000 % 100;
+    let image = number % 1000;
     format!("tenants/{tenant:05}/albums/{album:02}/IMG_{image:03}-{:016x}.jpg", random(number, 0))
 }
 

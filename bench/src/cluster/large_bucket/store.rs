@@ -91,7 +91,8 @@ fn count_all(store: &MetadataStore) -> anyhow::Result<Counted> {
     let state = StoreView::new(store.snapshot());
     let space = find_bucket(&state)?;
     let counters: Counters = required(&state, &space.counters())?;
-    let (range, filled_bytes) = (space.objects(""), space.object(&objects::key(0)).len());
+    let range = space.objects("");
+    let filled_bytes = space.object(&objects::key(0)).len();
     let snapshot = store.snapshot();
     let mut scan = snapshot.scan_past_cache(&KeyRange::new(range.from, range.to));
     let mut counted = Counted { filled: 0, all: 0, counter: counters.objects };
@@ -157,7 +158,8 @@ impl Template {
             bytes: counters.bytes + count * self.content.bytes,
             ..counters
         };
-        let (of_bucket, of_owner) = (self.space.counters(), OwnerSpace(self.space.owner).owner());
+        let of_bucket = self.space.counters();
+        let of_owner = OwnerSpace(self.space.owner).owner();
         let counters = add(required(state, &of_bucket)?);
         let mut owner: OwnerRecord = required(state, &of_owner)?;
         owner.totals = add(owner.totals);
@@ -174,7 +176,8 @@ impl Template {
     fn compare_with_apply(&mut self, state: &dyn MetadataView, count: u64) -> anyhow::Result<()> {
         // A group without records, whose clock begins with the first command.
         let mut applier = Applier::open(state, GroupId(u32::MAX))?;
-        let (mut overlay, mut applied_rows) = (Overlay::new(state), Rows::new());
+        let mut overlay = Overlay::new(state);
+        let mut applied_rows = Rows::new();
         let mut rows = self.totals(state, count)?;
         for number in 0..count {
             let (key, value) = self.row(number);

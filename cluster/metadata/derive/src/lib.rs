@@ -104,7 +104,8 @@ impl Part {
 }
 
 fn pattern(parts: &[Part]) -> TokenStream {
-    let (members, variables) = (parts.iter().map(|part| &part.member), parts.iter().map(|part| &part.variable));
+    let members = parts.iter().map(|part| &part.member);
+    let variables = parts.iter().map(|part| &part.variable);
     quote!({ #(#members: #variables),* })
 }
 
@@ -116,7 +117,8 @@ fn samples(name: String, path: &TokenStream, parts: &[Part]) -> (String, TokenSt
     });
     let named: Vec<String> = named.collect();
     let name = if named.is_empty() { name } else { format!("{name} {{ {} }}", named.join(", ")) };
-    let (members, kinds) = (parts.iter().map(|part| &part.member), parts.iter().map(|part| &part.kind));
+    let members = parts.iter().map(|part| &part.member);
+    let kinds = parts.iter().map(|part| &part.kind);
     let variables: Vec<&Ident> = parts.iter().map(|part| &part.variable).collect();
     let code = quote!({
         #(let #variables = <#kinds as __field::Sample>::samples();)*
@@ -141,7 +143,9 @@ fn sample_impl(name: &Ident, lines: Vec<(String, TokenStream)>, encode: &TokenSt
 
 fn struct_field(name: &Ident, fields: &Fields) -> Result<TokenStream> {
     let parts = Part::all(fields)?;
-    let (pattern, writes, reads) = (pattern(&parts), parts.iter().map(Part::write), parts.iter().map(Part::read));
+    let pattern = pattern(&parts);
+    let writes = parts.iter().map(Part::write);
+    let reads = parts.iter().map(Part::read);
     let visits = parts.iter().map(|part| part.visit(name, &quote!(holder)));
     let line = samples(name.to_string(), &quote!(#name), &parts);
     let samples = sample_impl(name, vec![line], &quote!(__field::Layout::of_field));
@@ -180,10 +184,16 @@ fn tag(variant: &syn::Variant) -> Result<Tag> {
 }
 
 fn enum_field(name: &Ident, data: &syn::DataEnum) -> Result<TokenStream> {
-    let (mut tags, mut writes, mut reads, mut visits, mut lines) = (vec![], vec![], vec![], vec![], vec![]);
-    let (mut numbers, mut nested) = (Vec::new(), Vec::new());
+    let mut tags = vec![];
+    let mut writes = vec![];
+    let mut reads = vec![];
+    let mut visits = vec![];
+    let mut lines = vec![];
+    let mut numbers = Vec::new();
+    let mut nested = Vec::new();
     for variant in &data.variants {
-        let (ident, parts) = (&variant.ident, Part::all(&variant.fields)?);
+        let ident = &variant.ident;
+        let parts = Part::all(&variant.fields)?;
         let pattern = pattern(&parts);
         let (mut write, mut read): (Vec<_>, Vec<_>) = parts.iter().map(|part| (part.write(), part.read())).unzip();
         let number = match tag(variant)? {
@@ -199,7 +209,8 @@ fn enum_field(name: &Ident, data: &syn::DataEnum) -> Result<TokenStream> {
             Tag::Of(field) => {
                 let at = parts.iter().position(|part| part.member == Member::Named(field.clone()));
                 let at = at.ok_or_else(|| Error::new_spanned(&field, "the variant has no such field"))?;
-                let (variable, kind) = (&parts[at].variable, &parts[at].kind);
+                let variable = &parts[at].variable;
+                let kind = &parts[at].kind;
                 write[at] = quote!(__field::Variants::write_fields(#variable, encoder););
                 read[at] = quote!(#field: __field::Variants::read_fields(tag, decoder)?,);
                 tags.push(quote!(Self::#ident { #field, .. } => __field::Variants::tag(#field),));
@@ -301,7 +312,8 @@ fn record(input: &DeriveInput) -> Result<TokenStream> {
     } else {
         let parts = Part::all(fields)?;
         let code = |(part, since): (&Part, &Option<Since>)| {
-            let (member, write) = (&part.member, part.write());
+            let member = &part.member;
+            let write = part.write();
             let Some(Since { level, absent }) = since else { return (write, part.read()) };
             let from = version_at(*level);
             let read = quote!(#member: if version < #from { #absent } else { __field::Field::read(decoder)? },);
@@ -309,7 +321,8 @@ fn record(input: &DeriveInput) -> Result<TokenStream> {
         };
         let (writes, reads): (Vec<_>, Vec<_>) = parts.iter().zip(&added).map(code).unzip();
         let line = samples(name.to_string(), &quote!(#name), &parts);
-        let (pattern, samples) = (pattern(&parts), sample_impl(name, vec![line], &quote!(__field::Layout::of_record)));
+        let pattern = pattern(&parts);
+        let samples = sample_impl(name, vec![line], &quote!(__field::Layout::of_record));
         (quote!(let Self #pattern = self; #(#writes)*), quote!(Ok(Self { #(#reads)* })), samples)
     };
     let newest = version_at(u8::MAX);

@@ -106,7 +106,9 @@ fn list(group: &TestGroup) -> String {
         };
         let access: Vec<u8> = grant.access.iter().map(|access| access.token[0]).collect();
         let used = grant.used_ms / 1000;
-        let (id, token, under) = (grant.grant.0, grant.token[0], grant.under);
+        let id = grant.grant.0;
+        let token = grant.token[0];
+        let under = grant.under;
         writeln!(out, "{id} {kind} token={token} access={access:?} used={used} under={under}").unwrap();
     }
     if out.is_empty() { "nothing".to_owned() } else { out }

@@ -312,7 +312,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_ahead_locks_nobody_out() {
-        let (mut group, ahead_ms) = (group(), 1000 * WRONG_CODE_REFILL_MS);
+        let mut group = group();
+        let ahead_ms = 1000 * WRONG_CODE_REFILL_MS;
         group.time_ms += 2 * ahead_ms;
         assert_eq!(code(&mut group, Some(101)), Outcome::Done);
         assert_eq!(code(&mut group, None), Outcome::WrongFactor);
@@ -342,7 +343,8 @@ mod tests {
 
     #[test]
     fn a_proof_and_a_challenge_work_once() {
-        let (mut group, stale) = (group(), Outcome::Refused(Refusal::StaleFactors));
+        let mut group = group();
+        let stale = Outcome::Refused(Refusal::StaleFactors);
         let passkey = StoredPasskey::samples().remove(0);
         let add = || FactorEdit::AddPasskey(passkey.clone());
         assert_eq!(edit(&mut group, 1, 1, add()), stale, "proven by the password alone");

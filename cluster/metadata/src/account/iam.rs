@@ -458,7 +458,8 @@ pub fn iam_identity(view: &dyn MetadataView, account: UserId, name: &str) -> Res
 
 /// Returns the policies of groups and the managed policies that have these stored names.
 pub fn linked_policies(view: &dyn MetadataView, account: UserId, mut links: Vec<String>) -> Result<Vec<IamPolicy>> {
-    let (mut policies, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut policies = Vec::new();
+    let mut seen = BTreeSet::new();
     // A group belongs to no other group, and a managed policy has no links.
     while let Some(link) = links.pop() {
         // Several groups may have the same managed policy.

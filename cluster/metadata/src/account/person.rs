@@ -343,7 +343,9 @@ mod tests {
     }
 
     fn vouch(group: &mut TestGroup, subject: &str, name: &str, adopts: bool, issued_ms: u64) -> Outcome {
-        let (subject, name, sealed_token) = (subject.to_owned(), name.to_owned(), None);
+        let subject = subject.to_owned();
+        let name = name.to_owned();
+        let sealed_token = None;
         let change =
             PersonChange::Vouched { subject, name, quota_bytes: None, adopts, admin: None, sealed_token, issued_ms };
         group.commit_system(SystemChange::ChangePerson(change))
@@ -360,7 +362,8 @@ mod tests {
 
     #[test]
     fn a_subject_keeps_its_user_and_takes_nobody_elses() {
-        let (mut group, taken) = (group(), Outcome::Refused(Refusal::UserExists));
+        let mut group = group();
+        let taken = Outcome::Refused(Refusal::UserExists);
         assert_eq!(vouch(&mut group, "1", "ann", false, 1), Outcome::UserCreated { user: ANN });
         assert_eq!(vouch(&mut group, "1", "root", true, 2), Outcome::UserCreated { user: ANN }, "renamed there");
         assert_eq!(vouch(&mut group, "2", "ann", true, 3), taken);

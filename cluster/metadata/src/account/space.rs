@@ -66,7 +66,9 @@ mod tests {
 
     #[test]
     fn nothing_lets_anybody_in_as_a_space() {
-        let (mut group, user, name) = (TestGroup::new(), UserId(2), "sales".to_owned());
+        let mut group = TestGroup::new();
+        let user = UserId(2);
+        let name = "sales".to_owned();
         group.commit_system(initialization());
         let created = group.commit_system(SystemChange::CreateSpace { name: name.clone(), quota_bytes: None });
         assert_eq!(created, Outcome::UserCreated { user });

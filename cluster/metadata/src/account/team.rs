@@ -150,7 +150,8 @@ pub fn shares(view: &dyn MetadataView, team: UserId) -> Result<Vec<Shared>> {
 /// Computes which teams the user must leave, join or create to match `groups`. A group is skipped if its name belongs
 /// to another team or a limit is reached, so that the sign-in does not fail.
 pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Result<Plan> {
-    let (mut found, mut missing) = (BTreeMap::new(), BTreeMap::new());
+    let mut found = BTreeMap::new();
+    let mut missing = BTreeMap::new();
     for group in groups {
         match team_by_key(view, &group.key)? {
             // To a provider, another spelling may be another group.
@@ -163,7 +164,8 @@ pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Resul
             }
         }
     }
-    let (mut plan, mut free) = (Plan::default(), TEAMS_OF_USER_MAX);
+    let mut plan = Plan::default();
+    let mut free = TEAMS_OF_USER_MAX;
     for (team, member) in teams_of(view, user)? {
         match found.remove(&team).is_none() && member.is_from_group {
             true => plan.leave.push(team),
@@ -281,7 +283,9 @@ fn create(draft: &mut Draft<'_>, name: &TeamName, is_from_group: bool) -> Decisi
     let mut cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::NoSuchUser)?;
     cluster.last_user += 1;
     draft.put(SystemSpace.cluster(), &cluster);
-    let (id, created_ms, TeamName { name, key }) = (UserId(cluster.last_user), draft.time_ms, name.clone());
+    let id = UserId(cluster.last_user);
+    let created_ms = draft.time_ms;
+    let TeamName { name, key } = name.clone();
     draft.put(SystemSpace.team_name(&key), &id);
     draft.put(SystemSpace.team(id), &TeamRecord { id, name, key, created_ms, is_from_group, members: 0 });
     Ok(id)
@@ -344,7 +348,8 @@ fn sync_with_groups(draft: &mut Draft<'_>, user: UserId, groups: &[TeamName]) ->
 
 fn note_share(draft: &mut Draft<'_>, team: UserId, by: UserId, folder: EntryId) -> Decision<()> {
     existing(draft, team)?;
-    let (key, others) = (SystemSpace.team_share(team, by, folder), SystemSpace.team_shares_by(team, by));
+    let key = SystemSpace.team_share(team, by, folder);
+    let others = SystemSpace.team_shares_by(team, by);
     if !draft.exists(&key)? && first_keys(draft.view(), &others, SHARED_BY_ONE_MAX)?.len() == SHARED_BY_ONE_MAX {
         return Err(Refusal::TooManyEntries { limit: SHARED_BY_ONE_MAX as u64 }.into());
     }

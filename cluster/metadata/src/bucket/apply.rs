@@ -66,7 +66,8 @@ pub(crate) fn create_spread(
     location: &str,
     object_lock: bool,
 ) -> Decision<Outcome> {
-    let (owner, place) = (space.owner, OwnerSpace(space.owner).owner());
+    let owner = space.owner;
+    let place = OwnerSpace(space.owner).owner();
     if query::bucket(draft.view(), owner, name)?.is_none() {
         if !space.bucket.is_spread() || draft.exists(&place)? || draft.exists(&space.dropped())? {
             return Err(Refusal::StaleReservation.into());
@@ -138,7 +139,8 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
 }
 
 fn abort_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<()> {
-    let (owner, id) = (bucket.space.owner, bucket.space.bucket);
+    let owner = bucket.space.owner;
+    let id = bucket.space.bucket;
     let all = ListUploads { limit: ABORTED_UPLOADS_MAX, ..ListUploads::default() };
     let page = upload::query::list_uploads(bucket.draft.view(), owner, id, &all)?;
     if page.next.is_some() {

@@ -39,7 +39,8 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
     pub(crate) fn open(draft: &'d mut Draft<'a>, owner: OwnerKey, bucket: BucketId) -> Decision<Self> {
         let space = BucketSpace::new(owner, bucket);
         let record = draft.get(&space.bucket())?.ok_or(Refusal::NoSuchBucket)?;
-        let (notifications, change) = (NotificationRecord::default(), CountersChange::default());
+        let notifications = NotificationRecord::default();
+        let change = CountersChange::default();
         Ok(Self { draft, space, record, rules: None, notifications, is_expiry: false, change })
     }
 

@@ -45,7 +45,8 @@ pub(super) fn check(
     limit: usize,
     now_ms: u64,
 ) -> Result<LockCheckResult> {
-    let (mut checked, mut rows) = (Ok(LockCheckResult::Unlocked), 0);
+    let mut checked = Ok(LockCheckResult::Unlocked);
+    let mut rows = 0;
     for range in [space.objects(""), space.versions("")] {
         if from >= range.to.as_slice() || !matches!(checked, Ok(LockCheckResult::Unlocked)) {
             continue;
@@ -72,7 +73,8 @@ impl BucketDraft<'_, '_> {
     /// Checks the next batch of versions. Refused if a version is locked. Returns false if another command must
     /// continue the check.
     pub(super) fn check_unlocked(&mut self) -> Decision<bool> {
-        let (level, now_ms) = (self.draft.level, self.draft.earliest_ms);
+        let level = self.draft.level;
+        let now_ms = self.draft.earliest_ms;
         if level < Level(3) || self.record.object_lock.is_none() {
             let refusal = query::keeps_bucket(self.draft.view(), self.space.owner, &self.record, now_ms, level)?;
             return refusal.map_or(Ok(true), |refusal| Err(refusal.into()));
@@ -140,13 +142,15 @@ mod tests {
 
     #[test]
     fn many_markers_are_checked_in_steps_and_no_lock_gets_behind_the_check() {
-        let (mut group, locked) = (TestGroup::new(), Outcome::Refused(Refusal::VersionLocked));
+        let mut group = TestGroup::new();
+        let locked = Outcome::Refused(Refusal::VersionLocked);
         group.level = Level(3);
         group.commit(OwnerChange::CreateLockedBucket { name: "locked".to_owned(), location: String::new() });
         for _ in 0..STEP_VERSIONS / 1_000 {
             group.commit(delete("m", VersionSelector::Latest, 1_000));
         }
-        let (older, newer) = (put(&mut group, "z", Some(true)), put(&mut group, "z", None));
+        let older = put(&mut group, "z", Some(true));
+        let newer = put(&mut group, "z", None);
         let first = put(&mut group, "a", None);
         assert!(Change::Owner { owner: owner(), change: DROP }.may_be_unfinished());
         assert_eq!(group.commit(DROP), Outcome::Unfinished);

@@ -50,7 +50,8 @@ pub(crate) fn used(draft: &Draft<'_>, space: BucketSpace) -> Result<u64> {
 /// Counts a change of a bucket. Call it before the `OwnerRecord` is written. Refused if the change adds bytes, and the user
 /// then has more than `quota_bytes` in this group.
 pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota_bytes: Option<u64>) -> Decision<()> {
-    let (keys, quota_bytes) = (user_keys_in_group(draft, space), quota_bytes.filter(|_| added > 0));
+    let keys = user_keys_in_group(draft, space);
+    let quota_bytes = quota_bytes.filter(|_| added > 0);
     let place = OwnerSpace(keys.first).total();
     if draft.level < Level(3) || (quota_bytes.is_none() && !draft.exists(&place)?) {
         return Ok(());
@@ -66,7 +67,8 @@ pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota
 /// Caches the user's total if the user has many spread buckets. Call it when a spread bucket is created.
 pub(crate) fn cache_total_if_many_keys(draft: &mut Draft<'_>, space: BucketSpace) -> Result<()> {
     if draft.level >= Level(3) && space.bucket > BucketId::spread(UNCOUNTED_KEYS_MAX) {
-        let (keys, bytes) = (user_keys_in_group(draft, space), used(draft, space)?);
+        let keys = user_keys_in_group(draft, space);
+        let bytes = used(draft, space)?;
         draft.put(OwnerSpace(keys.first).total(), &TotalRecord { last: keys.last, bytes });
     }
     Ok(())

@@ -25,7 +25,9 @@ pub(super) fn fill(bed: &mut Bed) {
 }
 
 pub(super) fn measure(bed: &mut Bed) {
-    let (name, address, token) = ("invited".to_owned(), any::<String>(), [1; 32]);
+    let name = "invited".to_owned();
+    let address = any::<String>();
+    let token = [1; 32];
     let invited = bed.flat(MailChange::InviteUser {
         name,
         admin: false,

@@ -62,7 +62,8 @@ fn create_bucket(name: &str) -> OwnerChange {
 }
 
 fn create_upload(number: usize) -> OwnerChange {
-    let (upload, lock) = (UploadId(id(number)), ObjectLock::NONE);
+    let upload = UploadId(id(number));
+    let lock = ObjectLock::NONE;
     OwnerChange::CreateUpload { bucket: MAIN, upload, key: key(), headers: any(), tags: any(), checksum: None, lock }
 }
 
@@ -79,7 +80,8 @@ pub(super) fn first_part() -> Vec<PartReference> {
 }
 
 fn create_grant(number: usize) -> OwnerChange {
-    let (grant, kind) = (GrantId(number as u64), GrantKind::SignIn { rotates: true });
+    let grant = GrantId(number as u64);
+    let kind = GrantKind::SignIn { rotates: true };
     OwnerChange::CreateGrant { grant: GrantRecord { grant, kind, expires_ms: None, ..any() } }
 }
 
@@ -90,13 +92,15 @@ fn set_replication() -> OwnerChange {
 }
 
 fn set_notifications() -> OwnerChange {
-    let (arn, events) = (format!("arn:minio:sqs::{TARGET}:webhook"), vec!["s3:ObjectCreated:*".to_owned()]);
+    let arn = format!("arn:minio:sqs::{TARGET}:webhook");
+    let events = vec!["s3:ObjectCreated:*".to_owned()];
     let rules = vec![NotificationRule { id: any(), arn, events, prefix: None, suffix: None }];
     OwnerChange::SetNotifications(SetNotifications { bucket: MAIN, notifications: NotificationRecord { rules } })
 }
 
 fn set_lifecycle() -> OwnerChange {
-    let (filter, noncurrent) = (LifecycleFilter::default(), Some(NoncurrentExpiration { days: 1, kept: Some(3) }));
+    let filter = LifecycleFilter::default();
+    let noncurrent = Some(NoncurrentExpiration { days: 1, kept: Some(3) });
     let rule = LifecycleRule { id: any(), enabled: true, filter, expiration: None, noncurrent, upload_days: None };
     let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
     OwnerChange::SetLifecycle(SetLifecycle { bucket: HISTORY, lifecycle })
@@ -145,7 +149,9 @@ pub(super) fn measure(bed: &mut Bed) {
 }
 
 fn writes(bed: &mut Bed) {
-    let (bucket, options, always) = (MAIN, VersionOptions::default, || WriteCondition::None);
+    let bucket = MAIN;
+    let options = VersionOptions::default;
+    let always = || WriteCondition::None;
     let version = versions_of(bed, bucket, &key())[PAGE];
     bed.flat(put(bucket, &key()));
     bed.flat(OwnerChange::PutObjectAs { event: EventKind::Post, put: put_object(bucket, &key()) });
@@ -166,7 +172,10 @@ fn writes(bed: &mut Bed) {
     bed.flat(OwnerChange::SetObjectTags { bucket, key: key(), version: VersionSelector::Id(version), tags: any() });
     let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(VersionAlias([1; 16])) };
     bed.flat(OwnerChange::ImportMarker { bucket, key: key(), origin });
-    let (source, target, source_condition, target_condition) = (key(), "new".to_owned(), always(), always());
+    let source = key();
+    let target = "new".to_owned();
+    let source_condition = always();
+    let target_condition = always();
     bed.flat(OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random: 1 });
     bed.flat(OwnerChange::RenameObjectOnce {
         token: any(),
@@ -178,16 +187,20 @@ fn writes(bed: &mut Bed) {
         random: 1,
     });
     bed.flat(delete(bucket, &key(), &[VersionSelector::Latest, VersionSelector::Id(version), VersionSelector::Null]));
-    let (bucket, version) = (LOCKED, versions_of(bed, LOCKED, &key())[PAGE]);
+    let bucket = LOCKED;
+    let version = versions_of(bed, LOCKED, &key())[PAGE];
     bed.flat(OwnerChange::SetRetention { bucket, key: key(), version, retention: None, bypass_governance: false });
     bed.flat(OwnerChange::SetLegalHold { bucket, key: key(), version, is_on: false });
     bed.flat(OwnerChange::Restore(RestoreOwner::RestoreRows { rows: Vec::new(), payloads: Vec::new(), clock: 0 }));
 }
 
 fn uploads(bed: &mut Bed) {
-    let (bucket, lock, upload) = (MAIN, ObjectLock::NONE, UploadId(id(bed.size + 1)));
+    let bucket = MAIN;
+    let lock = ObjectLock::NONE;
+    let upload = UploadId(id(bed.size + 1));
     bed.flat(create_upload(bed.size));
-    let (headers, tags) = (any(), any());
+    let headers = any();
+    let tags = any();
     bed.flat(OwnerChange::CreateUploadBy {
         initiator: ANN,
         bucket,
@@ -227,7 +240,9 @@ fn uploads(bed: &mut Bed) {
 }
 
 fn replication(bed: &mut Bed) {
-    let (bucket, destination, version) = (MAIN, DESTINATION, VersionId::new(2, 2));
+    let bucket = MAIN;
+    let destination = DESTINATION;
+    let version = VersionId::new(2, 2);
     bed.flat(set_replication());
     let replica = Replica { key: key(), version, modified_ms: 1, tags_clock: 0, object: None };
     bed.flat(OwnerChange::PutReplica(PutReplica { bucket, replica, content: ReplicaContent::None, quota_bytes: None }));
@@ -317,7 +332,8 @@ fn buckets(bed: &mut Bed) {
 
 #[test]
 fn a_command_deletes_only_so_many_objects_of_many_parts() {
-    let (mut bed, bucket) = (Bed::new(0), BucketId(1));
+    let mut bed = Bed::new(0);
+    let bucket = BucketId(1);
     let space = BucketSpace::new(owner(), bucket);
     bed.commit(create_bucket("parts"));
     let mut deletes = Vec::new();
@@ -326,7 +342,8 @@ fn a_command_deletes_only_so_many_objects_of_many_parts() {
         bed.disk.rows.extend((1..=10_000).map(|number| (space.part(upload, number), Some(part.clone()))));
         let manifest = ManifestRecord { parts: (1..=10_000).map(|number| (number, 0)).collect() };
         bed.disk.rows.insert(space.manifest(upload), Some(manifest.to_bytes()));
-        let (key, version) = (upload.to_string(), VersionSelector::Latest);
+        let key = upload.to_string();
+        let version = VersionSelector::Latest;
         let content = NewContent { content: Content::Parts { bucket, upload }, ..NewContent::empty() };
         bed.commit(OwnerChange::PutObject(PutObject { content, ..put_object(bucket, &key) }));
         deletes.push(DeleteObject { key, version, condition: WriteCondition::None, random: 1 });

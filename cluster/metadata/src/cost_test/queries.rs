@@ -96,7 +96,8 @@ fn measure_spaces(bed: &mut Bed) {
 }
 
 fn measure_teams(bed: &mut Bed) {
-    let (big, groups) = (system::big_team(bed), [system::team_named("none")]);
+    let big = system::big_team(bed);
+    let groups = [system::team_named("none")];
     measure! { bed, view, FLAT:
         team::team(view, big);
         team::team_by_key(view, "t1");
@@ -192,8 +193,11 @@ fn versions_with(prefix: &str, delimiter: &str) -> ListVersions {
 }
 
 fn measure_buckets(bed: &mut Bed) {
-    let (owner, key, now_ms) = (owner(), objects::key(), bed.time_ms);
-    let (main, history) = (BucketSpace::new(owner, MAIN), BucketSpace::new(owner, HISTORY));
+    let owner = owner();
+    let key = objects::key();
+    let now_ms = bed.time_ms;
+    let main = BucketSpace::new(owner, MAIN);
+    let history = BucketSpace::new(owner, HISTORY);
     let locked = bucket::query::bucket_by_id(&bed.disk, owner, LOCKED).unwrap().unwrap();
     let (_, row) = replication::query::outbox(&bed.disk, main, DESTINATION, None, 1).unwrap().remove(0);
     measure! { bed, view, FLAT:
@@ -243,8 +247,12 @@ fn measure_buckets(bed: &mut Bed) {
 }
 
 fn measure_trees(bed: &mut Bed) {
-    let (space, root, other) = (trees::space(), EntryId::ROOT, any::<OtherDriveId>());
-    let (nested, wide, file) = (entry(bed, "nested"), entry(bed, "wide"), entry(bed, "revised"));
+    let space = trees::space();
+    let root = EntryId::ROOT;
+    let other = any::<OtherDriveId>();
+    let nested = entry(bed, "nested");
+    let wide = entry(bed, "wide");
+    let file = entry(bed, "revised");
     let top = tree::find(&bed.disk, space, &At::Entry(nested)).unwrap().unwrap();
     let revised = tree::find(&bed.disk, space, &At::Entry(file)).unwrap().unwrap().record;
     let shared = SharedFolder::open(&bed.disk, space, nested, ANN).unwrap().unwrap();
@@ -338,7 +346,8 @@ fn queries_in(folder: &Path) -> Vec<String> {
 
 #[test]
 fn every_query_is_measured() {
-    let (all, here) = (queries_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")), include_str!("queries.rs"));
+    let all = queries_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    let here = include_str!("queries.rs");
     let is_called = |name: &&String| here.contains(&format!("::{name}(view")) || here.contains(&format!("::{name}::<"));
     let missing: Vec<_> = all.iter().filter(|name| !is_called(name)).collect();
     assert!(all.len() > 100 && missing.is_empty(), "{missing:?}");

@@ -20,7 +20,9 @@ use crate::testing::{access_key, initialization, new_node};
 use crate::volume;
 
 fn create(id: &str, kind: IamKind) -> IamChange {
-    let (path, id, description) = ("/".to_owned(), id.to_owned(), String::new());
+    let path = "/".to_owned();
+    let id = id.to_owned();
+    let description = String::new();
     IamChange::Create { path, id, tags: Vec::new(), description, kind, policies: Vec::new() }
 }
 
@@ -29,7 +31,8 @@ fn link(to: &str) -> IamChange {
 }
 
 fn key_of(name: &str) -> SystemChange {
-    let (key, rights) = (access_key(name, ANN), KeyRights::IamUser(name.to_owned()));
+    let key = access_key(name, ANN);
+    let rights = KeyRights::IamUser(name.to_owned());
     SystemChange::CreateLimitedKey { key: LimitedKeyRecord { key, rights, expires_ms: None } }
 }
 
@@ -62,7 +65,8 @@ pub(super) fn fill(bed: &mut Bed) {
     bed.commit(("group/all", create("all", IamKind::Group)));
     bed.commit(("policy/all", create("policy", IamKind::ManagedPolicy { version: "v1".to_owned() })));
     for number in 0..bed.size {
-        let (name, bucket) = (format!("u{number:03}"), BucketId(number as u64));
+        let name = format!("u{number:03}");
+        let bucket = BucketId(number as u64);
         bed.commit(vouch(&name));
         bed.commit((&*name, create(&name, IamKind::User)));
         bed.commit((&*name, link("group/all")));
@@ -98,7 +102,9 @@ fn fill_teams(bed: &mut Bed) {
 }
 
 fn teams(bed: &mut Bed) {
-    let (team, folder, change) = (big_team(bed), EntryId(u64::MAX), SystemChange::ChangeTeam);
+    let team = big_team(bed);
+    let folder = EntryId(u64::MAX);
+    let change = SystemChange::ChangeTeam;
     bed.linear(change(TeamChange::CreateTeam { name: team_named("new") }));
     bed.flat(change(TeamChange::AddToTeam { team, user: ANN }));
     bed.flat(change(TeamChange::RemoveFromTeam { team, user: ANN }));
@@ -176,7 +182,9 @@ fn accounts(bed: &mut Bed) {
 }
 
 fn buckets(bed: &mut Bed) {
-    let (name, user, bucket) = (|| "new".to_owned(), UserId::ROOT, TREE);
+    let name = || "new".to_owned();
+    let user = UserId::ROOT;
+    let bucket = TREE;
     let reserved = bed.linear(reserve(name()));
     let Outcome::BucketReserved { reservation } = reserved else { panic!("{reserved:?}") };
     bed.flat(SystemChange::ConfirmBucketName { name: name(), reservation });
@@ -199,7 +207,9 @@ fn buckets(bed: &mut Bed) {
 }
 
 fn regions(bed: &mut Bed) {
-    let (token, name, from) = (TokenId(id(1)), || "eu".to_owned(), HomeRevision { home: id(1), revision: 1 });
+    let token = TokenId(id(1));
+    let name = || "eu".to_owned();
+    let from = HomeRevision { home: id(1), revision: 1 };
     let region = NewRegion { name: name(), cluster: from.home, ..any() };
     bed.flat(SystemChange::CreateRegionToken { token, expires_ms: u64::MAX });
     bed.flat(SystemChange::AdmitRegion { token, region: region.clone() });
@@ -228,7 +238,8 @@ fn nodes(bed: &mut Bed) {
 }
 
 fn volumes(bed: &mut Bed) {
-    let (volume, target) = (VolumeId(1), vec![NodeId(1), NodeId(2), NodeId(3)]);
+    let volume = VolumeId(1);
+    let target = vec![NodeId(1), NodeId(2), NodeId(3)];
     let step = |bed: &Bed| volume::volume(&bed.disk, volume).unwrap().unwrap().step;
     let last = volume::volumes(&bed.disk).unwrap().pop().unwrap().volume;
     bed.linear(SystemChange::CreateVolumes { last, data_shards: 0, holders: vec![target.clone()] });
@@ -245,8 +256,10 @@ fn volumes(bed: &mut Bed) {
 }
 
 fn groups(bed: &mut Bed) {
-    let (map, voters) = (PartitionMap::even(2), vec![NodeId(1)]);
-    let (owners, epoch) = (map.range_of(GROUP).unwrap(), map.epoch());
+    let map = PartitionMap::even(2);
+    let voters = vec![NodeId(1)];
+    let owners = map.range_of(GROUP).unwrap();
+    let epoch = map.epoch();
     let boundary = OwnerKey(owners.first.0 + 1);
     bed.flat(SystemChange::SetPartitionMap { map });
     bed.flat(SystemChange::SetGroup { record: GroupRecord::settled(GROUP, voters.clone()), expected_step: 0 });

@@ -39,7 +39,8 @@ fn file() -> NewFile {
 }
 
 fn put(text: &str) -> TreeChange {
-    let (mode, content) = (WriteMode::Overwrite, NewContent::empty());
+    let mode = WriteMode::Overwrite;
+    let content = NewContent::empty();
     TreeChange::PutFile(PutFile { path: path(text), mode, rename: None, content, file: file() })
 }
 
@@ -58,7 +59,8 @@ fn revise(bed: &mut Bed, text: &str) -> Vec<u64> {
 }
 
 fn create_session(number: usize) -> TreeChange {
-    let (session, kind) = (UploadId(id(number)), SessionKind::Sequential);
+    let session = UploadId(id(number));
+    let kind = SessionKind::Sequential;
     TreeChange::CreateSession(CreateSession { session, kind, bytes: None, ..any() })
 }
 
@@ -82,8 +84,8 @@ fn post_comment(file: EntryId) -> TreeChange {
 
 fn note_twin(step: usize, entry: EntryId) -> TreeChange {
     let twins = vec![(entry, Some(TwinRecord { there: entry, ..any() }))];
-    let (comparisons, unsettled) =
-        (vec![(SideEntry::here(entry), any())], vec![(SideEntry::here(entry), Some(UnsettledRecord::Begun))]);
+    let comparisons = vec![(SideEntry::here(entry), any())];
+    let unsettled = vec![(SideEntry::here(entry), Some(UnsettledRecord::Begun))];
     TreeChange::NoteTwins(NoteTwins { step: step as u64, twins, comparisons, unsettled, ..any() })
 }
 
@@ -93,7 +95,8 @@ pub(super) fn fill(bed: &mut Bed) {
     revise(bed, "purged");
     for file in [entry(bed, "revised"), entry(bed, "purged")] {
         for number in 0..bed.size {
-            let (author, change) = (author(UserId(2 + number as u64)), post_comment(file));
+            let author = author(UserId(2 + number as u64));
+            let change = post_comment(file);
             bed.commit(OwnerChange::Tree { bucket: TREE, author, quota_bytes: None, change });
         }
     }
@@ -162,7 +165,8 @@ fn revisions(bed: &mut Bed) {
     bed.flat(put("revised"));
     bed.flat(TreeChange::Restore { entry, rev });
     bed.flat(TreeChange::SetModified { entry, rev, client_modified_ms: 1, may_end_upload: false });
-    let (from, mode) = (changed(bed.commit(put("revised.tmp"))).entry.id, WriteMode::Overwrite);
+    let from = changed(bed.commit(put("revised.tmp"))).entry.id;
+    let mode = WriteMode::Overwrite;
     // It reads the links, up to a limit.
     bed.linear(TreeChange::Save(SaveFile { from, rev: None, to: path("revised"), mode, is_move: true }));
     bed.flat(TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None });
@@ -179,7 +183,8 @@ fn revisions(bed: &mut Bed) {
 }
 
 fn comments(bed: &mut Bed) {
-    let (file, number) = (entry(bed, "revised"), bed.size as u64 + 1);
+    let file = entry(bed, "revised");
+    let number = bed.size as u64 + 1;
     bed.flat(post_comment(file));
     bed.flat(TreeChange::Comment { file, change: CommentChange::EditComment { number, text: "b".to_owned() } });
     bed.flat(TreeChange::Comment { file, change: CommentChange::NoteNotified { number, users: vec![ANN] } });
@@ -200,7 +205,9 @@ fn copies(bed: &mut Bed) {
 }
 
 fn uploads(bed: &mut Bed) {
-    let (mode, bytes, upload) = (WriteMode::Overwrite, bed.size as u64 + 1, UploadId(id(bed.size + 1)));
+    let mode = WriteMode::Overwrite;
+    let bytes = bed.size as u64 + 1;
+    let upload = UploadId(id(bed.size + 1));
     bed.flat(create_session(bed.size));
     bed.flat(TreeChange::AbortSession { session: UploadId(id(bed.size)) });
     bed.flat(append(bed.size));
@@ -224,13 +231,17 @@ fn uploads(bed: &mut Bed) {
 }
 
 fn sharing(bed: &mut Bed) {
-    let (folder, link, bucket) = (entry(bed, "nested"), LinkId(id(bed.size)), TREE);
+    let folder = entry(bed, "nested");
+    let link = LinkId(id(bed.size));
+    let bucket = TREE;
     bed.flat(create_link(bed.size, folder));
     bed.flat(TreeChange::UpdateLink { link, update: LinkUpdate::default() });
     bed.flat(TreeChange::CountDownload { link });
     bed.flat(TreeChange::RemoveLink { link });
     bed.flat(OwnerChange::TreeShared { folder, bucket, author: author(ANN), quota_bytes: None, change: put("z") });
-    let (team, author_in_team, change) = (UserId(3), author(UserId(u64::MAX)), put("z"));
+    let team = UserId(3);
+    let author_in_team = author(UserId(u64::MAX));
+    let change = put("z");
     bed.flat(OwnerChange::TreeThroughTeam { team, folder, bucket, author: author_in_team, quota_bytes: None, change });
     let below = Below { folder, seen: None, kept: None };
     bed.flat(OwnerChange::TreeBelow { below, bucket, author: author(ANN), quota_bytes: None, change: put("z") });

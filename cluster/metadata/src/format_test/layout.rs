@@ -122,7 +122,8 @@ impl<T: Sample> Sample for Vec<T> {
 
 impl<A: Sample, B: Sample> Sample for (A, B) {
     fn samples() -> Vec<Self> {
-        let (first, second) = (A::samples(), B::samples());
+        let first = A::samples();
+        let second = B::samples();
         let count = first.len().max(second.len());
         first.into_iter().cycle().zip(second.into_iter().cycle()).take(count).collect()
     }

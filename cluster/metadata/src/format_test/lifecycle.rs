@@ -26,7 +26,8 @@ pub(super) fn samples() -> Vec<Sample> {
 }
 
 fn commands() -> Vec<Command> {
-    let (user, bucket) = (UserId(300), BucketId(3));
+    let user = UserId(300);
+    let bucket = BucketId(3);
     let versions = vec![("a/ключ".to_owned(), version_id())];
     let of_owner = [
         OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle: lifecycle() }),

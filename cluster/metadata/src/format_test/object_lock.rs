@@ -50,7 +50,9 @@ fn locked() -> ObjectLock {
 }
 
 fn commands() -> Vec<Command> {
-    let (bucket, key, version) = (BucketId(3), || "a/ключ".to_owned(), version_id());
+    let bucket = BucketId(3);
+    let key = || "a/ключ".to_owned();
+    let version = version_id();
     let default_retention =
         Some(DefaultRetention { mode: RetentionMode::Governance, period: RetentionPeriod::Days(300) });
     let changes = [

@@ -14,7 +14,8 @@ use crate::owner_change::OwnerChange;
 use crate::upload::UploadRecord;
 
 pub(super) fn samples() -> Vec<Sample> {
-    let (bucket, key) = (BucketId(3), || "a/ключ".to_owned());
+    let bucket = BucketId(3);
+    let key = || "a/ключ".to_owned();
     let written = ObjectWritten {
         version: version_id(),
         is_null: false,

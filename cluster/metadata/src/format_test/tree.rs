@@ -369,10 +369,8 @@ pub(super) fn changes() -> Vec<OwnerChange> {
         quota_bytes: None,
         change: TreeChange::CreateFolder { path: vec![name("b")], rename: None },
     };
-    let (seen, kept) = (
-        SeenEntry { entry: EntryId(8), changed_seq: 300 },
-        KeptRevision { entry: EntryId(8), rev: 70_000, rename: rename().expect("as above") },
-    );
+    let seen = SeenEntry { entry: EntryId(8), changed_seq: 300 };
+    let kept = KeptRevision { entry: EntryId(8), rev: 70_000, rename: rename().expect("as above") };
     std::iter::once(create)
         .chain(changes.into_iter().map(of_tree))
         .chain([below(None, None), below(Some(seen), Some(kept))])

@@ -22,14 +22,17 @@ fn bucket() -> BucketSpace {
 /// A key of each row of the table: its bytes, and what they mean.
 fn samples() -> Vec<(Vec<u8>, Key)> {
     let owner = OwnerKey(0x0102_0304_0506_0708);
-    let (upload, version, alias) = (UploadId([7; 16]), VersionId::new(3, 4), VersionAlias([5; 16]));
+    let upload = UploadId([7; 16]);
+    let version = VersionId::new(3, 4);
+    let alias = VersionAlias([5; 16]);
     let blob = Referent::Blob(BlobId::new(owner, 5, 6));
     let key = "a\0b".to_owned();
     let text = |text: &str| text.to_owned();
     let group = |key| Key::Group(GroupId(3), key);
     let table = |key| Key::Owner(owner, key);
     let of_bucket = |key| Key::Bucket(bucket(), key);
-    let (tree, entry) = (TreeSpace(bucket()), EntryId(11));
+    let tree = TreeSpace(bucket());
+    let entry = EntryId(11);
     let there = DestinationId(12);
     let of_replication = |key| of_bucket(BucketKey::Replication(key));
     let of_tree = |key| of_bucket(BucketKey::Tree(key));

@@ -67,7 +67,8 @@ impl Bucket {
 
     /// Returns the expired versions, read page by page like the lifecycle job does.
     fn expired(&self, page: usize) -> Vec<(String, VersionId)> {
-        let (space, mut expired) = (BucketSpace::new(owner(), BUCKET), Vec::new());
+        let space = BucketSpace::new(owner(), BUCKET);
+        let mut expired = Vec::new();
         let mut list = ListVersions { limit: page, ..ListVersions::default() };
         loop {
             let page = query::expired_versions(&self.0.records, space, &list, self.0.time_ms).unwrap();

@@ -157,7 +157,8 @@ fn a_rule() -> impl Strategy<Value = LifecycleRule> {
 proptest! {
     #[test]
     fn nothing_ends_before_its_days_or_a_day_later(from_ms in 0..u64::MAX / 4, days in 1u32..40_000) {
-        let (end, full) = (midnight_after(from_ms, days, DAY_MS), u64::from(days) * DAY_MS);
+        let end = midnight_after(from_ms, days, DAY_MS);
+        let full = u64::from(days) * DAY_MS;
         prop_assert!(end > from_ms + full && end <= from_ms + full + DAY_MS);
         prop_assert_eq!(end % DAY_MS, 0);
     }

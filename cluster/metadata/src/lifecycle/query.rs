@@ -69,7 +69,8 @@ pub fn expired_versions(
     let mut expired = Vec::new();
     let mut newer: Option<(&str, u64, VersionPosition)> = None;
     for (at, listed) in page.versions.iter().enumerate() {
-        let (key, record) = (listed.key.as_str(), &listed.record);
+        let key = listed.key.as_str();
+        let record = &listed.record;
         let place = match newer {
             _ if listed.is_latest => {
                 // At the end of a page this is a guess, which `apply` checks.

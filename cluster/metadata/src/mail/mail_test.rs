@@ -20,7 +20,9 @@ fn commit(group: &mut TestGroup, change: MailChange) -> Outcome {
 }
 
 fn invite(name: &str) -> MailChange {
-    let (name, address, language) = (name.to_owned(), ADDRESS.to_owned(), MailLanguage::English);
+    let name = name.to_owned();
+    let address = ADDRESS.to_owned();
+    let language = MailLanguage::English;
     MailChange::InviteUser { name, admin: false, quota_bytes: None, address, language, token: [0; 32], sealed: None }
 }
 
@@ -48,7 +50,9 @@ fn group() -> TestGroup {
 
 fn forget(group: &mut TestGroup, token: u8) -> Outcome {
     let sign_ins = query::recipient(&group.records, ANN).unwrap().unwrap().sign_ins;
-    let (kind, address, sealed) = (MailKind::Password, ADDRESS.to_owned(), Bytes::new());
+    let kind = MailKind::Password;
+    let address = ADDRESS.to_owned();
+    let sealed = Bytes::new();
     commit(group, MailChange::SendMailLink { user: ANN, kind, address, sign_ins, token: [token; 32], sealed })
 }
 
@@ -111,11 +115,14 @@ fn no_invitation_gives_a_user_away() {
 
 #[test]
 fn who_reads_the_alarms_does_not_become_root() {
-    let (mut group, user) = (group(), UserId::ROOT);
+    let mut group = group();
+    let user = UserId::ROOT;
     let change = SetPassword { user, hash: hash(), ends_app_passwords: false, expected: None };
     group.commit_system(SystemChange::SetPassword(change));
     set_address(&mut group, user, ADDRESS);
-    let (kind, address, sealed) = (MailKind::Password, ADDRESS.to_owned(), Bytes::new());
+    let kind = MailKind::Password;
+    let address = ADDRESS.to_owned();
+    let sealed = Bytes::new();
     let change = MailChange::SendMailLink { user, kind, address, sign_ins: Some(1), token: [1; 32], sealed };
     assert_eq!(commit(&mut group, change), Outcome::Refused(Refusal::NoSuchMailLink));
 }
@@ -182,7 +189,8 @@ fn a_clock_that_was_ahead_holds_back_no_mail_and_prolongs_no_link() {
 
 #[test]
 fn a_flood_is_a_few_mails_and_crowds_nobody_out() {
-    let (mut group, mut sent) = (group(), 0);
+    let mut group = group();
+    let mut sent = 0;
     for _ in 0..100 {
         mention(&mut group, "eve");
         if let Some(mail) = queued(&group, MailKind::Mentions).filter(|mail| mail.due_ms <= group.time_ms) {

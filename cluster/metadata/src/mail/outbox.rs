@@ -70,7 +70,8 @@ pub(super) fn enqueue(
     more: u64,
     wait_ms: u64,
 ) {
-    let (number, due_ms) = (draft.next_clock(), draft.time_ms + wait_ms);
+    let number = draft.next_clock();
+    let due_ms = draft.time_ms + wait_ms;
     let mail =
         QueuedMailRecord { to, kind, number, notes, more, first_due_ms: due_ms, due_ms, deferrals: 0, problem: None };
     draft.put(SystemSpace.queued_mail(to, kind.number()), &mail);
@@ -100,7 +101,8 @@ pub(super) fn settle(
     more: u64,
     result: &MailResult,
 ) -> Decision<()> {
-    let (to, kind) = (mail.to, mail.kind);
+    let to = mail.to;
+    let kind = mail.kind;
     let key = SystemSpace.queued_mail(to, kind.number());
     record_result(draft, &mail, result)?;
     let retry = match result {
@@ -122,7 +124,8 @@ pub(super) fn settle(
     {
         store_with_full_lifetime(draft, to, kind, link);
     }
-    let (notes, more) = (mail.notes.into_iter().skip(notes).collect::<Vec<_>>(), mail.more.saturating_sub(more));
+    let notes = mail.notes.into_iter().skip(notes).collect::<Vec<_>>();
+    let more = mail.more.saturating_sub(more);
     if notes.is_empty() && more == 0 {
         draft.delete(key);
     } else {
@@ -154,7 +157,8 @@ fn record_result(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailRe
 }
 
 pub(super) fn announce(draft: &mut Draft<'_>, news: &[AlarmNews]) -> Decision<()> {
-    let (mut state, admins) = (query::mail_state(draft.view())?, query::alarm_recipients(draft.view())?);
+    let mut state = query::mail_state(draft.view())?;
+    let admins = query::alarm_recipients(draft.view())?;
     for AlarmNews { host, name, is_raised, sealed } in news {
         let alarm = (*host, name.clone());
         match (*is_raised, state.alarms.contains(&alarm)) {

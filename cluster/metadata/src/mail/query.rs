@@ -112,7 +112,9 @@ pub struct Backlog {
 
 /// Summarizes the outbox, and lists up to `limit` mails that are due.
 pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Backlog> {
-    let (mut all, mut due, mut unreadable) = (Backlog::default(), Vec::new(), None);
+    let mut all = Backlog::default();
+    let mut due = Vec::new();
+    let mut unreadable = None;
     view.scan(SystemSpace.queued_mails().bounds(), &mut |_, value| {
         let mail = match QueuedMailRecord::from_bytes(value) {
             Ok(mail) => mail,

@@ -155,7 +155,8 @@ pub(crate) fn divide(
     }
     let stays = RangeRecord { first: expected.first, last: OwnerKey(boundary.0 - 1) };
     let goes = RangeRecord { first: *boundary, last: expected.last };
-    let (new, level) = (GroupSpace(*child), decisions.level);
+    let new = GroupSpace(*child);
+    let level = decisions.level;
     let mut writes = vec![
         put(space.range(), stays.to_bytes_at(level)),
         put(new.range(), goes.to_bytes_at(level)),

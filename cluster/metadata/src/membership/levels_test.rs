@@ -28,7 +28,8 @@ fn check(script: &str, expected: Expect) {
                 group.commit_system(SystemChange::UpdateNode { node: NodeId(node.parse().unwrap()), update })
             }
             [node, "writes", newest] => {
-                let (node, newest) = (NodeId(node.parse().unwrap()), Level(newest.parse().unwrap()));
+                let node = NodeId(node.parse().unwrap());
+                let newest = Level(newest.parse().unwrap());
                 group.commit_system(SystemChange::ReportLevel { node, newest })
             }
             _ => panic!("{line}"),

@@ -38,7 +38,8 @@ fn run(group: &mut TestGroup, line: &str) -> String {
         "groups" => {
             return list(query::groups(&group.records).unwrap(), |group| {
                 let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-                let (voters, target) = (numbers(&group.voters), numbers(&group.target));
+                let voters = numbers(&group.voters);
+                let target = numbers(&group.target);
                 format!("{}: {voters:?} → {target:?}, step {}", group.group.0, group.step)
             });
         }

@@ -131,7 +131,9 @@ impl Bench {
     fn splits(&self) -> String {
         let mut out = String::new();
         for split in query::splits(&self.records).unwrap() {
-            let (parent, child, boundary) = (split.parent.0, split.child.0, split.boundary.0);
+            let parent = split.parent.0;
+            let child = split.child.0;
+            let boundary = split.boundary.0;
             writeln!(out, "{parent} at {boundary:x} → {child}, floor {:?}", split.floor).unwrap();
         }
         for group in query::groups(&self.records).unwrap() {

@@ -57,7 +57,8 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEven
 /// covers all deleted buckets. The events for one target move at once, to stay in order. Returns false if another
 /// command must continue.
 pub(crate) fn move_events_to_first_key(draft: &mut Draft<'_>, space: BucketSpace) -> Result<bool> {
-    let (from, to) = (OwnerSpace(space.owner), OwnerSpace(spread::user_keys_in_group(draft, space).first));
+    let from = OwnerSpace(space.owner);
+    let to = OwnerSpace(spread::user_keys_in_group(draft, space).first);
     if !space.bucket.is_spread() || from == to {
         return Ok(true);
     }

@@ -92,11 +92,13 @@ impl BucketDraft<'_, '_> {
             self.draft.put(self.space.alias(key, alias), &version);
         }
         self.draft.observe_clock(version.clock());
-        let (replication, lock) = (Replication::default(), ObjectLock::NONE);
+        let replication = Replication::default();
+        let lock = ObjectLock::NONE;
         let mut record = VersionRecord { version, is_null, modified_ms, kind, replication, lock, options };
         if let Some(rules) = self.rules.as_ref().filter(|_| !is_null) {
             // The rows of the outbox are in the order of their arrival, and each has a clock of its own.
-            let (wanted, clock) = (rules.destinations_for(key, &record.kind), self.draft.next_clock());
+            let wanted = rules.destinations_for(key, &record.kind);
+            let clock = self.draft.next_clock();
             self.enqueue(key, &mut record, &wanted, NewOutboxRow::for_version(clock))?;
         }
         self.insert(key, &record)?;

@@ -58,7 +58,8 @@ fn counting(records: MemoryView) -> Counting {
 }
 
 fn assert_cost(view: &Counting, scans_max: usize, visited_max: usize) {
-    let (scans, visited) = (view.scans.get(), view.visited.get());
+    let scans = view.scans.get();
+    let visited = view.visited.get();
     assert!(scans <= scans_max && visited <= visited_max, "{scans} scans, {visited} records");
 }
 

@@ -85,7 +85,9 @@ fn retention() -> impl Strategy<Value = Retention> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (key, pick, bypass) = (|| 0..KEYS.len(), || 0..8_usize, any::<bool>);
+    let key = || 0..KEYS.len();
+    let pick = || 0..8_usize;
+    let bypass = any::<bool>;
     let default =
         (mode(), 1..3_u32).prop_map(|(mode, days)| DefaultRetention { mode, period: RetentionPeriod::Days(days) });
     prop_oneof![
@@ -200,7 +202,9 @@ impl Run {
             }
             Step::Retain { pick, retention, bypass } => {
                 let Some((key, version)) = self.pick(*pick) else { return };
-                let (bucket, retention, bypass_governance) = (BUCKET, *retention, *bypass);
+                let bucket = BUCKET;
+                let retention = *retention;
+                let bypass_governance = *bypass;
                 OwnerChange::SetRetention { bucket, key, version, retention, bypass_governance }
             }
             Step::Hold { pick, is_on } => {
@@ -234,7 +238,9 @@ impl Run {
 
     fn upload(&mut self, key: &str, lock: ObjectLock) {
         self.uploads += 1;
-        let (bucket, upload, key) = (BUCKET, UploadId([self.uploads; 16]), key.to_owned());
+        let bucket = BUCKET;
+        let upload = UploadId([self.uploads; 16]);
+        let key = key.to_owned();
         self.group.commit(OwnerChange::CreateUpload {
             bucket,
             upload,
@@ -284,7 +290,8 @@ fn what_arrives_from_elsewhere_is_locked_as_new_versions_are() {
     let mut run = Run::new();
     let default = DefaultRetention { mode: RetentionMode::Compliance, period: RetentionPeriod::Days(1) };
     run.step(&Step::SetDefault(Some(default)));
-    let (object, marker) = (VersionId::new(1, 1), VersionId::new(2, 1));
+    let object = VersionId::new(1, 1);
+    let marker = VersionId::new(2, 1);
     run.arrive("old", object, false);
     run.arrive("old", marker, true);
     let versions = run.versions();

@@ -134,7 +134,8 @@ pub(crate) fn list_keys(keys: &mut impl ObjectKeys, list: &ListObjects) -> Resul
     }
 
     let mut page = ObjectPage::default();
-    let (mut last, mut key_bytes) = (None, 0);
+    let mut last = None;
+    let mut key_bytes = 0;
     while let Some(key) = keys.key()? {
         if page.objects.len() + page.common_prefixes.len() == list.limit || key_bytes >= PAGE_PATH_BYTES {
             page.next = last;

@@ -76,7 +76,8 @@ pub(crate) fn rename_once(
     rename: &Rename<'_>,
 ) -> Decision<Outcome> {
     let space = BucketSpace::new(owner, bucket);
-    let (place, asked) = (space.rename(token), rename.digest());
+    let place = space.rename(token);
+    let asked = rename.digest();
     if let Some(done) = draft.get::<RenameRecord>(&place)? {
         return match done.asked == asked {
             true => Ok(Outcome::ObjectWritten(done.written)),
@@ -108,7 +109,10 @@ fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, place: &[u8]) -> Result
     let all = space.renames();
     let behind = all.clone().starting_at(place.to_vec());
     let before = KeyRange { from: all.from, to: place.to_vec() };
-    let (now_ms, mut looked_at, mut old, mut unreadable) = (draft.earliest_ms, 0, Vec::new(), None);
+    let now_ms = draft.earliest_ms;
+    let mut looked_at = 0;
+    let mut old = Vec::new();
+    let mut unreadable = None;
     for range in [behind, before] {
         draft.view().scan(range.bounds(), &mut |key, value| {
             if looked_at == EXPIRY_CHECKS {

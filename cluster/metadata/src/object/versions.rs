@@ -100,7 +100,8 @@ impl BucketDraft<'_, '_> {
 
     /// Inserts a version that was written elsewhere among those that are here, ordered by its id.
     pub(crate) fn insert(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
-        let (owner, bucket) = (self.space.owner, self.space.bucket);
+        let owner = self.space.owner;
+        let bucket = self.space.bucket;
         let latest = query::version(self.draft.view(), owner, bucket, key, VersionSelector::Latest)?;
         let is_latest = latest.is_none_or(|(latest, _)| latest.version < record.version);
         if is_latest {
@@ -123,7 +124,8 @@ impl BucketDraft<'_, '_> {
         selector: VersionSelector,
         bypass_governance: bool,
     ) -> Result<Result<ObjectDeleted, Refusal>> {
-        let (owner, bucket) = (self.space.owner, self.space.bucket);
+        let owner = self.space.owner;
+        let bucket = self.space.bucket;
         let found = query::version(self.draft.view(), owner, bucket, key, selector)?;
         let Some((record, was_latest)) = found.filter(|(record, _)| record.is_addressable_by(selector)) else {
             return Ok(Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false }));

@@ -203,7 +203,8 @@ fn put_keys<'k>(
     user: UserId,
     keys: impl Iterator<Item = &'k AccessKeyRecord>,
 ) -> Decision<(Vec<String>, Vec<String>)> {
-    let (mut put, mut taken) = (Vec::new(), Vec::new());
+    let mut put = Vec::new();
+    let mut taken = Vec::new();
     for key in keys {
         let standing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(&key.access_key))?;
         if standing.is_some_and(|standing| standing.user != user) {

@@ -138,7 +138,8 @@ impl World {
             let password = account::query::password(records, user.id).unwrap().map(|password| password.hash.phc);
             let home = query::home_of(records, user.id).unwrap().map_or('-', |home| char::from(home[0]));
             let state = if user.enabled { "" } else { " disabled" };
-            let (password, quota) = (password.unwrap_or_default(), user.quota_bytes.unwrap_or(0));
+            let password = password.unwrap_or_default();
+            let quota = user.quota_bytes.unwrap_or(0);
             format!("{} from {home}{state} keys {keys:?} password {password:?} quota {quota}", user.name)
         });
         lines.collect::<Vec<_>>().join("\n")

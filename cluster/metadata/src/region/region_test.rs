@@ -57,8 +57,10 @@ fn list(group: &TestGroup) -> String {
     let regions = query::regions(&group.records).unwrap();
     let tokens = query::region_tokens(&group.records).unwrap();
     let regions = regions.iter().map(|record| {
-        let (cluster, urls) = (char::from(record.region.cluster[0]), record.region.urls.join(","));
-        let (limit, paused) = (record.bytes_per_second, record.paused);
+        let cluster = char::from(record.region.cluster[0]);
+        let urls = record.region.urls.join(",");
+        let limit = record.bytes_per_second;
+        let paused = record.paused;
         format!("{} cluster {cluster} at {urls} limit {limit:?} paused {paused}", record.name())
     });
     let tokens = tokens.iter().map(|token| {

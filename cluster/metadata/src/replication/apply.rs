@@ -29,7 +29,8 @@ const LEFT_BEHIND_MAX: usize = 100_000;
 /// versions was deleted. The bucket then still exists, and a write to it in between keeps it. Refused while there are
 /// too many outbox rows, until the sender has deleted those whose versions are gone.
 pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
-    let (all, memories) = (bucket.space.all_of_replication(), bucket.space.absent_versions());
+    let all = bucket.space.all_of_replication();
+    let memories = bucket.space.absent_versions();
     let view = bucket.draft.view();
     let mut keys = first_keys(view, &all, LEFT_BEHIND_MAX + 1)?;
     let is_all = keys.len() <= LEFT_BEHIND_MAX;

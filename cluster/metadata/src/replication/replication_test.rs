@@ -74,7 +74,9 @@ enum Step {
 }
 
 fn steps(regions: usize) -> impl Strategy<Value = Step> {
-    let (region, key, pick) = (move || 0..regions, || 0..KEYS.len(), || 0..6_usize);
+    let region = move || 0..regions;
+    let key = || 0..KEYS.len();
+    let pick = || 0..6_usize;
     prop_oneof![
         6 => (region(), key()).prop_map(|(region, key)| Step::Put { region, key }),
         3 => (region(), key()).prop_map(|(region, key)| Step::Delete { region, key }),
@@ -211,7 +213,8 @@ impl Regions {
     }
 
     fn outbox(&self, region: usize) -> Vec<(DestinationId, u64, OutboxRecord)> {
-        let (records, space) = (&self.groups[region].records, BucketSpace::new(owner(), BUCKET));
+        let records = &self.groups[region].records;
+        let space = BucketSpace::new(owner(), BUCKET);
         let counts = query::outbox_counts(records, space).unwrap();
         let mut all = Vec::new();
         for (destination, counts) in counts {
@@ -483,7 +486,8 @@ fn pieces_that_became_a_version_are_nobody_elses() {
     let (_, _, row) = regions.outbox(0).remove(0);
     let source = Source::read(&regions.groups[0].records, owner(), BUCKET, &row).unwrap();
     let Some(Source::Version(SourceVersion { replica, .. })) = source else { panic!("{source:?}") };
-    let (upload, md5) = (UploadId(replica.version.0), [1; 16]);
+    let upload = UploadId(replica.version.0);
+    let md5 = [1; 16];
     let create = OwnerChange::CreateUpload {
         bucket: BUCKET,
         upload,

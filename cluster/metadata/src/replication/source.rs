@@ -43,7 +43,8 @@ impl Source {
         bucket: BucketId,
         row: &OutboxRecord,
     ) -> Result<Option<Self>> {
-        let (key, version) = (row.key.clone(), row.version);
+        let key = row.key.clone();
+        let version = row.version;
         if let Some(tags) = row.tags.clone() {
             return Ok(Some(Self::Tags { key, version, tags }));
         }
@@ -73,7 +74,8 @@ impl Source {
             tags_clock: version.replication.tags_clock,
             object,
         };
-        let (parts, sealed_key) = (parts(view, owner, &content)?, version.options.sealed_key);
+        let parts = parts(view, owner, &content)?;
+        let sealed_key = version.options.sealed_key;
         Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias, is_replica })))
     }
 }

@@ -405,7 +405,8 @@ fn uploads_are_paged_by_key_and_upload() {
 
 /// Keys that are not folded, and the common prefixes.
 fn naive(keys: &BTreeSet<String>, prefix: &str, delimiter: Option<&str>) -> (Vec<String>, Vec<String>) {
-    let (mut own, mut folded) = (Vec::new(), BTreeSet::new());
+    let mut own = Vec::new();
+    let mut folded = BTreeSet::new();
     for key in keys.iter().filter(|key| key.starts_with(prefix)) {
         match delimiter.and_then(|delimiter| Some(key[prefix.len()..].find(delimiter)? + delimiter.len())) {
             Some(end) => drop(folded.insert(key[..prefix.len() + end].to_owned())),
@@ -421,14 +422,17 @@ proptest! {
         keys in prop::collection::btree_set("[ab/é]{1,5}", 0..20), prefix in "[ab/]{0,2}",
         delimiter in prop::option::of("[b/é]{1,2}"), limit in 1_usize..5,
     ) {
-        let (mut group, bucket) = (TestGroup::new(), BucketId(1));
+        let mut group = TestGroup::new();
+        let bucket = BucketId(1);
         group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
         for key in &keys {
             group.commit(OwnerChange::PutObject(put_object(bucket, key)));
         }
         let expected = naive(&keys, &prefix, delimiter.as_deref());
 
-        let (mut objects, mut prefixes, mut after) = (Vec::new(), Vec::new(), None);
+        let mut objects = Vec::new();
+        let mut prefixes = Vec::new();
+        let mut after = None;
         loop {
             let list = ListObjects { prefix: prefix.clone(), delimiter: delimiter.clone(), after, limit };
             let page = list_objects(&group.records, owner(), bucket, &list).unwrap();
@@ -440,7 +444,9 @@ proptest! {
         }
         prop_assert_eq!(&(objects, prefixes), &expected);
 
-        let (mut versions, mut prefixes, mut after) = (Vec::new(), Vec::new(), None);
+        let mut versions = Vec::new();
+        let mut prefixes = Vec::new();
+        let mut after = None;
         loop {
             let list = ListVersions { prefix: prefix.clone(), delimiter: delimiter.clone(), after, limit };
             let page = list_versions(&group.records, owner(), bucket, &list).unwrap();

@@ -35,7 +35,8 @@ fn system() -> TestGroup {
 
 /// Returns the id that the name gets.
 fn reserve(group: &mut TestGroup, owner: UserId, name: &str) -> Option<BucketId> {
-    let (location, object_lock) = (String::new(), false);
+    let location = String::new();
+    let object_lock = false;
     group.commit_system(SystemChange::ReserveSpreadName { name: name.to_owned(), owner, location, object_lock });
     query::bucket_name(&group.records, name).unwrap().unwrap().spread
 }
@@ -47,10 +48,12 @@ fn commit_in(group: &mut TestGroup, bucket: BucketId, change: OwnerChange) -> Ou
 
 /// Root has `PLAIN` and three spread buckets.
 fn with_buckets() -> (TestGroup, [BucketId; 3]) {
-    let (mut group, spread) = (system(), [1, 2, 3].map(BucketId::spread));
+    let mut group = system();
+    let spread = [1, 2, 3].map(BucketId::spread);
     group.commit(OwnerChange::CreateBucket { name: "plain".to_owned(), location: String::new() });
     for (bucket, name) in spread.into_iter().zip(["a", "b", "c"]) {
-        let (name, location) = (name.to_owned(), String::new());
+        let name = name.to_owned();
+        let location = String::new();
         let create = OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false };
         assert_eq!(commit_in(&mut group, bucket, create.clone()), Outcome::BucketCreated { bucket });
         assert_eq!(commit_in(&mut group, bucket, create), Outcome::BucketCreated { bucket }, "again");
@@ -111,7 +114,8 @@ fn a_key_is_assigned_once_and_never_to_a_drive() {
 #[test]
 fn the_keys_of_a_user_end_before_another_user_a_partition_and_the_limit() {
     // The next key after this user's is that of user 394,333,442,680.
-    let (mut group, close) = (system(), UserId(19_804_568));
+    let mut group = system();
+    let close = UserId(19_804_568);
     assert!(is_user_key(OwnerKey(close.owner_key().0 + 1)));
     group.records.put(SystemSpace.user(close), Bytes::new());
     assert_eq!(reserve(&mut group, close, "close"), None);
@@ -143,7 +147,8 @@ fn after_a_split_each_group_counts_its_own_keys() {
     for (bucket, bytes) in [(a, 10), (b, 20), (c, 40)] {
         assert!(is_written(&put(&mut group, bucket, bytes, Some(70))));
     }
-    let (child, boundary) = (GroupId(2), ROOT.key_of(b));
+    let child = GroupId(2);
+    let boundary = ROOT.key_of(b);
     let range = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
     let change = GroupChange::Split(Split { child, range, boundary });
     let split = group.command(Change::Group { group: GROUP, change });
@@ -178,7 +183,9 @@ fn many_keys_are_counted_once_and_again_after_a_restore() {
     let (mut group, [a, b, _]) = with_buckets();
     put(&mut group, a, 5, None);
     assert_eq!(total(&group, PLAIN), None);
-    let (bucket, name, location) = (BucketId::spread(100), "d".to_owned(), String::new());
+    let bucket = BucketId::spread(100);
+    let name = "d".to_owned();
+    let location = String::new();
     commit_in(&mut group, bucket, OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false });
     assert_eq!(total(&group, PLAIN), Some(5));
     drop_and_clear(&mut group, a);
@@ -255,7 +262,8 @@ fn the_events_of_deleted_buckets_wait_under_one_key_and_share_its_limit() {
     let nearly_full = EventCounts { waiting: 99_998, ..EventCounts::default() };
     group.records.put(OwnerSpace(owner()).event_counts("t"), nearly_full.to_bytes());
     for bucket in buckets {
-        let (arn, events) = ("arn:minio:sqs::t:webhook".to_owned(), vec!["s3:ObjectCreated:*".to_owned()]);
+        let arn = "arn:minio:sqs::t:webhook".to_owned();
+        let events = vec!["s3:ObjectCreated:*".to_owned()];
         let rules = vec![NotificationRule { id: String::new(), arn, events, prefix: None, suffix: None }];
         let set = SetNotifications { bucket, notifications: NotificationRecord { rules } };
         commit_in(&mut group, bucket, OwnerChange::SetNotifications(set));

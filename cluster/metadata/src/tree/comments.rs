@@ -214,11 +214,13 @@ fn own_comment(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision
 
 /// Writes a comment as it is, in place of the one with its number. It checks no limit and no right.
 pub(crate) fn store(tree: &mut TreeDraft<'_, '_>, file: EntryId, new: &CommentRecord) -> Result<()> {
-    let (space, number) = (tree.space, new.number);
+    let space = tree.space;
+    let number = new.number;
     if let Some(old) = comment(tree.bucket.draft.view(), space, file, number)? {
         remove(tree, file, &old)?;
     }
-    let (before, bytes) = (count_of(tree, file)?, bytes_of(tree, new.author)? + new.counted_bytes());
+    let before = count_of(tree, file)?;
+    let bytes = bytes_of(tree, new.author)? + new.counted_bytes();
     let count = CommentCountRecord { count: before.count + 1, last_number: before.last_number.max(number) };
     let draft = &mut *tree.bucket.draft;
     draft.put(space.comment(file, number), new);
@@ -229,7 +231,8 @@ pub(crate) fn store(tree: &mut TreeDraft<'_, '_>, file: EntryId, new: &CommentRe
 }
 
 fn remove(tree: &mut TreeDraft<'_, '_>, file: EntryId, old: &CommentRecord) -> Result<()> {
-    let (before, bytes) = (count_of(tree, file)?, bytes_of(tree, old.author)?.saturating_sub(old.counted_bytes()));
+    let before = count_of(tree, file)?;
+    let bytes = bytes_of(tree, old.author)?.saturating_sub(old.counted_bytes());
     let space = tree.space;
     let draft = &mut *tree.bucket.draft;
     draft.delete(space.comment(file, old.number));

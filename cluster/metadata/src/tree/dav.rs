@@ -61,7 +61,9 @@ pub fn entries_with(
     is_wanted: impl Fn(&DavRecord) -> bool,
 ) -> Result<(Vec<EntryId>, Option<EntryId>)> {
     let range = KeyRange { from: tree.dav(from), to: tree.dav(EntryId(u64::MAX)) };
-    let (mut entries, mut rows, mut cursor) = (Vec::new(), 0, Cursor::new(view, range));
+    let mut entries = Vec::new();
+    let mut rows = 0;
+    let mut cursor = Cursor::new(view, range);
     while let Some((key, value)) = cursor.peek()? {
         if let TreeKey::Dav(entry) = tree_key(key)? {
             if entries.len() == limit || rows == ROWS_MAX {
@@ -89,7 +91,8 @@ pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, entry: EntryId, next: &DavRecord
 /// Adds the properties of a temporary file to those of the file that it was saved as, unless they do not fit.
 pub(crate) fn carry_over(tree: &mut TreeDraft<'_, '_>, from: EntryId, to: EntryId) -> Result<()> {
     let view = tree.bucket.draft.view();
-    let (added, mut record) = (dav(view, tree.space, from)?.properties, dav(view, tree.space, to)?);
+    let added = dav(view, tree.space, from)?.properties;
+    let mut record = dav(view, tree.space, to)?;
     if added.is_empty() {
         return Ok(());
     }

@@ -78,7 +78,8 @@ pub fn is_backup(name: &str) -> bool {
 /// Returns whether a program would write the next contents of `file` under this name. Many append something random to
 /// the file's name, and `mkstemp` and sed have prefixes of their own.
 pub fn is_draft_of(name: &str, file: &str) -> bool {
-    let (name, file) = (name.to_ascii_lowercase(), file.to_ascii_lowercase());
+    let name = name.to_ascii_lowercase();
+    let file = file.to_ascii_lowercase();
     let bare = name.trim_start_matches(['.', '~']);
     let is_derived = bare
         .strip_prefix(file.trim_start_matches('.'))

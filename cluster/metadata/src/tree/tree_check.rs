@@ -291,7 +291,8 @@ impl TreeRecords {
     }
 
     fn check_comments(&self) {
-        let (mut tokens, mut bytes) = (BTreeMap::new(), BTreeMap::<UserId, u64>::new());
+        let mut tokens = BTreeMap::new();
+        let mut bytes = BTreeMap::<UserId, u64>::new();
         for ((file, number), comment) in &self.comments {
             assert!(comment.number == *number && *number <= self.comment_counts[file].last_number);
             assert_eq!(tokens.insert((*file, comment.author, comment.token), *number), None, "posted twice");

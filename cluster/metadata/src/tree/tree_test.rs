@@ -286,7 +286,8 @@ impl Run {
     }
 
     fn step(&mut self, step: &Step) {
-        let (bed, model) = (&mut self.bed, &mut self.model);
+        let bed = &mut self.bed;
+        let model = &mut self.model;
         match step {
             Step::Put { at, mode, rename, letter } => {
                 let at = PATHS[*at];
@@ -313,14 +314,16 @@ impl Run {
                 assert_eq!(refusal(&outcome).is_none(), expected, "{step:?} {outcome:?}");
             }
             Step::Move { from, to, rename } => {
-                let (from, to) = (PATHS[*from], PATHS[*to]);
+                let from = PATHS[*from];
+                let to = PATHS[*to];
                 let expected = model.relocate(from, to, *rename);
                 let rename = rename.then(|| other_name(to));
                 let outcome = bed.change(TreeChange::Move { from: At::Path(path(from)), to: path(to), rename });
                 assert_eq!(refusal(&outcome).is_none(), expected, "{step:?} {outcome:?}");
             }
             Step::Copy { from, to } => {
-                let (from, to) = (PATHS[*from], PATHS[*to]);
+                let from = PATHS[*from];
+                let to = PATHS[*to];
                 let expected = model.copy(from, to, false);
                 let outcome =
                     bed.change(TreeChange::Copy { from: At::Path(path(from)), rev: None, to: path(to), rename: None });

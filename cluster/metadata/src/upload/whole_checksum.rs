@@ -79,7 +79,8 @@ fn crc_of_whole<'p>(algorithm: ChecksumAlgorithm, parts: impl Iterator<Item = (&
     // The CRC of no bytes.
     let mut whole = 0;
     // All parts but the last usually have one length.
-    let (mut length, mut zeros) = (0, polynomial.zeros(0));
+    let mut length = 0;
+    let mut zeros = polynomial.zeros(0);
     for (value, bytes) in parts {
         if bytes != length {
             (length, zeros) = (bytes, polynomial.zeros(bytes));
@@ -112,7 +113,8 @@ mod tests {
         let parts = [&b"one"[..], b"", b"and two", b"3"];
         for algorithm in ChecksumAlgorithm::ALL {
             let values: Vec<u8> = parts.iter().flat_map(|part| value(algorithm, part)).collect();
-            let (of_joined, of_values) = (value(algorithm, &parts.concat()), value(algorithm, &values));
+            let of_joined = value(algorithm, &parts.concat());
+            let of_values = value(algorithm, &values);
             let expected = match algorithm {
                 ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c => (Some(of_joined), Some(of_values)),
                 ChecksumAlgorithm::Crc64Nvme => (Some(of_joined), None),

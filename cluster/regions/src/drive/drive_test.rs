@@ -324,13 +324,15 @@ async fn whatever_is_done_both_become_the_same_and_nothing_is_lost() {
         None => 1..number("ONGGI_TEST_ROUNDS").unwrap_or(6) + 1,
     };
     for seed in seeds {
-        let (regions, mut dice) = (Regions::new().await, StdRng::seed_from_u64(seed));
+        let regions = Regions::new().await;
+        let mut dice = StdRng::seed_from_u64(seed);
         let people = People::new(regions.home.files.clone(), regions.away.files.clone(), seed);
         for stretch in 0..12 {
             for _ in 0..dice.random_range(1..12) {
                 people.change_something().await;
             }
-            let (home, away) = (regions.home.tree().await, regions.away.tree().await);
+            let home = regions.home.tree().await;
+            let away = regions.away.tree().await;
             // Lost calls interrupt these runs. In every other stretch, users make changes meanwhile.
             let busy = Some(&people).filter(|_| stretch % 2 == 1);
             for attempt in 0..dice.random_range(0..4) {

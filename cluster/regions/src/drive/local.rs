@@ -116,7 +116,9 @@ impl LocalDrive {
     }
 
     pub async fn commit(&self, below: Option<Below>, change: TreeChange) -> Result<Outcome> {
-        let (bucket, author, quota_bytes) = (self.bucket, self.author.clone(), self.quota_bytes);
+        let bucket = self.bucket;
+        let author = self.author.clone();
+        let quota_bytes = self.quota_bytes;
         let change = match below {
             Some(below) => OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change },
             None => OwnerChange::Tree { bucket, author, quota_bytes, change },
@@ -174,18 +176,21 @@ impl LocalDrive {
             }
             DriveChange::FinishFile { at, over, file, bytes, upload } => {
                 let (below, name, mode) = self.target(at, over)?;
-                let (session, path) = (upload, vec![name]);
+                let session = upload;
+                let path = vec![name];
                 (below, TreeChange::FinishSession(FinishSession { session, path, mode, rename: None, bytes, file }))
             }
             DriveChange::Move { seen, to } => {
-                let (from, path) = (At::Entry(seen.entry), vec![self.name(&to.name)?]);
+                let from = At::Entry(seen.entry);
+                let path = vec![self.name(&to.name)?];
                 (below(to.folder, Some(seen)), TreeChange::Move { from, to: path, rename: None })
             }
             DriveChange::StepAside { seen, rival } => {
                 let LiveEntry { parent, name, item, .. } = self.current_entry(seen).await?;
                 let is_folder = matches!(item, LiveItem::Folder { .. });
                 let rename = (self.names.rename)(&name, is_folder, rival.as_deref());
-                let (from, to) = (At::Entry(seen.entry), vec![rename.name(1)]);
+                let from = At::Entry(seen.entry);
+                let to = vec![rename.name(1)];
                 (below(parent, Some(seen)), TreeChange::Move { from, to, rename: Some(rename) })
             }
             DriveChange::Remove { seen, version } => {
@@ -408,10 +413,13 @@ impl LocalDrive {
         if parts.is_empty() {
             return self.data.read(&revision.content, revision.bytes, range);
         }
-        let (data, mut begin, mut sections) = (self.data.clone(), 0, Vec::new());
+        let data = self.data.clone();
+        let mut begin = 0;
+        let mut sections = Vec::new();
         for part in parts {
             let end = begin + part.bytes;
-            let (first, last) = (range.start.max(begin), range.end.min(end));
+            let first = range.start.max(begin);
+            let last = range.end.min(end);
             if first < last {
                 sections.push((part.content, part.bytes, first - begin..last - begin));
             }

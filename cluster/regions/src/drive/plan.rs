@@ -108,7 +108,8 @@ impl Requirements {
 
 impl ReconcileState {
     pub fn step(&self, pair: Pair, required: Requirements) -> Step {
-        let (here, there) = (self.live(Side::Here, pair.here), self.live(Side::There, pair.there));
+        let here = self.live(Side::Here, pair.here);
+        let there = self.live(Side::There, pair.there);
         let twin = pair.here.and_then(|here| self.twins.get(&here));
         // This is recorded, so that it still applies when the entry is processed later.
         if let Some((entry, known)) =

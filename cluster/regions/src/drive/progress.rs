@@ -99,8 +99,10 @@ pub fn compare_pages(
     here: &DriveSnapshot,
     there: &DriveSnapshot,
 ) -> Result<(Wanted, Comparisons)> {
-    let (mut pages_here, mut pages_there) = (here.folders.iter(), there.folders.iter());
-    let (mut wanted, mut comparisons) = (Wanted::new(), Comparisons::new());
+    let mut pages_here = here.folders.iter();
+    let mut pages_there = there.folders.iter();
+    let mut wanted = Wanted::new();
+    let mut comparisons = Comparisons::new();
     for (folder, comparison) in folders {
         let (seen, page) = match folder.side {
             Side::Here => (here, pages_here.next()),

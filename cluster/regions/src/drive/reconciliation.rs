@@ -72,7 +72,8 @@ impl Reconciliation<'_> {
         let created_ms = self.there.query(DriveQuery::default()).await?.created_ms;
         let turn = Turn::new(TURN);
         let other = other_drive_id(&self.cluster, created_ms);
-        let (mut retried, mut has_done_something) = (None, false);
+        let mut retried = None;
+        let mut has_done_something = false;
         while !turn.is_over() {
             let state = self.state(other, retried.clone(), &turn).await?;
             let Some(record) = state.record else {
@@ -199,7 +200,8 @@ impl Reconciliation<'_> {
             wanted.entry(entry).or_default();
         }
         // Folders that were restored before their deletion reached the other side.
-        let (other, entries) = (state.other, wanted.keys().copied().collect::<Vec<_>>());
+        let other = state.other;
+        let entries = wanted.keys().copied().collect::<Vec<_>>();
         let read = move |view: &dyn onggi_metadata::view::MetadataView, space| {
             tree::query::waiting_last(view, space, &other, &entries)
         };
@@ -218,7 +220,8 @@ impl Reconciliation<'_> {
         here: &DriveSnapshot,
         there: &DriveSnapshot,
     ) -> Result<Vec<SideEntry>> {
-        let (left_here, left_there) = (left_places(here), left_places(there));
+        let left_here = left_places(here);
+        let left_there = left_places(there);
         if left_here.is_empty() && left_there.is_empty() {
             return Ok(Vec::new());
         }
@@ -228,10 +231,8 @@ impl Reconciliation<'_> {
             ..HomeQuery::default()
         };
         let observed = self.read_home(state, folders).await?;
-        let (ask_there, ask_here) = (
-            counterpart_query(&observed, Side::Here, left_here),
-            counterpart_query(&observed, Side::There, left_there),
-        );
+        let ask_there = counterpart_query(&observed, Side::Here, left_here);
+        let ask_here = counterpart_query(&observed, Side::There, left_there);
         let (there, here) = futures::try_join!(self.there.query(ask_there), self.here.query(ask_here))?;
         let there = there.at.into_iter().flatten().map(SideEntry::there);
         Ok(there.chain(here.at.into_iter().flatten().map(SideEntry::here)).collect())
@@ -332,14 +333,17 @@ impl Reconciliation<'_> {
 
     /// Splits the request into as many calls as necessary.
     async fn read_there(&self, query: DriveQuery) -> Result<Vec<(DriveQuery, DriveSnapshot)>> {
-        let (mut entries, mut places) = (query.entries.chunks(ASKED_MAX), query.places.chunks(ASKED_MAX));
+        let mut entries = query.entries.chunks(ASKED_MAX);
+        let mut places = query.places.chunks(ASKED_MAX);
         let mut queries = Vec::new();
         loop {
-            let (entries, places) = (entries.next(), places.next());
+            let entries = entries.next();
+            let places = places.next();
             if entries.is_none() && places.is_none() && !queries.is_empty() {
                 break;
             }
-            let (entries, places) = (entries.unwrap_or_default().to_vec(), places.unwrap_or_default().to_vec());
+            let entries = entries.unwrap_or_default().to_vec();
+            let places = places.unwrap_or_default().to_vec();
             queries.push(DriveQuery { after: query.after, entries, places, folders: Vec::new() });
         }
         let seen: Vec<BoxFuture<'_, Result<(DriveQuery, DriveSnapshot)>>> =
@@ -355,7 +359,8 @@ impl Reconciliation<'_> {
     async fn record_progress(&self, state: &State<'_>, notes: ProgressUpdate) -> Result<()> {
         let step = state.step.load(Ordering::Relaxed);
         let ProgressUpdate { reached, is_set_back, twins, comparisons, unsettled } = notes;
-        let (comparisons, unsettled) = (comparisons.into_iter().collect(), unsettled.into_iter().collect());
+        let comparisons = comparisons.into_iter().collect();
+        let unsettled = unsettled.into_iter().collect();
         let mark = state.mark.load(Ordering::Relaxed);
         let note = NoteTwins { other: state.other, step, reached, mark, is_set_back, twins, comparisons, unsettled };
         match self.here.commit(None, TreeChange::NoteTwins(note)).await? {

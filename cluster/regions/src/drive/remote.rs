@@ -84,10 +84,12 @@ impl DriveAccess for RemoteDrive {
     }
 
     fn read(&self, entry: EntryId, rev: u64, range: Range<u64>) -> BoxFuture<'_, Result<ContentStream>> {
-        let (drive, end) = (self.clone(), range.end);
+        let drive = self.clone();
+        let end = range.end;
         let firsts = stream::iter(range.step_by(READ_BYTES_MAX as usize));
         let reads = firsts.map(move |first| {
-            let (drive, end) = (drive.clone(), end.min(first + READ_BYTES_MAX));
+            let drive = drive.clone();
+            let end = end.min(first + READ_BYTES_MAX);
             async move {
                 // The semaphore is never closed.
                 let _permit = drive.permits.reads.acquire().await;
@@ -182,7 +184,8 @@ impl DriveReceiver {
 
     /// Opens the drive of a user whose home is the calling region.
     async fn drive(&self, region: &str, user: &DriveUser) -> Result<LocalDrive> {
-        let (cluster, number) = (self.home(region).await?, user.number);
+        let cluster = self.home(region).await?;
+        let number = user.number;
         let read = move |view: &dyn MetadataView| {
             let mirrored = region::query::mirrored_users(view, &cluster, number.0..=number.0)?.pop();
             mirrored.map_or(Ok(None), |(_, record)| user_here(view, &record))

@@ -35,7 +35,8 @@ pub struct Round {
 impl Round {
     /// Plans a round. `is_last` says that nothing else is left to do, so folders may be deleted.
     pub fn plan(observed: &ReconcileState, wanted: &Wanted, is_last: bool) -> Self {
-        let (mut round, mut removals) = (Self { requirements: pairs(observed, wanted), ..Self::default() }, Vec::new());
+        let mut round = Self { requirements: pairs(observed, wanted), ..Self::default() };
+        let mut removals = Vec::new();
         for (pair, required) in round.requirements.clone() {
             match observed.step(pair, required) {
                 Step::Settled => {}

@@ -98,8 +98,10 @@ impl DriveSyncJob {
     pub async fn run(self, stop: CancellationToken) {
         let mut interval = tokio::time::interval(INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut running, mut kept) = (JoinSet::new(), HashMap::<Key, ScheduledDrive>::new());
-        let (mut roster_at, mut may_look) = (Some(Instant::now()), true);
+        let mut running = JoinSet::new();
+        let mut kept = HashMap::<Key, ScheduledDrive>::new();
+        let mut roster_at = Some(Instant::now());
+        let mut may_look = true;
         loop {
             tokio::select! {
                 biased;
@@ -187,7 +189,8 @@ impl DriveSyncJob {
     }
 
     async fn seq_here(&self, user: &UserRecord) -> Result<Option<u64>> {
-        let (owner, user) = (user.id.owner_key(), user.clone());
+        let owner = user.id.owner_key();
+        let user = user.clone();
         let found = self.metadata.read(Route::Owner(owner), move |view| find_drive(view, &user)).await?;
         Ok(found.map(|(_, seq)| seq))
     }
@@ -223,8 +226,10 @@ impl DriveSyncJob {
                 kept.retries_at = now + kept.retry_interval;
                 kept.retry_interval = (kept.retry_interval * 2).min(RETRY_INTERVAL_MAX);
             }
-            let (job, key) = (self.clone(), kept.found.key.clone());
-            let (user, cluster) = (kept.found.user.clone(), kept.found.cluster);
+            let job = self.clone();
+            let key = kept.found.key.clone();
+            let user = kept.found.user.clone();
+            let cluster = kept.found.cluster;
             running.spawn(async move {
                 let reconciled = job.reconcile(user, cluster, &key.1, retries).await;
                 TaskResult::Drive(key, reconciled)
@@ -234,7 +239,8 @@ impl DriveSyncJob {
 
     async fn reconcile(&self, user: UserRecord, cluster: ClusterId, region: &str, retries: bool) -> Result<Reconciled> {
         let called = DriveUser { number: user.id, name: user.name.clone() };
-        let (link, permits) = (self.link.clone(), self.permits.for_region(region));
+        let link = self.link.clone();
+        let permits = self.permits.for_region(region);
         let there = RemoteDrive { link, permits, region: region.to_owned(), user: called };
         let partner = Partner { region: region.to_owned(), cluster };
         let here = LocalDrive::open(self.metadata.clone(), self.data.clone(), user, partner, self.names).await?;
@@ -291,7 +297,9 @@ impl ScheduledDrive {
                 if reconciled.problems != self.last.problems
                     && let Some(problem) = reconciled.problems.first()
                 {
-                    let (user, region, entries) = (self.found.user.id.0, &self.found.key.1, reconciled.problems.len());
+                    let user = self.found.user.id.0;
+                    let region = &self.found.key.1;
+                    let entries = reconciled.problems.len();
                     tracing::warn!(
                         user,
                         region,

@@ -86,7 +86,8 @@ impl Transfer<'_> {
         let preparing: Vec<BoxFuture<'_, _>> =
             actions.iter().map(|(_, planned)| self.prepare(planned).boxed()).collect();
         let prepared: Vec<Prepared> = stream::iter(preparing).buffered(READS_AT_ONCE_MAX).try_collect().await?;
-        let (mut changes, mut done) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut done = Vec::new();
         for ((pair, planned), prepared) in actions.into_iter().zip(prepared) {
             match prepared {
                 Prepared::Change(change) => changes.push(((pair, planned), change)),
@@ -159,7 +160,8 @@ impl Transfer<'_> {
 
     /// Uploads a large file piece by piece. Returns `None` if the transfer continues in the next turn.
     async fn send_pieces(&self, on: Side, from: &LiveEntry, bytes: u64, etag: ETag) -> Result<Option<UploadId>> {
-        let (source, target) = (self.side(on.other()), self.side(on));
+        let source = self.side(on.other());
+        let target = self.side(on);
         if !self.turn.may_send_piece() {
             return Ok(None);
         }
@@ -187,7 +189,8 @@ impl Transfer<'_> {
 
 /// Splits the steps into calls. Each call is for one side and has a limited size. Large files get a call of their own.
 fn batches(actions: Vec<(Pair, PlannedChange)>) -> Vec<Vec<(Pair, PlannedChange)>> {
-    let (mut here, mut there) = (Batcher::default(), Batcher::default());
+    let mut here = Batcher::default();
+    let mut there = Batcher::default();
     for (pair, planned) in actions {
         let bytes = match &planned {
             PlannedChange::Make { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. }

@@ -240,7 +240,8 @@ mod tests {
     }
 
     fn seen() -> DriveSnapshot {
-        let (entry, parent) = (EntryId(300), EntryId::ROOT);
+        let entry = EntryId(300);
+        let parent = EntryId::ROOT;
         let live = |item| Whereabouts::Live(LiveEntry { entry, parent, name: name("Ä"), changed_seq: 299, item });
         DriveSnapshot {
             created_ms: 1_790_000_000_000,
@@ -261,7 +262,8 @@ mod tests {
     }
 
     fn changes() -> Vec<DriveChange> {
-        let (seen, upload) = (SeenEntry { entry: EntryId(300), changed_seq: 299 }, UploadId([0x55; 16]));
+        let seen = SeenEntry { entry: EntryId(300), changed_seq: 299 };
+        let upload = UploadId([0x55; 16]);
         let over = |rival| Some(ReplacedFile { seen, rev: 300, rival });
         let rival = Some("eu".to_owned());
         vec![
@@ -279,7 +281,9 @@ mod tests {
 
     #[test]
     fn bytes_of_version_1_stay_as_they_are() {
-        let (number, entry, upload) = (UserId(300), EntryId(300), UploadId([0x55; 16]));
+        let number = UserId(300);
+        let entry = EntryId(300);
+        let upload = UploadId([0x55; 16]);
         let user = || DriveUser { number, name: "ann".to_owned() };
         let query = DriveQuery {
             after: Some(300),

@@ -171,7 +171,8 @@ struct Wire {
 
 impl Wire {
     fn to(region: &Region, from: &str, is_faulty: bool) -> Arc<Self> {
-        let (metadata, data) = (region.cluster.metadata(), region.cluster.data());
+        let metadata = region.cluster.metadata();
+        let data = region.cluster.data();
         let keys = KeyRing::new(metadata.clone(), region.secrets(), None);
         let receiver = RegionReceiver::new(metadata, data, keys, region.secrets(), NAME_RULES, translate_policy);
         let (calls, is_old, wish) = Default::default();
@@ -204,7 +205,9 @@ impl RegionLink for Wire {
         if let (RegionMethod::CompareUsers, Some(wanted)) = (call.method, self.wish.lock().unwrap().clone()) {
             return Box::pin(std::future::ready(Ok(ComparedUsers { wanted }.to_bytes())));
         }
-        let (receiver, from, is_lost) = (self.receiver.clone(), self.from.clone(), self.is_faulty && number % 7 == 6);
+        let receiver = self.receiver.clone();
+        let from = self.from.clone();
+        let is_lost = self.is_faulty && number % 7 == 6;
         Box::pin(async move {
             let answer = receiver.answer(&from, call.method, call.head, Box::pin(stream::empty())).await;
             if is_lost { Err(Error::new(ErrorKind::OutcomeUnknown, "the answer is lost")) } else { answer }
@@ -227,7 +230,8 @@ async fn users_arrive_once_and_then_it_is_quiet() {
     let wire = Wire::to(&there, "here", true);
     here.send(&wire);
     here.wait_until_told("there").await;
-    let (mut at_home, mut elsewhere) = (user_names(&here.cluster).await, user_names(&there.cluster).await);
+    let mut at_home = user_names(&here.cluster).await;
+    let mut elsewhere = user_names(&there.cluster).await;
     at_home.sort();
     elsewhere.sort();
     assert!(at_home == elsewhere, "{} of {} are there", elsewhere.len(), at_home.len());
@@ -238,7 +242,8 @@ async fn users_arrive_once_and_then_it_is_quiet() {
 
     let calls = wire.calls();
     // An unrelated change in the system group causes no calls.
-    let (name, owner) = ("photos".to_owned(), UserId::ROOT);
+    let name = "photos".to_owned();
+    let owner = UserId::ROOT;
     here.change(SystemChange::ReserveBucketName { name, owner, location: String::new(), object_lock: false }).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(wire.calls(), calls, "calls were made although no account had changed");

@@ -257,7 +257,8 @@ impl MirrorReceiver {
     }
 
     async fn set(&self, user: UserId, bucket: BucketId, settings: MirroredSettings, policy_level: Level) -> Result<()> {
-        let (owner, digest) = (user.key_of(bucket), crate::mirror::account::digest(&settings));
+        let owner = user.key_of(bucket);
+        let digest = crate::mirror::account::digest(&settings);
         let read = move |view: &dyn MetadataView| record(view, &BucketSpace::new(owner, bucket).mirrored());
         let told: Option<MirroredBucketRecord> = self.metadata.read(Route::Owner(owner), read).await?;
         if told.is_some_and(|told| told.digest == digest) {

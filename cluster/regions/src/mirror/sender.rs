@@ -58,7 +58,8 @@ impl MirrorSender {
     }
 
     pub async fn run(self, stop: CancellationToken) {
-        let (mut running, mut syncs) = (JoinSet::new(), RegionSyncs::new());
+        let mut running = JoinSet::new();
+        let mut syncs = RegionSyncs::new();
         let mut seen = None;
         loop {
             tokio::select! {
@@ -209,7 +210,8 @@ struct LeftOut {
 
 impl AccountSync {
     pub fn new(agreement: u64) -> Self {
-        let (now, confirmed) = (Instant::now(), HashMap::new());
+        let now = Instant::now();
+        let confirmed = HashMap::new();
         Self {
             agreement,
             confirmed,
@@ -244,7 +246,8 @@ impl AccountSync {
         if self.agreement != accounts.agreement {
             self = Self::new(accounts.agreement);
         }
-        let (mut progress, begun) = (Progress::default(), Instant::now());
+        let mut progress = Progress::default();
+        let begun = Instant::now();
         if self.compares_at.take_if(|at| *at <= begun).is_some() {
             self.confirmed.clear();
         }
@@ -314,7 +317,8 @@ impl AccountSync {
             let page = sender.metadata.read(Route::System, move |view| Page::read(view, number)).await?;
             progress.reading += begun.elapsed();
             progress.revision.get_or_insert(page.revision);
-            let (digest, is_last) = (page.digest(), page.is_last);
+            let digest = page.digest();
+            let is_last = page.is_last;
             let left_out = match self.confirmed.remove(&number).filter(|(told, _)| *told == digest) {
                 Some((_, left_out)) => left_out,
                 None => send_page(sender, region, number, page).await?,
@@ -350,7 +354,8 @@ async fn is_rolled_back(sender: &MirrorSender, error: &Error, offered: Option<u6
 async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page) -> Result<LeftOut> {
     let mut left_out = LeftOut::default();
     let first = number * PAGE_NUMBERS;
-    let (last, revision) = (first + PAGE_NUMBERS - 1, page.revision);
+    let last = first + PAGE_NUMBERS - 1;
+    let revision = page.revision;
     let compare = CompareUsers { revision, first, last, users: page.users };
     let compared: ComparedUsers = call(sender, region, RegionMethod::CompareUsers, &compare).await?;
     let mut wanted = compared.wanted;
@@ -361,7 +366,8 @@ async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page)
         let (revision, seen, accounts) =
             sender.metadata.read(Route::System, move |view| next_accounts(view, &asked)).await?;
         wanted.drain(..seen);
-        let (mut names, mut users) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut users = Vec::new();
         for account in accounts {
             let name = account.name().to_owned();
             if account.bytes() > ACCOUNT_BYTES_MAX {
@@ -392,7 +398,9 @@ async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page)
 /// Returns the first of the wanted accounts: their revision, how many numbers were processed, and the accounts. Users
 /// who were deleted or are not replicated are omitted, whatever the region asks for.
 fn next_accounts(view: &dyn MetadataView, wanted: &[UserId]) -> Result<(u64, usize, Vec<Account>)> {
-    let (mut seen, mut bytes, mut accounts) = (0, 0, Vec::new());
+    let mut seen = 0;
+    let mut bytes = 0;
+    let mut accounts = Vec::new();
     for number in wanted.iter().take(PUT_USERS_MAX) {
         let account = Account::find(view, *number)?;
         let more = account.as_ref().map_or(0, Account::bytes);

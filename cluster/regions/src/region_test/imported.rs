@@ -11,7 +11,8 @@ use crate::{Compared, RegionComparison};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alias_follows_its_version() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     let deadline = Instant::now() + PATIENCE;
     while [&here, &there_region].iter().any(|region| region.cluster.metadata().level() < Level(3)) {
         assert!(Instant::now() < deadline, "the level is not raised");

@@ -38,7 +38,8 @@ async fn every_bucket_has_its_turn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_waits_behind_a_large_version() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     let held = wire.pieces.acquire_many(PIECES_MAX).await.expect("is open");
     here.replicate(there(), wire.clone()).await;
@@ -59,7 +60,8 @@ async fn nothing_waits_behind_a_large_version() {
 /// This does not depend on how long the region was unreachable.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_that_is_back_gets_soon_what_it_missed() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     wire.is_cut.store(true, Ordering::Relaxed);
     here.replicate(there(), wire.clone()).await;
@@ -76,7 +78,8 @@ async fn a_region_that_is_back_gets_soon_what_it_missed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_lost_here_is_a_dead_letter_whatever_its_size() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     here.replicate(there(), Wire::to(&there_region, false)).await;
     for (key, bytes) in [("small", 100 << 10), ("large", 3 << 20)] {
         let (mut content, etag) = store(&here.cluster.data(), bytes).await;

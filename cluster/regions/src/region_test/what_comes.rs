@@ -46,7 +46,8 @@ fn version(region: &Region, ahead: Duration, tags: &[(&str, u64)]) -> Replica {
 async fn put(region: &Region, owner: &str, replica: &Replica, payload: &'static [u8]) -> Result<Vec<Option<String>>> {
     let sent = SentVersion::Whole { replica: replica.clone(), payload: Bytes::from_static(payload) };
     let put = PutVersions { target: target(owner), versions: vec![sent] };
-    let (receiver, none) = (receiver(region), Box::pin(stream::empty()));
+    let receiver = receiver(region);
+    let none = Box::pin(stream::empty());
     let answer = receiver.answer("there", RegionMethod::PutVersions, put.to_bytes(), none).await?;
     Ok(VersionsPut::from_bytes(&answer)?.failures)
 }
@@ -112,7 +113,8 @@ async fn a_version_that_comes_again_brings_later_tags_and_no_earlier_ones() {
     // A resync therefore sends the version again only if its tags are newer.
     let asked = [(first.version, 2), (first.version, 3), (first.version, 4), (VersionId::new(1, 1), 0)];
     let versions = asked.map(|(version, tags_clock)| (("k".to_owned(), version), tags_clock)).to_vec();
-    let (find, none) = (FindVersions { target: target("root"), versions }, Box::pin(stream::empty()));
+    let find = FindVersions { target: target("root"), versions };
+    let none = Box::pin(stream::empty());
     let found = receiver(&region).answer("there", RegionMethod::FindVersions, find.to_bytes(), none).await;
     let found = VersionsFound::from_bytes(&found.expect("answers")).expect("is an answer");
     assert_eq!(found.stand, [true, true, false, false]);
@@ -123,7 +125,8 @@ async fn a_version_that_comes_again_brings_later_tags_and_no_earlier_ones() {
 /// versions from before the rules than one command processes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_outbox_ends_empty_whatever_becomes_of_its_rows() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     for number in 0..600 {
         here.put(&format!("before/{number:03}"), 1).await;
     }
@@ -157,7 +160,8 @@ async fn the_outbox_ends_empty_whatever_becomes_of_its_rows() {
 /// The other side says what it has before any content is sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resync_sends_what_is_not_there() {
-    let (here, there_region) = (Region::new().await, Region::new().await);
+    let here = Region::new().await;
+    let there_region = Region::new().await;
     let wire = Wire::to(&there_region, false);
     here.replicate(there(), wire.clone()).await;
     for number in 0..50 {
@@ -189,7 +193,8 @@ async fn a_resync_sends_what_is_not_there() {
 
 /// Waits until the outbox is empty and no resync is in progress.
 async fn wait_until_empty(region: &Region) {
-    let (metadata, deadline) = (region.cluster.metadata(), Instant::now() + PATIENCE);
+    let metadata = region.cluster.metadata();
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let read = |view: &dyn MetadataView| {
             let space = BucketSpace::new(owner(), BUCKET);
@@ -212,15 +217,18 @@ async fn wait_until_empty(region: &Region) {
 async fn pieces_that_nobody_goes_on_with_are_dropped() {
     let region = Region::new().await;
     let replica = version(&region, Duration::ZERO, &[]);
-    let (receiver, key) = (receiver(&region), "k".to_owned());
+    let receiver = receiver(&region);
+    let key = "k".to_owned();
     let offer = OfferVersion { target: target("root"), replica: replica.clone() };
     let nothing = Box::pin(stream::empty());
     receiver.answer("there", RegionMethod::OfferVersion, offer.to_bytes(), nothing).await.expect("is wanted");
-    let (target, version) = (target("root"), replica.version);
+    let target = target("root");
+    let version = replica.version;
     let piece = PutPiece { target, key: key.clone(), version, number: 1, md5: None, checksum: None };
     let body = Box::pin(stream::iter([Ok(Bytes::from_static(b"y"))]));
     receiver.answer("there", RegionMethod::PutPiece, piece.to_bytes(), body).await.expect("is taken");
-    let (upload, headers) = (UploadId([7; 16]), ObjectHeaders::default());
+    let upload = UploadId([7; 16]);
+    let headers = ObjectHeaders::default();
     let create = OwnerChange::CreateUpload {
         bucket: BUCKET,
         upload,

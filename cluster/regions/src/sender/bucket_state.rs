@@ -43,7 +43,8 @@ pub struct Backlog {
 impl BucketState {
     /// Returns `None` if the bucket was deleted.
     pub async fn read(sender: &RegionSender, (user, bucket): Bucket) -> Result<Option<Self>> {
-        let (owner, bucket_list) = (user.key_of(bucket), sender.bucket_list());
+        let owner = user.key_of(bucket);
+        let bucket_list = sender.bucket_list();
         let read = move |view: &dyn MetadataView| {
             let Some(record) = bucket::query::bucket_by_id(view, owner, bucket)? else {
                 return Ok(None);

@@ -99,7 +99,8 @@ impl Delivery<'_> {
     /// Sends the aliases of delivered versions. An imported version counts as delivered only when its copy has its
     /// alias, too.
     async fn send_aliases(&self, results: &mut [(u64, DeliveryResult)], aliases: &HashMap<u64, SentVersion>) {
-        let (mut waiting, mut versions) = (Vec::new(), Vec::new());
+        let mut waiting = Vec::new();
+        let mut versions = Vec::new();
         for (clock, result) in results {
             if let Some(alias) = aliases.get(&*clock)
                 && *result == DeliveryResult::Delivered
@@ -247,7 +248,9 @@ impl Delivery<'_> {
         let permits = self.sender.permits.for_region(&self.destination.region);
         // The semaphore is never closed.
         let _permit = permits.batches.acquire().await;
-        let (mut outcomes, mut clocks, mut versions) = (Vec::new(), Vec::new(), Vec::new());
+        let mut outcomes = Vec::new();
+        let mut clocks = Vec::new();
+        let mut versions = Vec::new();
         for (clock, source) in batch {
             match self.whole(source).await {
                 Ok(version) => {
@@ -424,7 +427,8 @@ impl<'a> LargeTransfer<'a> {
         known: &HashMap<u16, (u64, [u8; 16])>,
         rests_from: Instant,
     ) -> Result<PartReference> {
-        let (number, bytes) = (piece.number, piece.range.end - piece.range.start);
+        let number = piece.number;
+        let bytes = piece.range.end - piece.range.start;
         let arrived = known.get(&number).filter(|(known_bytes, _)| *known_bytes == bytes);
         let arrived = arrived.filter(|(_, md5)| piece.md5.is_none_or(|expected| expected == *md5));
         let md5 = match arrived {

@@ -119,7 +119,9 @@ impl Recipient<'_> {
 
     /// Reads the rows after clock `after`.
     pub async fn page(&self, after: Option<u64>) -> Result<Page> {
-        let ((owner, bucket), destination) = ((self.owner(), self.place.0.1), self.place.1);
+        let owner = self.owner();
+        let bucket = self.place.0.1;
+        let destination = self.place.1;
         // A copy within the cluster refers to the same bytes.
         let are_bytes_sent = !self.backlog.region().is_empty();
         let read = move |view: &dyn MetadataView| {
@@ -140,7 +142,9 @@ impl Recipient<'_> {
 
     /// Reads one row, if it still exists.
     pub async fn row(&self, clock: u64) -> Result<Vec<Row>> {
-        let ((owner, bucket), destination) = ((self.owner(), self.place.0.1), self.place.1);
+        let owner = self.owner();
+        let bucket = self.place.0.1;
+        let destination = self.place.1;
         let read = move |view: &dyn MetadataView| {
             let row: Option<OutboxRecord> =
                 onggi_metadata::view::record(view, &BucketSpace::new(owner, bucket).outbox_row(destination, clock))?;
@@ -180,7 +184,8 @@ impl Recipient<'_> {
 
     /// Returns what to settle, and why the destination accepts nothing, if that is the case.
     async fn deliver(&self, delivery: &Delivery<'_>, rows: Vec<Row>) -> (Vec<Settled>, Option<String>) {
-        let (mut done, mut sources) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut sources = Vec::new();
         for (clock, source) in rows {
             match source {
                 Some(source) => sources.push((clock, source)),
@@ -380,7 +385,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_to_their_limit_and_end_with_a_success() {
-        let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
+        let backoff = Backoff::default();
+        let place = ((UserId(1), BucketId(1)), DestinationId(1));
         let mut lengths = Vec::new();
         for _ in 0..6 {
             backoff.pause(place);
@@ -399,7 +405,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_region_that_is_back_is_not_left_alone_any_longer() {
-        let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
+        let backoff = Backoff::default();
+        let place = ((UserId(1), BucketId(1)), DestinationId(1));
         assert!(!backoff.needs_probe(place));
         backoff.pause(place);
         backoff.record_probe(place, true);
@@ -417,7 +424,8 @@ mod tests {
 
     #[test]
     fn a_version_is_given_up_after_its_last_attempt_and_another_one_is_not() {
-        let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
+        let backoff = Backoff::default();
+        let place = ((UserId(1), BucketId(1)), DestinationId(1));
         let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| backoff.record_failure(place, 7)).collect();
         assert_eq!(given_up.iter().position(|given_up| *given_up), Some(ATTEMPTS_MAX as usize - 1));
         assert!(!backoff.record_failure(place, 8));

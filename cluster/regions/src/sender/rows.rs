@@ -74,8 +74,11 @@ impl Rows {
             return Ok(false);
         }
         let begun = Instant::now();
-        let (mut pages, mut after, mut quiet_since) = (FuturesUnordered::new(), None, None::<Instant>);
-        let (mut is_refilled, mut is_refused) = (recipient.backlog.is_refilled, false);
+        let mut pages = FuturesUnordered::new();
+        let mut after = None;
+        let mut quiet_since = None::<Instant>;
+        let mut is_refilled = recipient.backlog.is_refilled;
+        let mut is_refused = false;
         loop {
             let (turn, linger) = match permits.turns.available_permits() {
                 0 => (TURN, Duration::ZERO),
@@ -188,7 +191,8 @@ impl Delivery<'_> {
     /// Returns the clocks of versions that the destination has, and all other versions. It only asks for versions that
     /// are older than their row, because a new version cannot be there yet.
     pub(crate) async fn find(&self, sources: Vec<(u64, Source)>) -> (Vec<u64>, Vec<(u64, Source)>) {
-        let (mut clocks, mut versions) = (Vec::new(), Vec::new());
+        let mut clocks = Vec::new();
+        let mut versions = Vec::new();
         for (clock, source) in &sources {
             let Source::Version(source) = source else { continue };
             let replica = &source.replica;

@@ -101,7 +101,9 @@ impl Drop for TaskGuard {
 /// Runs at most `at_once` calls at a time. After a result that `ends` the run no other call starts, and those in
 /// progress are completed, because their data would have to be sent again. The results are in any order.
 pub async fn run_concurrently<T>(calls: Vec<BoxFuture<'_, T>>, at_once: usize, ends: fn(&T) -> bool) -> Vec<T> {
-    let (mut waiting, mut running, mut results) = (calls.into_iter(), FuturesUnordered::new(), Vec::new());
+    let mut waiting = calls.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut results = Vec::new();
     running.extend(waiting.by_ref().take(at_once));
     let mut has_ended = false;
     while let Some(result) = running.next().await {
@@ -132,8 +134,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_work_runs_once_at_a_time_and_again_after_its_end() {
-        let (tasks, bucket) = (SenderTasks::default(), (UserId(1), BucketId(1)));
-        let (here, there) = ((bucket, DestinationId(1)), (bucket, DestinationId(2)));
+        let tasks = SenderTasks::default();
+        let bucket = (UserId(1), BucketId(1));
+        let here = (bucket, DestinationId(1));
+        let there = (bucket, DestinationId(2));
         assert!(tasks.begin(SenderTask::Large(here, 7), pending()));
         assert!(!tasks.begin(SenderTask::Large(here, 7), pending()));
         assert!(

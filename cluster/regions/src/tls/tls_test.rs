@@ -88,7 +88,8 @@ async fn a_region_on_record_does_not_pass_for_another() {
 #[tokio::test]
 async fn strangers_do_not_get_past_the_handshake() {
     let [home, eu, us] = [1, 2, 3].map(authority);
-    let (server, known) = (tls_of(1, &home), [record("eu", 2, &eu)]);
+    let server = tls_of(1, &home);
+    let known = [record("eu", 2, &eu)];
     let refused = meet(&server, &known, &tls_of(3, &us), 1, &home).await.unwrap_err();
     assert!(refused.contains("UnknownIssuer"), "{refused}");
     // The server is not the one that was meant, or has a certificate of another authority.
@@ -101,7 +102,8 @@ async fn strangers_do_not_get_past_the_handshake() {
 #[tokio::test]
 async fn a_token_and_a_node_are_no_regions() {
     let [home, eu] = [1, 2].map(authority);
-    let (server, known) = (tls_of(1, &home), [record("eu", 2, &eu)]);
+    let server = tls_of(1, &home);
+    let known = [record("eu", 2, &eu)];
     let token = TokenId([5; 16]);
     let invited = |by: &Authority| by.issue_region_token(token, now_ms(), now_ms() + HOUR_MS).unwrap();
     let caller = RegionTls::new([2; 16], invited(&home));

@@ -56,7 +56,8 @@ impl Machine {
 
     /// Of the earliest and the latest time.
     fn errors(&self) -> (i64, i64) {
-        let (range, true_ms) = (self.estimate.range(self.now()), self.started_ms + self.running_ms);
+        let range = self.estimate.range(self.now());
+        let true_ms = self.started_ms + self.running_ms;
         (range.earliest_ms as i64 - true_ms, range.latest_ms as i64 - true_ms)
     }
 
@@ -114,7 +115,8 @@ fn two_clocks_that_are_wrong_in_different_ways_outvote_nobody() {
 
 #[test]
 fn beside_a_clock_that_was_reset_the_other_one_does_not_decide_alone() {
-    let (mut ahead, mut reset) = (Machine::with_machines(3), Machine::with_machines(3));
+    let mut ahead = Machine::with_machines(3);
+    let mut reset = Machine::with_machines(3);
     ahead.restarts(HOUR, 60 * DAY);
     assert_eq!(ahead.hears(&[(-BEGIN_MS, None)]), (-HOUR, 60 * DAY));
     assert!(!ahead.status().is_far_off() && ahead.estimate.is_far_off(HostId(2)));
@@ -134,7 +136,8 @@ fn of_two_machines_that_drifted_apart_neither_decides() {
 #[test]
 fn the_only_machine_follows_a_jump_after_a_day_of_running_time() {
     for wrong_ms in [60 * DAY, 2 * HOUR, -60 * DAY] {
-        let (mut machine, doubt) = (Machine::with_machines(1), (wrong_ms.min(0), wrong_ms.max(0)));
+        let mut machine = Machine::with_machines(1);
+        let doubt = (wrong_ms.min(0), wrong_ms.max(0));
         machine.wrong_ms = wrong_ms;
         assert_eq!(machine.errors(), doubt);
         assert_eq!(machine.runs(20 * HOUR), doubt);

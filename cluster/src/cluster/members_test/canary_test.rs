@@ -24,7 +24,8 @@ async fn no_encrypted_body_can_be_read_in_a_snapshot() {
     let purge_interval = Duration::from_millis(50);
     nodes.raft = RaftOptions { log_entries_kept: 0, purge_entries_min: 1, purge_interval, ..nodes.raft };
     nodes.run(FIRST).await;
-    let (first, owner) = (nodes.on(FIRST), UserId::ROOT.owner_key());
+    let first = nodes.on(FIRST);
+    let owner = UserId::ROOT.owner_key();
     until("bodies may be encrypted", async || first.metadata().level() == Level(2)).await;
     let bucket = make_bucket(first).await;
     put(first, bucket, "plain", &PLAIN).await.unwrap();

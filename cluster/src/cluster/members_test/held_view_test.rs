@@ -42,8 +42,10 @@ async fn a_held_view_moves_only_if_its_reader_cannot_tell() {
     nodes.placed_on(&[1, 2, 3]).await;
     let metadata = nodes.on(FIRST).metadata();
     let hold = async || metadata.hold_view(Route::System).await.unwrap();
-    let (unread, mut without_version) = (hold().await, hold().await);
-    let (mut same, mut changed) = (hold().await.with_version(|_| Ok(7)), hold().await.with_version(count_users));
+    let unread = hold().await;
+    let mut without_version = hold().await;
+    let mut same = hold().await.with_version(|_| Ok(7));
+    let mut changed = hold().await.with_version(count_users);
     for held in [&mut without_version, &mut same, &mut changed] {
         assert_eq!(held.read(count_users).await.unwrap(), 1);
     }

@@ -199,12 +199,15 @@ async fn write(
     prefix: String,
     stop: Arc<AtomicBool>,
 ) -> Written {
-    let (owner, mut written, mut last) = (owner(number), Written::default(), None);
+    let owner = owner(number);
+    let mut written = Written::default();
+    let mut last = None;
     for count in 0.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let (key, cluster) = (format!("{prefix}-{count:06}"), &clusters[(number as usize + count) % clusters.len()]);
+        let key = format!("{prefix}-{count:06}");
+        let cluster = &clusters[(number as usize + count) % clusters.len()];
         let begun = Instant::now();
         match cluster.metadata().commit(put_change(owner, bucket, &key)).await {
             Ok(Outcome::ObjectWritten(object)) => {
@@ -354,7 +357,8 @@ async fn a_request_that_straddles_the_split_is_applied_once() {
     let mut commands = Vec::new();
     for number in [0, OWNERS - 1] {
         let change = put_change(owner(number), buckets[number as usize], "once");
-        let (request, time_ms) = (RequestId(rand::random()), metadata.now_ms());
+        let request = RequestId(rand::random());
+        let time_ms = metadata.now_ms();
         let command = Command { request, retry: false, time_ms, change };
         let outcome = metadata.commit_command(command.clone()).await.unwrap();
         assert!(matches!(outcome, Outcome::ObjectWritten(_)), "{outcome:?}");

@@ -177,7 +177,9 @@ impl CurrentGroupStates {
 
 impl GroupStates for CurrentGroupStates {
     fn current(&self, group: GroupId) -> BoxFuture<'static, Result<GroupState>> {
-        let (node, metadata, is_here) = (self.node, self.metadata.clone(), self.groups.find(group).is_some());
+        let node = self.node;
+        let metadata = self.metadata.clone();
+        let is_here = self.groups.find(group).is_some();
         Box::pin(async move {
             if is_here {
                 return Ok(GroupState::Here(metadata.current_view(group).await?));

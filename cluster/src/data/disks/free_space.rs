@@ -123,7 +123,8 @@ impl DiskSpaces {
     fn local_space(&self) -> DiskSpace {
         let status = self.disk.status();
         let used_bytes = self.used_bytes.load(Ordering::Relaxed);
-        let (free_bytes, total_bytes) = (status.available_bytes, status.total_bytes);
+        let free_bytes = status.available_bytes;
+        let total_bytes = status.total_bytes;
         let incoming = *self.incoming.lock();
         DiskSpace { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects, incoming }
     }

@@ -219,7 +219,8 @@ impl LatencyMonitor {
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
-        let (monitor, peers) = (self.clone(), self.peers.clone());
+        let monitor = self.clone();
+        let peers = self.peers.clone();
         let latency = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             Box::pin(monitor.clone().answer(request))
         };
@@ -266,7 +267,8 @@ impl History {
     /// Adds a sample. Returns the latency of the disk if it is suspected of being slow.
     fn add(&mut self, activity: Activity) -> Option<Duration> {
         let waited = SAMPLE_INTERVAL * activity.write_age.saturating_sub(1);
-        let (latency, is_busy) = (waited.max(activity.longest_write), activity.served >= BUSY_CALLS);
+        let latency = waited.max(activity.longest_write);
+        let is_busy = activity.served >= BUSY_CALLS;
         self.peak = latency.max(self.peak * 5 / 6);
         if self.latencies.len() == SAMPLES {
             self.latencies.pop_front();

@@ -81,8 +81,9 @@ impl VolumeSizes {
     /// Counts regularly, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            let (begun, live_bytes, switches) =
-                (Instant::now(), self.chunks.status().live_bytes, self.code_switch_count());
+            let begun = Instant::now();
+            let live_bytes = self.chunks.status().live_bytes;
+            let switches = self.code_switch_count();
             match stop.run_until_cancelled(self.count()).await {
                 Some(Ok(sizes)) => *self.counted.lock() = sizes,
                 Some(Err(error)) => tracing::warn!(%error, "cannot count the bytes of the volumes; trying again later"),
@@ -116,7 +117,8 @@ impl VolumeSizes {
 
     async fn count(&self) -> Result<BTreeMap<Blobs, Sizes>> {
         // Count each shard separately, because a disk with two shards of a volume has twice as much of it as others.
-        let (mut sizes, mut after) = (BTreeMap::<(VolumeId, Option<u8>), u64>::new(), None);
+        let mut sizes = BTreeMap::<(VolumeId, Option<u8>), u64>::new();
+        let mut after = None;
         let mut large = Sizes::new();
         loop {
             let page = self.chunks.blobs(after, PAGE_BLOBS).await?;

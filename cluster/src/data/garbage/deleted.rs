@@ -107,7 +107,8 @@ impl Sweeper {
     async fn split_by_use(&self, map: &ReplicaMap, due: Vec<Freed>) -> (Vec<Freed>, Vec<Freed>) {
         let blobs: Vec<BlobId> = due.iter().map(|freed| freed.blob).collect();
         let InUse { read, backed_up, silent, has_old_node } = self.parts.readers.release(map.nodes(), blobs).await;
-        let (now, grace) = (self.parts.clock.now(), self.parts.options.grace);
+        let now = self.parts.clock.now();
+        let grace = self.parts.options.grace;
         let is_awaited = self.note_silent(silent, now).is_some_and(|since| now < since + SILENCE_MAX.min(grace));
         due.into_iter().partition(|Freed { blob, since, is_abandoned }| {
             let is_unknown = is_awaited || has_old_node;
@@ -157,7 +158,8 @@ impl Sweeper {
     /// last reference is gone. Only one replica of the group notifies them. For an abandoned blob, its writer notifies
     /// all holders.
     fn holders_to_notify(&self, map: &ReplicaMap, unused: &[Freed]) -> BTreeMap<NodeId, Vec<BlobId>> {
-        let (here, mut to_tell) = (self.parts.node, BTreeMap::<NodeId, Vec<BlobId>>::new());
+        let here = self.parts.node;
+        let mut to_tell = BTreeMap::<NodeId, Vec<BlobId>>::new();
         for Freed { blob, is_abandoned, .. } in unused {
             let (Ok(group), Ok(set)) = (map.set_for_owner(blob.owner()), map.set_for_blob(*blob)) else { continue };
             let mut up = group.voters.iter().filter(|node| **node == here || self.parts.remote.is_up(**node));

@@ -50,7 +50,8 @@ impl Sweeper {
     /// Makes one pass over the chunk index, and frees the blobs of the volumes and shards that have moved away. Returns
     /// whether none of them is left.
     async fn sweep_moved_volumes(&self, is_gone: &(dyn Fn(VolumeId, Option<u8>) -> bool + Sync)) -> Result<bool> {
-        let (mut after, mut is_whole) = (None, true);
+        let mut after = None;
+        let mut is_whole = true;
         loop {
             let page = self.parts.chunks.blobs(after, PAGE_BLOBS).await?;
             let Some((last, _)) = page.last() else { return Ok(is_whole) };

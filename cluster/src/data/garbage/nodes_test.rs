@@ -30,7 +30,8 @@ async fn left(nodes: &TestNodes) -> Vec<BlobId> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_download_through_another_node_outlasts_the_delete() {
-    let (nodes, bytes) = (nodes().await, body(20 * CHUNK_BYTES as usize, 1));
+    let nodes = nodes().await;
+    let bytes = body(20 * CHUNK_BYTES as usize, 1);
     let content = nodes.node(1).put(&bytes).await.expect("stores");
     let blob = layout_of(&content).blob;
     let mut download = nodes.node(2).data.client().read(&content.content, content.bytes, 0..content.bytes);
@@ -46,9 +47,11 @@ async fn a_download_through_another_node_outlasts_the_delete() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_download_begins_between_the_question_for_readers_and_the_freeing() {
-    let (nodes, bytes) = (nodes().await, body(20 * CHUNK_BYTES as usize, 1));
+    let nodes = nodes().await;
+    let bytes = body(20 * CHUNK_BYTES as usize, 1);
     let content = nodes.node(1).put(&bytes).await.expect("stores");
-    let (blob, readers) = (layout_of(&content).blob, nodes.node(1).data.client().readers());
+    let blob = layout_of(&content).blob;
+    let readers = nodes.node(1).data.client().readers();
     readers.in_use(&[NodeId(2)], &[blob]).await;
     assert!(nodes.node(2).read(&content, 0..content.bytes).await.is_ok(), "it may still get a reference");
     assert!(readers.release(&[NodeId(2)], vec![blob]).await.read.is_empty());
@@ -82,7 +85,8 @@ async fn an_upload_that_broke_off_is_freed_at_once_and_a_finished_one_is_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_disk() {
     let nodes = nodes().await;
-    let (old, new) = (nodes.node(1), nodes.node(2).engine.chunk_store());
+    let old = nodes.node(1);
+    let new = nodes.node(2).engine.chunk_store();
     let mut blobs = Vec::new();
     // The chunks that the new disk has, of two, and whether the blob is referenced.
     for (chunks, is_referenced) in [(2, true), (1, true), (0, true), (2, false)] {
@@ -107,7 +111,8 @@ async fn a_moved_blob_goes_early_only_if_it_is_referenced_and_whole_on_the_new_d
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_left_keeps_what_its_successor_lacks_and_tells_it() {
-    let (nodes, bytes) = (nodes().await, body(2 * CHUNK_BYTES as usize + 5, 1));
+    let nodes = nodes().await;
+    let bytes = body(2 * CHUNK_BYTES as usize + 5, 1);
     let content = nodes.node(1).put(&bytes).await.expect("stores");
     let blob = layout_of(&content).blob;
     nodes.all().for_each(|node| node.name(blob));

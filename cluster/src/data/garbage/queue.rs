@@ -66,7 +66,8 @@ impl FreedQueue {
 
     fn add(&self, blobs: Vec<BlobId>, is_abandoned: bool) {
         let mut lists = self.lists.lock();
-        let (since, room) = (self.clock.now(), QUEUE_MAX.saturating_sub(lists.new.len() + lists.kept.len()));
+        let since = self.clock.now();
+        let room = QUEUE_MAX.saturating_sub(lists.new.len() + lists.kept.len());
         lists.is_incomplete |= blobs.len() > room;
         let at = since + FIRST_CHECK_DELAY.min(self.grace);
         lists.new.extend(blobs.into_iter().take(room).map(|blob| (at, Freed { blob, since, is_abandoned })));
@@ -74,7 +75,9 @@ impl FreedQueue {
 
     /// Removes and returns up to `limit` blobs whose check is due.
     pub fn take_due(&self, limit: usize) -> Vec<Freed> {
-        let (now, lists, mut due) = (self.clock.now(), &mut *self.lists.lock(), Vec::new());
+        let now = self.clock.now();
+        let lists = &mut *self.lists.lock();
+        let mut due = Vec::new();
         for list in [&mut lists.new, &mut lists.kept] {
             let ready = list.iter().take(limit - due.len()).take_while(|(at, _)| *at <= now).count();
             due.extend(list.drain(..ready).map(|(_, freed)| freed));

@@ -104,7 +104,8 @@ impl Bench {
         let peers: Peers = Arc::new(NoPeers);
         let references = BlobReferences::new(NodeId(1), peers.clone(), replicas.subscribe(), states.clone());
         let readers = Readers::new(NodeId(1), clock.clone(), peers.clone());
-        let (disk, chunks) = (engine.disk().health().clone(), engine.chunk_store().clone());
+        let disk = engine.disk().health().clone();
+        let chunks = engine.chunk_store().clone();
         let spaces = DiskSpaces::new(NodeId(1), disk, chunks, peers.clone(), replicas.subscribe());
         let sweeper = Sweeper::new(SweeperParts {
             node: NodeId(1),
@@ -170,7 +171,8 @@ impl Bench {
 async fn orphans_go_after_the_grace_period_and_referenced_blobs_stay() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
-    let (orphan, referenced) = (bench.store(1).await, bench.store(2).await);
+    let orphan = bench.store(1).await;
+    let referenced = bench.store(2).await;
     bench.add_reference(referenced);
     bench.pass().await;
     assert_eq!(bench.stored().await, [orphan, referenced], "both are young");
@@ -203,7 +205,8 @@ async fn a_blob_that_is_still_written_or_just_was_is_left_alone() {
 async fn nothing_is_freed_on_what_may_be_an_old_state_and_what_moved_away_goes() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
-    let (orphan, referenced) = (bench.store(1).await, bench.store(2).await);
+    let orphan = bench.store(1).await;
+    let referenced = bench.store(2).await;
     bench.add_reference(referenced);
     bench.clock.advance(GRACE);
     bench.answer(Answer::Unknown);
@@ -225,10 +228,12 @@ async fn nothing_is_freed_on_what_may_be_an_old_state_and_what_moved_away_goes()
 async fn a_deleted_blob_goes_in_seconds_unless_it_is_being_read() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
-    let (unread, read) = (bench.store(1).await, bench.store(2).await);
+    let unread = bench.store(1).await;
+    let read = bench.store(2).await;
     bench.freed.send(vec![unread, read]);
     assert_eq!(bench.stored_after(0).await, [unread, read], "a request may have just read its record");
-    let (first, second) = (bench.readers.pin(vec![read]), bench.readers.pin(vec![read]));
+    let first = bench.readers.pin(vec![read]);
+    let second = bench.readers.pin(vec![read]);
     assert_eq!(bench.stored_after(1).await, [read]);
     assert_eq!([unread, read].map(|blob| bench.readers.pin(vec![blob]).is_late()), [true, false]);
     drop(first);
@@ -272,7 +277,9 @@ async fn a_silent_node_is_waited_for_once() {
 async fn deletes_that_a_restart_left_only_in_the_store_are_freed() {
     let directory = TestEngine::new();
     let bench = Bench::new(&directory).await;
-    let (deleted, undone, metadata) = (bench.store(1).await, bench.store(2).await, bench.engine.metadata_store());
+    let deleted = bench.store(1).await;
+    let undone = bench.store(2).await;
+    let metadata = bench.engine.metadata_store();
     let mut batch = metadata.batch();
     [deleted, undone].into_iter().for_each(|blob| batch.note_freed(blob));
     metadata.apply(batch).expect("writes");

@@ -126,7 +126,8 @@ impl Readers {
         if blobs.is_empty() {
             return ReadPin { readers: self.clone(), blobs, is_late: false };
         }
-        let (now, mut pins) = (self.0.clock.now(), self.0.pins.lock());
+        let now = self.0.clock.now();
+        let mut pins = self.0.pins.lock();
         blobs.iter().for_each(|blob| *pins.counts.entry(*blob).or_default() += 1);
         let is_late = blobs.iter().any(|blob| pins.is_released(blob, now));
         ReadPin { readers: self.clone(), blobs, is_late }
@@ -135,7 +136,8 @@ impl Readers {
     /// Starts a lease for a backup that now reads the records of this owner and of its user's other keys, and will copy
     /// the blobs that they refer to.
     pub fn start_backup_lease(&self, owner: OwnerKey) {
-        let (now, mut backups) = (self.0.clock.now(), self.0.backups.lock());
+        let now = self.0.clock.now();
+        let mut backups = self.0.backups.lock();
         backups.retain(|_, lease| now < lease.until);
         backups.insert(owner, Lease { until: now + BACKUP_LEASE, state_ms: self.0.clock.unix_ms() });
     }
@@ -191,7 +193,9 @@ impl Readers {
     }
 
     fn local_usage(&self, BlobReadersRequest { blobs, are_deleted }: &BlobReadersRequest) -> BlobReadersResponse {
-        let (now, mut pins, backups) = (self.0.clock.now(), self.0.pins.lock(), self.0.backups.lock());
+        let now = self.0.clock.now();
+        let mut pins = self.0.pins.lock();
+        let backups = self.0.backups.lock();
         let is_backed_up = |blob: &BlobId| {
             let mut leases = backups.range(covering(blob.owner())).map(|(_, lease)| lease);
             leases.any(|lease| now < lease.until && blob.created_ms() <= lease.state_ms + CLOCK_SKEW_MS)

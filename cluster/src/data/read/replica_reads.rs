@@ -77,7 +77,9 @@ pub struct ReplicaReadsOptions {
 impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
         let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, level, repairs, counters } = options;
-        let (hedges, loads, recent) = (Semaphore::new(HEDGES_MAX), Loads::default(), RecentShards::default());
+        let hedges = Semaphore::new(HEDGES_MAX);
+        let loads = Loads::default();
+        let recent = RecentShards::default();
         let sources =
             Sources { node, chunks, metadata, remote, replicas, level, repairs, counters, hedges, loads, recent };
         Self { inner: Arc::new(sources) }
@@ -233,7 +235,8 @@ impl Sources {
     ) -> Answers<T> {
         let nearest = attempts.iter().filter_map(|attempt| self.remote.round_trip(attempt.node)).min();
         let patience = HEDGE_DELAY_MIN.max(nearest.unwrap_or_default() * HEDGE_DELAY_ROUND_TRIPS);
-        let (begun, mut permits) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut permits = Vec::new();
         let may_hurry = |next| {
             let permit = helps(next, begun.elapsed()).then(|| self.hedges.try_acquire().ok()).flatten();
             let has_permit = permit.is_some();

@@ -103,7 +103,9 @@ impl PrefetchRuns {
         self.rest.start = chunks.end;
         // Without memory for a whole row, a download reads the data shards, whatever was prefetched.
         let shares_with_parity = self.budget.has_spare_pieces(0);
-        let (replicas, blob, asked) = (self.replicas.clone(), self.blob, chunks.clone());
+        let replicas = self.replicas.clone();
+        let blob = self.blob;
+        let asked = chunks.clone();
         let (sender, prefetch) = oneshot::channel();
         super::poll_or_spawn(async move {
             replicas.prefetch(blob, asked, shares_with_parity).await;

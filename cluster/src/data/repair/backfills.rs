@@ -85,7 +85,8 @@ impl Backfills {
 /// Returns the handler for `BLOB_MISSING`.
 pub(crate) fn handler(passes: Passes, states: Arc<dyn GroupStates>) -> impl Handler {
     move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-        let (passes, states) = (passes.clone(), states.clone());
+        let passes = passes.clone();
+        let states = states.clone();
         Box::pin(async move {
             let Request { group, wanted } = Request::from_bytes(&request)?;
             let Some(applied) = states.applied(group) else {
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_question_keeps_its_entry_until_it_is_asked_no_more() {
-        let (backfills, start) = (Backfills::new(Arc::new(NoPeers)), Instant::now());
+        let backfills = Backfills::new(Arc::new(NoPeers));
+        let start = Instant::now();
         let ask = |index, seconds| backfills.wanted(NodeId(4), GroupId(1), index, start + Duration::from_secs(seconds));
         assert_eq!((ask(10, 0), ask(20, 50), ask(30, 100)), (10, 10, 10));
         assert_eq!(ask(40, 160), 40, "it may have been away");

@@ -141,7 +141,8 @@ impl Holdings {
             let answer = self.peers.call(node, Method::DROP_REMNANTS, vec![request], 2 * CALL_LIMIT).await?;
             return Ok(Dropped::from_bytes(&answer)?.next);
         }
-        let (page, map) = (self.chunks.blobs(after, PAGE_BLOBS).await?, self.replicas.borrow().clone());
+        let page = self.chunks.blobs(after, PAGE_BLOBS).await?;
+        let map = self.replicas.borrow().clone();
         // A volume with no more disks left than data shards accepts no uploads, so no blob is still being written.
         let is_short = |set: &ReplicaSet| {
             let left = set.voters.iter().filter(|voter| !lost.contains(voter)).count();
@@ -158,7 +159,8 @@ impl Holdings {
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
-        let (asked, dropping) = (self.clone(), self.clone());
+        let asked = self.clone();
+        let dropping = self.clone();
         let stored = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
             let here = asked.clone();
             Box::pin(async move {

@@ -87,7 +87,8 @@ impl Job {
 impl Recoder {
     /// Runs until `stop`.
     pub async fn run(self, finish: FinishRecoding, stop: CancellationToken) {
-        let (mut pause, mut tried) = (TICK, Vec::new());
+        let mut pause = TICK;
+        let mut tried = Vec::new();
         while stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_some() {
             let jobs = self.jobs();
             if jobs.is_empty() {
@@ -162,7 +163,8 @@ impl Recoder {
         jobs: &Jobs,
         stop: &CancellationToken,
     ) -> Result<BTreeSet<VolumeId>> {
-        let (mut failed, mut after) = (BTreeSet::new(), None);
+        let mut failed = BTreeSet::new();
+        let mut after = None;
         loop {
             self.check_may_continue(stop)?;
             let list = self.lists.page(source, Listing::Sealed, volumes, after).await?;
@@ -234,7 +236,8 @@ impl Recoder {
             let start = u32::from(job.place) * shard_bytes;
             let is_data = job.place < job.next.data_shards;
             let range = if is_data { start.min(padded)..padded.min(start + shard_bytes) } else { 0..padded };
-            let (chunk, wanted_bytes) = (missing.blob.chunk(number), range.len());
+            let chunk = missing.blob.chunk(number);
+            let wanted_bytes = range.len();
             let read = match range.is_empty() {
                 true => Bytes::new(),
                 false => self.reads.chunk_in(job.old.clone(), chunk, old_part_bytes, range).await?,
@@ -246,7 +249,9 @@ impl Recoder {
                 let padding = vec![0; shard_bytes as usize - read.len()];
                 vec![read, padding.into()]
             } else {
-                let (data, parity, place) = (job.next.data_shards as u8, job.next.parity_shards, job.place);
+                let data = job.next.data_shards as u8;
+                let parity = job.next.parity_shards;
+                let place = job.place;
                 let encode = move || Ok(erasure::encode(&[read], data, parity.into()).swap_remove(place.into()));
                 blocking::run("compute a parity shard", encode).await?
             };

@@ -118,7 +118,10 @@ impl VolumeLists {
         if listing == Listing::Sealed && request.after.is_none() && self.repairs.awaits_blob(is_wanted) {
             return Err(Error::new(ErrorKind::Unavailable, "this node is still fetching a blob of these volumes"));
         }
-        let (mut after, mut looks, mut chunks, mut listed) = (request.after, 0, 0, Vec::new());
+        let mut after = request.after;
+        let mut looks = 0;
+        let mut chunks = 0;
+        let mut listed = Vec::new();
         while listed.len() < PAGE_BLOBS && looks < PAGE_SCANNED_MAX && chunks < PAGE_CHUNKS {
             let page = self.chunks.blobs(after, PAGE_BLOBS).await?;
             let Some((last, _)) = page.last() else { return Ok(List { blobs: listed, next: None }) };

@@ -81,11 +81,15 @@ impl VolumeSync {
     pub async fn run(self, stop: CancellationToken) {
         let VolumeSyncParts { node, conditions, replicas, interval, .. } = &*self.parts;
         let tolerance = || replicas.borrow().failures_to_tolerate();
-        let (mut due, mut away, mut failures, mut doubts) = (Instant::now(), BTreeSet::new(), tolerance(), 0);
+        let mut due = Instant::now();
+        let mut away = BTreeSet::new();
+        let mut failures = tolerance();
+        let mut doubts = 0;
         while !stop.is_cancelled() {
             // A node that was down could not report who missed its last writes, and writes under a lower tolerance
             // waited for fewer replicas.
-            let (still_away, failures_now) = (self.unreachable_holders(), tolerance());
+            let still_away = self.unreachable_holders();
+            let failures_now = tolerance();
             if away.difference(&still_away).next().is_some() || failures_now > failures {
                 conditions.note_missed_write(*node);
             }
@@ -177,7 +181,8 @@ impl VolumeSync {
             }
         }
         // A node with two shards is listed twice, and its list counts for both.
-        let (mut seen, mut whole): (BTreeMap<VolumeId, usize>, bool) = (BTreeMap::new(), true);
+        let mut seen: BTreeMap<VolumeId, usize> = BTreeMap::new();
+        let mut whole: bool = true;
         for (source, shared) in sources {
             if !self.parts.peers.is_up(source) {
                 continue;
@@ -199,7 +204,8 @@ impl VolumeSync {
         }
         let mut has_seen_enough = true;
         for (volume, set) in volumes {
-            let (node, seen) = (self.parts.node, seen.get(&volume).copied().unwrap_or(0));
+            let node = self.parts.node;
+            let seen = seen.get(&volume).copied().unwrap_or(0);
             let own_lists = set.voters.iter().filter(|voter| **voter == node).count();
             has_seen_enough &= own_lists == 0 || seen + own_lists >= lists_needed(&set);
             if set.learners().any(|learner| learner.node == node)

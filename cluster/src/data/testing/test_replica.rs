@@ -59,7 +59,8 @@ impl TestReplica {
 
     /// Applies at most `limit` further entries, like the state machine.
     pub fn apply(&self, limit: usize) {
-        let (entries, applied) = (self.log.entries(), self.applied());
+        let entries = self.log.entries();
+        let applied = self.applied();
         let through = entries.len().min(applied.saturating_add(limit));
         if through == applied {
             return;
@@ -69,7 +70,9 @@ impl TestReplica {
         let mut overlay = Overlay::new(&base);
         // Only a real log contains the members, which decide whose copies count.
         let voters = VoterSets::default();
-        let (mut batch, mut referenced, mut freed) = (self.metadata.batch(), Vec::new(), Vec::new());
+        let mut batch = self.metadata.batch();
+        let mut referenced = Vec::new();
+        let mut freed = Vec::new();
         for entry in &entries[applied..through] {
             let command = Command::decode(entry).expect("decodes");
             for write in applier.apply(&overlay, &voters, Level::FIRST, &command).expect("applies").writes {

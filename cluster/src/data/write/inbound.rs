@@ -55,7 +55,8 @@ impl Inbound {
         replicas: ReplicaMapWatch,
         counters: Arc<Counters>,
     ) -> Self {
-        let (appends, reads) = (Semaphore::new(APPENDS_MAX), Semaphore::new(READS_MAX));
+        let appends = Semaphore::new(APPENDS_MAX);
+        let reads = Semaphore::new(READS_MAX);
         let parts = InboundParts { chunks, metadata, received, repairs, intakes, replicas, counters, appends, reads };
         Self { inner: Arc::new(parts) }
     }

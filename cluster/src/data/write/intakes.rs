@@ -91,7 +91,8 @@ impl DiskWriteRates {
         if node == self.node || !self.disks.lock().entry(node).or_default().begin_asking(Instant::now()) {
             return;
         }
-        let (intakes, call) = (self.clone(), self.peers.call(node, Method::DISK_INTAKE, Payload::new(), ASK_AHEAD));
+        let intakes = self.clone();
+        let call = self.peers.call(node, Method::DISK_INTAKE, Payload::new(), ASK_AHEAD);
         spawn(async move {
             if let Some(answer) = call.await.ok().and_then(|bytes| DiskIntakeResponse::from_bytes(&bytes).ok()) {
                 intakes.change(node, |busy_for| busy_for.max(Duration::from_millis(answer.busy_for_ms)));
@@ -108,7 +109,8 @@ impl DiskWriteRates {
     }
 
     fn change(&self, node: NodeId, busy_for: impl FnOnce(Duration) -> Duration) {
-        let (now, mut disks) = (Instant::now(), self.disks.lock());
+        let now = Instant::now();
+        let mut disks = self.disks.lock();
         let disk = disks.entry(node).or_default();
         disk.busy_until = Some(now + busy_for(disk.busy_for(now)).min(BUSY_FOR_MAX));
     }

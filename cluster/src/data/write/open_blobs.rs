@@ -59,7 +59,8 @@ enum Role {
 
 impl OpenBlobs {
     pub fn new(clock: Arc<dyn Clock>, grace: Duration) -> Self {
-        let (protected, writers) = (Mutex::default(), AtomicUsize::new(0));
+        let protected = Mutex::default();
+        let writers = AtomicUsize::new(0);
         Self { inner: Arc::new(OpenBlobsState { clock, grace, protected, writers }) }
     }
 
@@ -266,8 +267,10 @@ mod tests {
     fn a_slow_upload_is_protected_past_its_end_and_a_quick_one_by_its_age() {
         let (clock, blobs) = blobs();
         let blob = |number| BlobId::new(OwnerKey(1), clock.unix_ms(), number);
-        let (quick, slow) = (blob(1), blob(2));
-        let (quick_open, slow_open) = (blobs.register(quick), blobs.receive(slow));
+        let quick = blob(1);
+        let slow = blob(2);
+        let quick_open = blobs.register(quick);
+        let slow_open = blobs.receive(slow);
         assert_eq!(blobs.writers(), 1, "what is received is not written here");
         clock.advance(Duration::from_millis(20));
         drop(quick_open);
@@ -290,7 +293,8 @@ mod tests {
     fn the_end_of_one_attempt_leaves_the_next_one_protected() {
         let (clock, blobs) = blobs();
         let blob = BlobId::new(OwnerKey(1), 1, 1);
-        let (first, second) = (blobs.register(blob), blobs.register(blob));
+        let first = blobs.register(blob);
+        let second = blobs.register(blob);
         drop(first);
         clock.advance(Duration::from_millis(500));
         assert!(blobs.protects(blob));

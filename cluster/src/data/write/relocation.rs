@@ -66,7 +66,8 @@ impl BlobWriter {
             let second = self.blob.protect_alias(moved);
             // From here on, both IDs are freed if the move fails or is cancelled.
             let first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
-            let (paused_at, paused_with) = (Instant::now(), self.next_chunk);
+            let paused_at = Instant::now();
+            let paused_with = self.next_chunk;
             self.backlog = Some(Box::new(Backlog { first, sent, from, copied: 0, paused_at, paused_with }));
             let new = ReplicatedBlob::begin(self.destination.clone(), to, false)?;
             self.way = Some(WriteTarget::Replicated(Box::new(new)));
@@ -97,8 +98,10 @@ impl BlobWriter {
                 }
                 // Wait before the read, so that this body holds no more chunks in memory than any other.
                 new.wait_for_capacity().await?;
-                let (number, bytes) = (backlog.copied, backlog.sent.bytes_of_chunk(backlog.copied));
-                let (chunk, part_bytes) = (backlog.first.blob.id().chunk(number), backlog.from.part_bytes(bytes));
+                let number = backlog.copied;
+                let bytes = backlog.sent.bytes_of_chunk(backlog.copied);
+                let chunk = backlog.first.blob.id().chunk(number);
+                let part_bytes = backlog.from.part_bytes(bytes);
                 let read = self.destination.reads.chunk_in(backlog.from.clone(), chunk, part_bytes, 0..bytes).await;
                 let payload = read.map_err(|error| Error::caused_by(ErrorKind::Unavailable, "move a body", error))?;
                 new.append(self.blob.id().chunk(number), vec![payload]);

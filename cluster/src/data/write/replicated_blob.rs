@@ -103,8 +103,10 @@ impl ReplicatedBlob {
             Part { replica, member, appended: Vec::new(), on_their_way: Vec::new(), syncing: false }
         };
         let parts = set.members().map(part).collect();
-        let (steps, begun, waited, wanted) =
-            (JoinSet::new(), Instant::now(), Duration::ZERO, destination.preferred_write_quorum(&set));
+        let steps = JoinSet::new();
+        let begun = Instant::now();
+        let waited = Duration::ZERO;
+        let wanted = destination.preferred_write_quorum(&set);
         let mut blob = Self {
             destination,
             set,
@@ -137,9 +139,11 @@ impl ReplicatedBlob {
         self.quorum.record_sent();
         for replica in self.quorum.writing() {
             let part = &self.parts[replica];
-            let (to, chunk) = (part.replica.clone(), chunks[usize::from(part.member.shard.unwrap_or(0))].clone());
-            let (destination, node, bytes) =
-                (self.destination.clone(), part.member.node, payload_bytes(&chunk.payload));
+            let to = part.replica.clone();
+            let chunk = chunks[usize::from(part.member.shard.unwrap_or(0))].clone();
+            let destination = self.destination.clone();
+            let node = part.member.node;
+            let bytes = payload_bytes(&chunk.payload);
             let step = async move {
                 let appended = to.append(chunk).await.inspect(|_| destination.intakes.note_stored(node, bytes));
                 (replica, appended.map(Step::Appended))
@@ -392,7 +396,8 @@ impl ReplicatedBlob {
             if self.quorum.has_all(replica) && !part.syncing {
                 part.syncing = true;
                 let layout = layout.for_shard(part.member.shard, self.set.data_shards);
-                let (to, appended) = (part.replica.clone(), std::mem::take(&mut part.appended));
+                let to = part.replica.clone();
+                let appended = std::mem::take(&mut part.appended);
                 let step = async move { (replica, to.sync(layout, appended).await.map(|()| Step::Synced)) };
                 self.start(replica, step);
             }

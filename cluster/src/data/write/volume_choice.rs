@@ -257,7 +257,9 @@ mod tests {
                 data_shards: 0,
                 recoding: Default::default(),
             };
-            let (map, mut state, mut found) = (map_of(all), 7, std::collections::BTreeSet::new());
+            let map = map_of(all);
+            let mut state = 7;
+            let mut found = std::collections::BTreeSet::new();
             for _ in 0..200 {
                 let random = || {
                     state = onggi_storage_engine::id::mix64(state);

@@ -92,7 +92,9 @@ async fn small_bodies_go_to_a_volume_when_the_disks_of_their_group_are_full() {
 #[tokio::test(start_paused = true)]
 async fn bodies_below_256_kib_are_replicated_if_their_shards_would_be_on_hard_disks() {
     use DiskKind::{Hdd, Ssd, Unknown};
-    let (nodes, copies, shards) = (TestNodes::start(4, 3).await, VolumeId(1), VolumeId(2));
+    let nodes = TestNodes::start(4, 3).await;
+    let copies = VolumeId(1);
+    let shards = VolumeId(2);
     nodes.add_volumes(&[&[1, 2]]);
     nodes.set_volume(&VolumeRecord::settled(shards, vec![NodeId(1), NodeId(2), NodeId(3)], 2));
     // Node 4 takes the bodies, and holds none.
@@ -268,7 +270,8 @@ async fn a_short_body_waits_for_a_busy_disk_but_not_for_one_that_has_stopped() {
     let nodes = TestNodes::start(4, 3).await;
     nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
     // The disk counts as busy for an eighth of a second after this.
-    let (long, short) = (body(64 * CHUNK_BYTES as usize, 1), body(CHUNK_BYTES as usize, 2));
+    let long = body(64 * CHUNK_BYTES as usize, 1);
+    let short = body(CHUNK_BYTES as usize, 2);
     nodes.node(1).put(&long).await.expect("is stored");
     for (delay_ms, expected_ms) in [(30, 30..40), (5000, 1..125), (5000, 0..10)] {
         slow_down(&nodes, 4, Duration::from_millis(delay_ms));
@@ -372,7 +375,8 @@ async fn voters_that_change_meanwhile_need_a_majority_of_their_own() {
 #[tokio::test(start_paused = true)]
 async fn an_append_that_is_sent_again_is_not_written_again() {
     let mut nodes = TestNodes::start(2, 2).await;
-    let (blob, bytes) = (BlobId::new(OWNER, 1_000_000, 9), body(1000, 1));
+    let blob = BlobId::new(OWNER, 1_000_000, 9);
+    let bytes = body(1000, 1);
     let pieces = std::slice::from_ref(&bytes);
     let append = |nodes: &TestNodes, number: u32| {
         let checksum = chunk_message::chunk_checksum(blob.chunk(number), pieces);
@@ -391,7 +395,8 @@ async fn an_append_that_is_sent_again_is_not_written_again() {
 #[tokio::test(start_paused = true)]
 async fn a_sync_is_refused_as_long_as_a_chunk_is_missing() {
     let nodes = TestNodes::start(2, 2).await;
-    let (blob, bytes) = (BlobId::new(OWNER, 1_000_000, 9), body(1000, 1));
+    let blob = BlobId::new(OWNER, 1_000_000, 9);
+    let bytes = body(1000, 1);
     let layout = BlobLayout { blob, bytes: 1500, chunk_bytes: 1000 };
     let call =
         async |method, request| nodes.node(1).peers.call(NodeId(2), method, request, Duration::from_secs(5)).await;
@@ -413,7 +418,8 @@ async fn a_sync_is_refused_as_long_as_a_chunk_is_missing() {
 #[tokio::test(start_paused = true)]
 async fn bytes_that_change_on_their_way_are_not_stored() {
     let nodes = TestNodes::start(2, 2).await;
-    let (blob, bytes) = (BlobId::new(OWNER, 1_000_000, 9), body(1000, 1));
+    let blob = BlobId::new(OWNER, 1_000_000, 9);
+    let bytes = body(1000, 1);
     let request = chunk_message::append_request(blob.chunk(0), 0xBAD, &[bytes]);
     let answer = nodes.node(1).peers.call(NodeId(2), Method::CHUNK_APPEND, request, Duration::from_secs(5)).await;
     assert_eq!(answer.expect_err("is refused").kind(), ErrorKind::Corrupt);
@@ -468,11 +474,12 @@ async fn where_two_failures_are_tolerated_a_reply_waits_for_every_disk_that_work
     let nodes = TestNodes::start(4, 3).await;
     nodes.add_volumes(&[&[2, 3, 4]]);
     nodes.tolerate(2);
-    let (body, conditions) = (body(BODY_BYTES, 1), nodes.node(4).data.conditions());
+    let body = body(BODY_BYTES, 1);
+    let conditions = nodes.node(4).data.conditions();
     // Returns the holders at the reply, and whether node 4 is then told that it missed a write.
     let put = async || {
-        let (blob, doubts) =
-            (blob_of(&nodes.node(1).put(&body).await.expect("is stored")), conditions.missed_write_count());
+        let blob = blob_of(&nodes.node(1).put(&body).await.expect("is stored"));
+        let doubts = conditions.missed_write_count();
         let holders = holders(&nodes, blob, &body).await;
         nodes.network.serve(NodeId(4), nodes.node(4).data.handlers(Handlers::new()));
         let asking = nodes.node(1).data.conditions().clone().run(CancellationToken::new());

@@ -41,7 +41,8 @@ async fn a_bucket_is_followed_until_it_is_gone() {
     let engine = TestEngine::new();
     let cluster = start(&engine).await;
     initialize(&cluster).await;
-    let (client, owner) = (cluster.metadata(), UserId::ROOT.owner_key());
+    let client = cluster.metadata();
+    let owner = UserId::ROOT.owner_key();
     let created = client.create_bucket(UserId::ROOT, "b".to_owned(), String::new()).await;
     let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
     for key in ["logs/1", "logs/2", "other"] {
@@ -71,7 +72,8 @@ async fn a_bucket_is_followed_until_it_is_gone() {
     commit(&cluster, OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle: LifecycleRecord::default() })).await;
     job.apply_rules((UserId::ROOT, bucket)).await.expect("has nothing to do");
     assert_eq!(marks(&cluster).await, 1);
-    let (key, version) = ("other".to_owned(), VersionSelector::Latest);
+    let key = "other".to_owned();
+    let version = VersionSelector::Latest;
     let delete = DeleteObject { key, version, condition: WriteCondition::None, random: 0 };
     commit(&cluster, OwnerChange::DeleteObjects { bucket, deletes: vec![delete], bypass_governance: false }).await;
     assert_eq!(client.delete_bucket(UserId::ROOT, "b".to_owned()).await.expect("answers"), Outcome::Done);

@@ -59,7 +59,8 @@ async fn left(cluster: &Cluster, bucket: BucketId) -> (usize, usize, usize) {
 }
 
 async fn find(cluster: &Cluster, bucket: BucketId, at: &str) -> EntryId {
-    let (owner, at) = (UserId::ROOT.owner_key(), At::Path(path(at)));
+    let owner = UserId::ROOT.owner_key();
+    let at = At::Path(path(at));
     let tree = TreeSpace(BucketSpace::new(owner, bucket));
     let found = cluster.metadata().read(Route::Owner(owner), move |view| tree::query::find(view, tree, &at)).await;
     found.expect("reads").expect("is there").record.id
@@ -86,7 +87,8 @@ async fn what_is_past_its_time_goes() {
     session(&cluster, bucket, 2, u64::MAX).await;
 
     let keep = |retention| {
-        let (client, stop) = (cluster.metadata(), CancellationToken::new());
+        let client = cluster.metadata();
+        let stop = CancellationToken::new();
         async move { client.apply_retention_to_trees(retention, &stop).await.expect("keeps") }
     };
     keep(TreeRetention::default()).await;
@@ -110,7 +112,9 @@ async fn an_upload_by_parts_lives_as_long_as_parts_come() {
     initialize(&cluster).await;
     let created = cluster.metadata().create_bucket(UserId::ROOT, "root--drive".to_owned(), String::new()).await;
     let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
-    let (owner, upload, key) = (UserId::ROOT.owner_key(), UploadId([1; 16]), "a".to_owned());
+    let owner = UserId::ROOT.owner_key();
+    let upload = UploadId([1; 16]);
+    let key = "a".to_owned();
     let commit = async |change| cluster.metadata().commit(Change::Owner { owner, change }).await.expect("commits");
     let create = OwnerChange::CreateUpload {
         bucket,
@@ -164,7 +168,8 @@ async fn an_old_revision_goes_when_it_was_replaced_long_ago() {
             tags: Vec::new(),
             client_modified_ms: None,
         };
-        let (mode, content) = (WriteMode::Overwrite, NewContent::empty());
+        let mode = WriteMode::Overwrite;
+        let content = NewContent::empty();
         change(&cluster, bucket, TreeChange::PutFile(PutFile { path: path(name), mode, rename: None, content, file }))
             .await;
         // Gives each revision a millisecond of its own.
@@ -174,8 +179,10 @@ async fn an_old_revision_goes_when_it_was_replaced_long_ago() {
         put(name, letter).await;
     }
 
-    let (entry, other) = (find(&cluster, bucket, "f").await, find(&cluster, bucket, "g").await);
-    let (owner, client) = (UserId::ROOT.owner_key(), cluster.metadata());
+    let entry = find(&cluster, bucket, "f").await;
+    let other = find(&cluster, bucket, "g").await;
+    let owner = UserId::ROOT.owner_key();
+    let client = cluster.metadata();
     let space = TreeSpace(BucketSpace::new(owner, bucket));
     let old = async |entry: EntryId| {
         let read = move |view: &dyn MetadataView| tree::query::revisions(view, space, entry, None, 10);
@@ -192,7 +199,8 @@ async fn an_old_revision_goes_when_it_was_replaced_long_ago() {
 
     let much_later = Tree { now_ms: second.modified_ms + 10_000, ..tree };
     for (label, left) in [("good", vec![2]), ("", vec![])] {
-        let (keep, label) = (None, Some(label.to_owned()));
+        let keep = None;
+        let label = Some(label.to_owned());
         change(&cluster, bucket, TreeChange::MarkRevision { entry, rev: second.rev, keep, label }).await;
         much_later.thin_revisions(Some(Duration::from_secs(1))).await.expect("thins");
         assert_eq!(letters().await, left);

@@ -87,7 +87,8 @@ fn a_region_is_a_client_and_a_server_and_its_token_a_client() {
 
 #[test]
 fn another_authority_is_not_believed_even_of_the_same_cluster() {
-    let (ours, theirs) = (Authority::create(CLUSTER, NOW_MS).unwrap(), Authority::create(CLUSTER, NOW_MS).unwrap());
+    let ours = Authority::create(CLUSTER, NOW_MS).unwrap();
+    let theirs = Authority::create(CLUSTER, NOW_MS).unwrap();
     let public_key = PeerKey::generate().unwrap().public_key().unwrap();
     let issued = theirs.issue_node(NodeId(1), &public_key, NOW_MS).unwrap();
     assert!(check(ours.certificate(), &issued, NOW_MS, KeyUsage::client_auth()).is_err());

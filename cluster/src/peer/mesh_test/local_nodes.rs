@@ -24,7 +24,8 @@ async fn nodes_of_one_process_share_a_port_and_spare_each_other_the_network() {
         AddressBook::new(BTreeMap::from([entry(ANNA, "127.0.0.1:1"), entry(BERTA, &address), entry(carla, &address)]));
     let inside = AddressBook::new(BTreeMap::from([entry(ANNA, "127.0.0.1:1")]));
     let authority = authority(CLUSTER);
-    let (here, stop) = (LocalNodes::default(), CancellationToken::new());
+    let here = LocalNodes::default();
+    let stop = CancellationToken::new();
     tokio::spawn(here.clone().listen(listener, LIMIT, stop.clone()));
     let says = |name: &'static str| {
         let who = move |from: Caller, _: Bytes| async move { Ok(vec![Bytes::from(format!("{name} to {from:?}"))]) };

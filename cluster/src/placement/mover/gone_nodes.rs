@@ -120,7 +120,8 @@ mod tests {
             };
             host += u64::from(!letter.starts_with('+'));
             let letter = letter.trim_start_matches('+');
-            let (empty, letter) = (letter.starts_with('.'), letter.trim_start_matches('.'));
+            let empty = letter.starts_with('.');
+            let letter = letter.trim_start_matches('.');
             let node = NodeId(number);
             let up = letter != letter.to_uppercase();
             nodes.push(NodeView {

@@ -180,7 +180,8 @@ impl GroupMover {
     async fn step_down(&self, placement: &Placement, is_better: impl Fn(&BTreeSet<NodeId>, NodeId) -> bool) {
         let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
         let handed_over = led.filter_map(|group| {
-            let (voters, target) = (group.voters(), &placement.groups.get(&group.id())?.target);
+            let voters = group.voters();
+            let target = &placement.groups.get(&group.id())?.target;
             let able = target.iter().filter(|node| voters.contains(node) && self.may_lead(**node, placement));
             let better = able.filter(|node| is_better(&voters, **node));
             let (_, successor) = better.filter_map(|node| Some((group.entries_behind(*node)?, *node))).min()?;

@@ -223,7 +223,8 @@ const SYSTEM_VOTERS_MIN: usize = 3;
 
 pub async fn targets(mut nodes: Vec<NodeView>, groups: Vec<GroupView>, placement: &Placement) -> Result<Targets> {
     // Only groups without bytes may have replicas on several disks of a host.
-    let (in_volumes, voters) = (placement.groups_in_volumes(), 2 * placement.failures_to_tolerate + 1);
+    let in_volumes = placement.groups_in_volumes();
+    let voters = 2 * placement.failures_to_tolerate + 1;
     if groups.iter().any(|view| !in_volumes.contains(&view.group)) {
         // A group with blobs outside volumes would take its large objects along to a fast disk.
         for node in &mut nodes {

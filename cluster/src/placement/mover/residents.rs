@@ -105,7 +105,8 @@ impl LocalGroups {
             tracing::debug!(group = group.0, "a group waits for the one that it was split from");
             return Ok(ReconcileOutcome::Waiting);
         }
-        let (groups, parent) = (self.parts.groups.clone(), placement.splits.get(&group).map(|split| split.parent));
+        let groups = self.parts.groups.clone();
+        let parent = placement.splits.get(&group).map(|split| split.parent);
         let open = async move {
             let opened = groups.open_member(keys).await?;
             tracing::info!(group = group.0, "opened a group on this node");
@@ -120,7 +121,8 @@ impl LocalGroups {
     }
 
     async fn retire(&self, group: GroupId, placement: &Placement) -> Result<()> {
-        let (groups, keys) = (self.parts.groups.clone(), placement.keys_of(group));
+        let groups = self.parts.groups.clone();
+        let keys = placement.keys_of(group);
         self.parts.groups.run_now_or_in_background(group, async move { groups.retire(keys).await }.boxed()).await
     }
 

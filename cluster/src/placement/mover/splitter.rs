@@ -322,7 +322,8 @@ mod tests {
 
     #[test]
     fn it_must_be_busy_for_long_and_begins_anew_after_a_split_a_pause_or_another_leader() {
-        let (group, other) = (GroupId(1), GroupId(2));
+        let group = GroupId(1);
+        let other = GroupId(2);
         let work = |operations| GroupOperations { operations, middle: middle(operations / 2) };
         let mut busy = BusyGroups::default();
         let mut after = |looks: u32, led: &[(GroupId, u64)]| {

@@ -83,7 +83,8 @@ impl VolumeRebalancer {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
         }
-        let (mut steps, mut recodings) = (steps(&disks, aim, &volumes), advance_recodings(&disks, aim, &volumes));
+        let mut steps = steps(&disks, aim, &volumes);
+        let mut recodings = advance_recodings(&disks, aim, &volumes);
         if steps.is_empty()
             && let Some(sizes) = self.sizes.fetch(&volumes).await
         {
@@ -195,7 +196,8 @@ mod tests {
 
     #[test]
     fn a_new_ssd_does_not_count_as_a_hard_disk_before_its_kind_is_on_record() {
-        let (mut placement, host) = (Placement::unknown(), ThisHost::default());
+        let mut placement = Placement::unknown();
+        let host = ThisHost::default();
         for node in (1..=6).map(NodeId) {
             let record = NodeRecord { host: HostId(1), ..crate::testing::node_record(node) };
             host.note_kind(record.disk, if node.0 <= 4 { DiskKind::Hdd } else { DiskKind::Ssd });

@@ -18,7 +18,8 @@ pub fn on_disks(nodes: &[NodeView], groups: &[GroupView], replication: usize) ->
     if member_hosts(nodes) >= HOSTS_MIN {
         return BTreeMap::new();
     }
-    let (mut targets, mut by_host) = (BTreeMap::new(), BTreeMap::<HostId, Vec<GroupView>>::new());
+    let mut targets = BTreeMap::new();
+    let mut by_host = BTreeMap::<HostId, Vec<GroupView>>::new();
     for group in groups {
         let Some(host) = home(nodes, group) else { continue };
         if let Some(four) = target_on_four_disks(nodes, host, replication) {

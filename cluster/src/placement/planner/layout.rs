@@ -64,7 +64,8 @@ impl<'a> Layout<'a> {
                         && self.replicas_in_same_zone(group, *disk) < self.per_zone_max
                 };
                 let best = (0..self.topology.len()).filter(may).min_by(|a, b| {
-                    let (fill_a, fill_b) = (self.fill_class(*a), self.fill_class(*b));
+                    let fill_a = self.fill_class(*a);
+                    let fill_b = self.fill_class(*b);
                     fill_a
                         .0
                         .cmp(&fill_b.0)
@@ -158,7 +159,8 @@ impl<'a> Layout<'a> {
     }
 
     pub fn may_move(&self, group: usize, from: usize, to: usize) -> bool {
-        let (leaves, enters) = (self.topology.get(from), self.topology.get(to));
+        let leaves = self.topology.get(from);
+        let enters = self.topology.get(to);
         self.holds(group, from)
             && !self.holds(group, to)
             && (leaves.host == enters.host || self.replicas_on_same_host(group, to) == 0)
@@ -224,7 +226,8 @@ impl<'a> Layout<'a> {
     /// Returns the sort key for choosing a disk: disks below their share come first, then disks that may take one more,
     /// and the emptiest first among equals.
     fn fill_class(&self, disk: usize) -> (u8, f64) {
-        let (count, share) = (self.count(disk), self.shares[disk]);
+        let count = self.count(disk);
+        let share = self.shares[disk];
         let class = u8::from(count >= share.floor) + u8::from(count >= share.ceil);
         (class, (count as f64 + 0.5) / share.ideal)
     }

@@ -16,7 +16,8 @@ use crate::placement::planner::topology::shares;
 const REPLICATION: usize = 3;
 
 fn node(id: u64, zone: &str, weight: u32) -> NodeView {
-    let (node, host) = (NodeId(id), HostId(id));
+    let node = NodeId(id);
+    let host = HostId(id);
     NodeView { node, host, zone: zone.to_owned(), weight, state: NodeState::Active, up: true, role: Default::default() }
 }
 

@@ -46,7 +46,8 @@ impl Topology {
         let mut hosts: Vec<Host> = Vec::new();
         let mut disks = Vec::with_capacity(taking.len());
         for view in taking {
-            let (tier, weight) = (view.role.tier, f64::from(view.weight));
+            let tier = view.role.tier;
+            let weight = f64::from(view.weight);
             let host = *host_numbers.entry(view.host).or_insert_with(|| {
                 let zone = *zone_numbers.entry(&view.zone).or_insert(zones.len());
                 if zone == zones.len() {

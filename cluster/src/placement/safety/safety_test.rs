@@ -16,7 +16,8 @@ fn placement(volumes: &[&[u64]], voters: &[u64]) -> Placement {
     let mut placement = Placement::single_node(PartitionMap::even(1), NodeId(1));
     placement.groups = [(GroupId(1), GroupRecord::settled(GroupId(1), nodes(voters)))].into();
     for (number, holders) in (1..).zip(volumes) {
-        let (volume, holders) = (VolumeId(number), nodes(holders));
+        let volume = VolumeId(number);
+        let holders = nodes(holders);
         placement.volumes.insert(volume, VolumeRecord::settled(volume, holders, 0));
     }
     for node in 1..=4 {

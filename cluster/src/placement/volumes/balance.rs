@@ -77,7 +77,8 @@ impl Fill {
 
     /// Returns both disks after a move to `other`.
     fn after_giving(self, other: Self, bytes: u64) -> (Self, Self) {
-        let (stored_bytes, spare_bytes) = (other.stored_bytes + bytes, other.spare_bytes.saturating_sub(bytes));
+        let stored_bytes = other.stored_bytes + bytes;
+        let spare_bytes = other.spare_bytes.saturating_sub(bytes);
         (
             Self {
                 stored_bytes: self.stored_bytes.saturating_sub(bytes),
@@ -155,7 +156,9 @@ impl Disks<'_> {
     ) -> Vec<VolumeStep> {
         let takes = |fill: &Fill| !self.is_reserved_ssd(fill.node) && !busy.contains(&fill.node);
         let mut hard: Vec<Fill> = fills.iter().copied().filter(takes).collect();
-        let (mut steps, mut batch_bytes, mut counts) = (Vec::new(), 0, self.volume_counts.clone());
+        let mut steps = Vec::new();
+        let mut batch_bytes = 0;
+        let mut counts = self.volume_counts.clone();
         for volume in volumes.iter().filter(|volume| volume.holders.iter().all(|holder| !busy.contains(holder))) {
             let Some(place) = volume.holders.iter().position(|holder| self.is_reserved_ssd(*holder)) else { continue };
             let bytes = sizes.get(&volume.volume).copied().unwrap_or(0);
@@ -208,7 +211,8 @@ impl Disks<'_> {
         mut to: Fill,
         mean: i128,
     ) -> Vec<(&'a VolumeRecord, Vec<NodeId>)> {
-        let (mut moves, mut batch_bytes) = (Vec::new(), 0);
+        let mut moves = Vec::new();
+        let mut batch_bytes = 0;
         while to.is_emptier_than(&from)
             && let Some((bytes, volume, target)) = self.best_move(&held, &from, &to)
         {

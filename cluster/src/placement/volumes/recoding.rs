@@ -32,7 +32,8 @@ pub fn advance_recodings(disks: &[DiskView], aim: VolumeGoal, volumes: &[VolumeR
     let mut all = Disks::new(disks, aim.home, volumes, |_| true);
     let tend = |record: &VolumeRecord| {
         let next = record.next_code().filter(|next| !next.target.is_empty())?;
-        let (volume, expected_step) = (record.volume, record.step);
+        let volume = record.volume;
+        let expected_step = record.step;
         let target = all.repaired_target(volume, next);
         if target != next.target {
             return Some(SystemChange::SetRecodingTarget { volume, target, expected_step });
@@ -67,10 +68,13 @@ pub fn begin_recodings(
         next.target.iter().for_each(|node| *present.volume_counts.entry(*node).or_default() += 1);
     }
 
-    let (usable, mut changes) = (present.usable.clone(), Vec::new());
+    let usable = present.usable.clone();
+    let mut changes = Vec::new();
     for (record, (data_shards, parity)) in due {
-        let (volume, expected_step) = (record.volume, record.step);
-        let (bytes, width) = (shard_bytes(record, data_shards, sizes), usize::from(data_shards) + parity);
+        let volume = record.volume;
+        let expected_step = record.step;
+        let bytes = shard_bytes(record, data_shards, sizes);
+        let width = usize::from(data_shards) + parity;
         present.usable = usable.iter().copied().filter(|disk| incoming.has_space(disk, bytes)).collect();
         let target = present.place(volume, width);
         if target.len() < width {
@@ -133,7 +137,8 @@ impl Disks<'_> {
                 bytes(sizes.large) > 0 && 2 * bytes(sizes.large) >= bytes(sizes.all)
             }
             old_data => {
-                let (data, old_data) = (usize::from(*data), usize::from(old_data));
+                let data = usize::from(*data);
+                let old_data = usize::from(old_data);
                 *parity >= volume.parity_shards()
                     && 100 * (data + parity) * old_data <= WORTH_PERCENT * volume.holders.len() * data
             }

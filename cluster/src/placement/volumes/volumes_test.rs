@@ -37,7 +37,9 @@ impl Machines {
 
     fn add_disk(&mut self, host: u64) {
         let node = NodeId(self.disks.len() as u64 + 1);
-        let (host, zone, state) = (HostId(host), String::new(), NodeState::Active);
+        let host = HostId(host);
+        let zone = String::new();
+        let state = NodeState::Active;
         let space = Some(DiskSpace {
             free_bytes: 100,
             used_bytes: 0,
@@ -483,7 +485,8 @@ impl Bytes {
     }
 
     fn steps(&self, machines: &Machines) -> Vec<VolumeStep> {
-        let (mut disks, stored) = (machines.disks.clone(), self.stored(machines));
+        let mut disks = machines.disks.clone();
+        let stored = self.stored(machines);
         let all: u64 = stored.iter().sum();
         for ((disk, usable_bytes), stored) in disks.iter_mut().zip(&self.usable_bytes).zip(stored) {
             // Chunks that are freed later are still on the disk, and make no difference.
@@ -517,7 +520,8 @@ impl Bytes {
 
     fn assert_equal(&self, machines: &Machines) {
         let fills = self.fills(machines);
-        let (least, most) = (fills.iter().min().unwrap(), fills.iter().max().unwrap());
+        let least = fills.iter().min().unwrap();
+        let most = fills.iter().max().unwrap();
         assert!((most - least) * 10 <= *most, "{fills:?}");
     }
 }

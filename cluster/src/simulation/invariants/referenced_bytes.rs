@@ -45,7 +45,8 @@ pub async fn unsettled(world: &World) -> Option<String> {
                 let parts = match map.volume_of(blob) {
                     Some(_) => {
                         let set = map.set_for_blob(blob).expect("is known");
-                        let (last, chunk_bytes) = (layout.chunks() - 1, set.part_bytes(layout.chunk_bytes));
+                        let last = layout.chunks() - 1;
+                        let chunk_bytes = set.part_bytes(layout.chunk_bytes);
                         let last_bytes = set.part_bytes(layout.bytes_of_chunk(last));
                         let bytes = u64::from(last) * u64::from(chunk_bytes) + u64::from(last_bytes);
                         let part = |blob| BlobLayout { blob, bytes, chunk_bytes };

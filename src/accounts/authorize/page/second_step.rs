@@ -78,7 +78,8 @@ pub fn ask_for_factor(ask: &AuthorizeRequest, user: &str, sealed_password: &str,
         let _ = write!(main, "<p><a href=\"{}\">{}</a></p>", escaped(&cancel), say("Cancel", "취소"));
     }
     let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
-    let (form_action, body) = (format!("'self'{target}"), body(language, &main));
+    let form_action = format!("'self'{target}");
+    let body = body(language, &main);
     let page = Page { title: "Onggi", style: STYLE, form_action: &form_action, body: &body };
     page.with_script(StatusCode::UNAUTHORIZED, SCRIPT)
 }

@@ -36,7 +36,8 @@ pub(super) enum Reader {
 
 impl Ticket {
     pub(super) async fn wait_for_buffers(&self, party: Party, bytes: u64) -> Result<Charge, Overload> {
-        let (shares, began) = (&self.admission.shares, Instant::now());
+        let shares = &self.admission.shares;
+        let began = Instant::now();
         let mut taking = Box::pin(shares.buffers.take(party, bytes, BUFFERS_WAIT_MAX));
         let mut pause = Duration::ZERO;
         loop {
@@ -70,8 +71,8 @@ impl Ticket {
     /// Returns the party and since when the request waits for its client, if ending it would free a part of the ledger.
     pub fn awaits_client(&self, ledger: &Arc<Ledger>) -> Option<(Party, Instant)> {
         let state = self.state.lock();
-        let (party, is_charged) =
-            (state.party, state.slot.iter().chain(&state.open).any(|charge| charge.is_in(ledger)));
+        let party = state.party;
+        let is_charged = state.slot.iter().chain(&state.open).any(|charge| charge.is_in(ledger));
         let reads_since = match state.reader {
             Reader::Waiting(since, _) => Some(since),
             Reader::Working => None,

@@ -103,7 +103,8 @@ fn the_longest_names_can_be_set_aside() {
 #[test]
 fn a_run_that_was_killed_while_it_removed_something() {
     let fixture = Fixture::new();
-    let (seen, edited) = (fixture.write("a.txt", "seen"), fixture.write("b.txt", "edited in the last moment"));
+    let seen = fixture.write("a.txt", "seen");
+    let edited = fixture.write("b.txt", "edited in the last moment");
     let local = LocalFile { stamp: seen, hash: String::new(), hashed_ns: 0 };
     let metadata = fixture.dir.path().join("a.txt").symlink_metadata().unwrap();
     let synced = Synced {
@@ -123,7 +124,8 @@ fn a_run_that_was_killed_while_it_removed_something() {
 
 #[test]
 fn nothing_is_reached_through_a_link() {
-    let (fixture, outside) = (Fixture::new(), tempfile::tempdir().unwrap());
+    let fixture = Fixture::new();
+    let outside = tempfile::tempdir().unwrap();
     symlink(outside.path(), fixture.dir.path().join("out")).unwrap();
     fs::write(outside.path().join("a.txt"), "private").unwrap();
     let seen = stamp(&outside.path().join("a.txt").symlink_metadata().unwrap());

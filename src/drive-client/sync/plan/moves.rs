@@ -36,7 +36,8 @@ impl TargetSide {
     fn repeat_moves(&self, trees: &Trees, moved: Vec<Moved>, action: fn(String) -> Action) -> Vec<Operation> {
         let targets: BTreeSet<String> = moved.iter().map(|moved| key(&moved.to)).collect();
         let mut sources: BTreeSet<String> = BTreeSet::new();
-        let (mut folders, mut moves) = (BTreeSet::new(), Vec::new());
+        let mut folders = BTreeSet::new();
+        let mut moves = Vec::new();
         for Moved { from, to } in moved {
             // The contents of a moved folder move with it.
             if ancestors(&from).any(|folder| sources.contains(folder)) {

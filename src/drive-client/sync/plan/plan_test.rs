@@ -66,7 +66,8 @@ impl Drive {
             return None;
         }
         self.make_parents(path)?;
-        let (rev, id) = (self.next(), existing.map_or_else(|| self.next(), |existing| existing.id));
+        let rev = self.next();
+        let id = existing.map_or_else(|| self.next(), |existing| existing.id);
         self.kept.insert(hash.to_owned());
         let file =
             RemoteFile { rev, bytes: 1, hash: Some(hash.to_owned()), date: None, executable: None, private: false };
@@ -172,7 +173,8 @@ impl Machine {
     /// Executes an operation like the real engine: an entry that changed since the scan is left alone.
     fn step(&mut self, drive: &mut Drive, operation: &Operation, fresh: &mut u64, remembers: bool) {
         let place = &operation.key;
-        let (seen_here, seen_there) = (self.trees.local.get(place).cloned(), self.trees.remote.get(place).cloned());
+        let seen_here = self.trees.local.get(place).cloned();
+        let seen_there = self.trees.remote.get(place).cloned();
         let as_seen = seen_here.as_ref().is_none_or(|seen| self.stands(&seen.path).as_ref() == Some(seen));
         let mut remember: Option<(Local, Remote)> = None;
         let mut forget = false;
@@ -432,7 +434,8 @@ impl World {
 
     fn converge(&mut self) {
         for _ in 0..ROUNDS_MAX {
-            let (first, second) = (self.round(0), self.round(1));
+            let first = self.round(0);
+            let second = self.round(1);
             if !first && !second {
                 return;
             }

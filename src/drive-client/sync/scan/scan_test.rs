@@ -62,7 +62,8 @@ fn a_stamp_that_is_too_young_proves_nothing() {
 fn what_is_written_to_all_the_time_is_not_read_all_the_time() {
     let dir = tempfile::tempdir().unwrap();
     let file = std::fs::File::create(dir.path().join("machine.img")).unwrap();
-    let (mut trees, excluded) = (Trees::default(), Excluded::default());
+    let mut trees = Trees::default();
+    let excluded = Excluded::default();
     // So long that a minute of rest is not over, however slow this machine is; it has no bytes on the disk.
     file.set_len(1 << 40).unwrap();
     assert!(scan(dir.path(), "", &excluded, &mut trees).unwrap());
@@ -75,14 +76,16 @@ fn what_is_written_to_all_the_time_is_not_read_all_the_time() {
 #[test]
 fn a_file_that_is_being_saved_is_not_missing() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut trees, excluded) = (Trees::default(), Excluded::new(&[], false).unwrap());
+    let mut trees = Trees::default();
+    let excluded = Excluded::new(&[], false).unwrap();
     for name in ["keys.kdbx", "plan.xlsx", "gone.txt"] {
         std::fs::write(dir.path().join(name), "").unwrap();
     }
     scan(dir.path(), "", &excluded, &mut trees).unwrap();
     for (key, local) in &trees.local {
         let item = SyncedItem::File { rev: "1".into(), local: local.file().unwrap().clone() };
-        let (local_path, remote_path) = (key.clone(), key.clone());
+        let local_path = key.clone();
+        let remote_path = key.clone();
         trees
             .synced
             .insert(key.clone(), Synced { local_path, remote_path, identity: local.identity, id: key.clone(), item });

@@ -105,7 +105,8 @@ pub async fn get_temporary_link(
 ) -> Result<Json<Value>> {
     let (at, rev) = parse_read_target(&asked.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
-    let (user, entry) = (actor.principal.user.0, file.entry.record.id.0);
+    let user = actor.principal.user.0;
+    let entry = file.entry.record.id.0;
     let expires = api.accounts().latest_time().after(LIFE) / 1000;
     let link = Link { user, entry, rev: file.revision.rev, expires };
     let sealed = api.temporary_links().seal(&serde_json::to_vec(&link).unwrap_or_default());

@@ -93,7 +93,8 @@ pub async fn longpoll(
 ) -> Result<Response> {
     let (user, position) = api.cursors().open(&asked.cursor).ok_or_else(|| RouteError::Tagged(tag("reset")))?;
     let seconds = asked.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
-    let (drive, slot) = (api.drive().clone(), slot.wait(user).map_err(DriveError::from)?);
+    let drive = api.drive().clone();
+    let slot = slot.wait(user).map_err(DriveError::from)?;
     let waiting = async move {
         let _slot = slot;
         drive.wait(user, &position, Duration::from_secs(seconds)).await

@@ -194,7 +194,8 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: U
 
 /// Returns all files that match, so that they can be sorted.
 async fn all_matching(api: &DriveApi, actor: &Actor, query: &FileQuery) -> Result<Vec<GoogleFile>> {
-    let (mut files, mut next) = (Vec::new(), None);
+    let mut files = Vec::new();
+    let mut next = None;
     for _ in 0..PAGES_IN_ORDER_MAX {
         let page = page(api, actor, query, next.as_deref(), PAGE_FILES_MAX).await?;
         files.extend(page.files);
@@ -221,7 +222,8 @@ async fn page(api: &DriveApi, actor: &Actor, query: &FileQuery, token: Option<&s
             api.drive().next_page(actor, position, limit).await?
         }
         None => {
-            let (folder, recursive) = (parent.clone().unwrap_or(At::Entry(EntryId::ROOT)), parent.is_none());
+            let folder = parent.clone().unwrap_or(At::Entry(EntryId::ROOT));
+            let recursive = parent.is_none();
             api.drive().list(actor, folder, recursive, limit).await?
         }
     };

@@ -450,7 +450,9 @@ mod tests {
     }
 
     fn ordered(by: &str, limit: usize) -> String {
-        let (order, mut after, mut names) = (Order::parse(by).unwrap(), None, Vec::new());
+        let order = Order::parse(by).unwrap();
+        let mut after = None;
+        let mut names = Vec::new();
         loop {
             let (files, next) = order.page(folders(), after.as_ref(), limit);
             names.extend(files.into_iter().map(|file| file.name));

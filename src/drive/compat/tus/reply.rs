@@ -180,7 +180,8 @@ pub fn details(headers: &HeaderMap) -> error::Result<SessionDetails> {
 fn file_metadata(header: &str) -> error::Result<FileMetadata> {
     let mut pairs = parse_metadata(header)?;
     let mut take = |names: &[&str]| names.iter().find_map(|name| pairs.remove(*name)).filter(|value| !value.is_empty());
-    let (path, name) = (take(&["path"]), take(&["filename", "name"]));
+    let path = take(&["path"]);
+    let name = take(&["filename", "name"]);
     if let Some(name) = &name {
         name::entry_name(name)?;
     }

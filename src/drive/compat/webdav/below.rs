@@ -27,10 +27,12 @@ pub struct WalkRoot {
 impl WalkRoot {
     /// Returns the shares below a path of WebDAV.
     pub async fn shares(mounts: Mounts<'_>, path: &str) -> Result<Vec<Self>> {
-        let (folder, mut tops) = (format!("{}/", path.trim_end_matches('/')), Vec::new());
+        let folder = format!("{}/", path.trim_end_matches('/'));
+        let mut tops = Vec::new();
         for mount in mounts.all().await? {
             if mount.path.starts_with(&folder) {
-                let (actor, entry) = (mount.shared.actor.clone(), mount.shared.top.clone());
+                let actor = mount.shared.actor.clone();
+                let entry = mount.shared.top.clone();
                 tops.push(Self { actor, home: EntryHome::Shared(mount), entry });
             }
         }
@@ -42,7 +44,9 @@ impl WalkRoot {
         if !self.entry.record.is_folder() {
             return stream::empty().boxed();
         }
-        let (drive, actor, folder) = (drive.clone(), self.actor.clone(), self.entry.record.id);
+        let drive = drive.clone();
+        let actor = self.actor.clone();
+        let folder = self.entry.record.id;
         let opened = async move { drive.children(&actor, folder, recursive, with_dav).await.map(|(_, pages)| pages) };
         stream::once(opened).try_flatten().boxed()
     }

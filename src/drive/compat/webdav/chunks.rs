@@ -198,8 +198,10 @@ async fn delete(asked: &DavRequest<'_>, transfer: Transfer, name: &str) -> Resul
 }
 
 async fn finish(asked: &DavRequest<'_>, transfer: Transfer) -> Result<Response> {
-    let ((there, path), (actor, session)) = (asked.destination().await?, transfer.open(asked).await?);
-    let (asked, is_across) = (&there, !there.is_same_scope(&actor));
+    let (there, path) = asked.destination().await?;
+    let (actor, session) = transfer.open(asked).await?;
+    let asked = &there;
+    let is_across = !there.is_same_scope(&actor);
     match session.finished() {
         Some(_) if is_across => return Err(Error::Refused(Refusal::SessionClosed).into()),
         Some(finished) => return upload::upload_response(asked, Ok(finished), true),
@@ -216,7 +218,9 @@ async fn finish(asked: &DavRequest<'_>, transfer: Transfer) -> Result<Response> 
     let target = upload::target(asked, path, replaced.as_ref(), (asked.is_conditional(), must_be_new)).await?;
     let bytes = total_bytes(asked)?.or(session.record.bytes);
     let claims = FileClaims { bytes, md5: upload::checksum(asked, "MD5")?, content_hash: None };
-    let (drive, user, to) = (asked.drive.clone(), asked.mounts.user.clone(), asked.actor.clone());
+    let drive = asked.drive.clone();
+    let user = asked.mounts.user.clone();
+    let to = asked.actor.clone();
     // A copy continues if the connection breaks. The transfer's name then points to the copy, for a client that asks
     // again.
     let storing = async move {

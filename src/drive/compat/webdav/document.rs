@@ -95,7 +95,8 @@ fn read(text: &str) -> Option<Node> {
             }
             (ResolveResult::Unbound, Event::Start(start)) => open.push(node_from_start_tag("", &start)?),
             (_, Event::End(_)) => {
-                let (node, parent) = (open.pop()?, open.last_mut()?);
+                let node = open.pop()?;
+                let parent = open.last_mut()?;
                 parent.children.push(node);
                 parent.texts.push(String::new());
             }
@@ -114,10 +115,12 @@ fn read(text: &str) -> Option<Node> {
 /// would be lost.
 fn node_from_start_tag(namespace: &str, start: &BytesStart<'_>) -> Option<Node> {
     let namespace = quick_xml::escape::unescape(namespace).ok()?.into_owned();
-    let (name, mut attributes) = (start.local_name().as_ref().to_owned(), String::new());
+    let name = start.local_name().as_ref().to_owned();
+    let mut attributes = String::new();
     for attribute in start.attributes() {
         let attribute = attribute.ok()?;
-        let (key, value) = (attribute.key.as_ref(), quick_xml::escape::unescape(&attribute.value).ok()?);
+        let key = attribute.key.as_ref();
+        let value = quick_xml::escape::unescape(&attribute.value).ok()?;
         match key.split_once(':') {
             Some(("xmlns", _)) if value.is_empty() => return None,
             Some(("xmlns", _)) => {}

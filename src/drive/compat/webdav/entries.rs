@@ -59,7 +59,8 @@ pub async fn get(asked: &DavRequest<'_>, path: TreePath) -> Result<Response> {
 
 /// Adds the headers by which a sync client identifies an entry: its ETag and its id.
 pub fn add_entry_headers(response: &mut Response, asked: &DavRequest<'_>, entry: &Entry) {
-    let (tag, id) = (properties::etag(entry), asked.home().id(asked.actor.user(), entry));
+    let tag = properties::etag(entry);
+    let id = asked.home().id(asked.actor.user(), entry);
     for (name, value) in [("etag", tag.clone()), ("oc-etag", tag), ("oc-fileid", id)] {
         insert(response.headers_mut(), HeaderName::from_static(name), value);
     }
@@ -95,7 +96,8 @@ pub async fn delete(asked: &DavRequest<'_>, path: TreePath) -> Result<Response> 
             return Err(space_deletion_error(asked));
         }
         asked.check_preconditions(Some(&mount.shared.top))?;
-        let (user, shared) = (asked.mounts.user, &mount.shared);
+        let user = asked.mounts.user;
+        let shared = &mount.shared;
         if mount.kind == MountKind::Hidden {
             return Err(Error::Refused(Refusal::NoSuchEntry).into());
         } else if mount.is_editable_file() && asked.drive.has_draft_of(user, &shared.name).await? {
@@ -149,7 +151,8 @@ async fn trash(asked: &DavRequest<'_>, entry: &Entry, only_unchanged: bool) -> R
 /// Handles COPY and MOVE. A file that is replaced by a save, or from another drive, gets a new revision. Anything else
 /// that is replaced goes to the trash first, as RFC 4918 §9.8.4 says, and is restored if the rest fails.
 pub async fn copy_or_move(asked: &DavRequest<'_>, from: TreePath) -> Result<Response> {
-    let ((there, to), is_move) = (asked.destination().await?, asked.head.method == "MOVE");
+    let (there, to) = asked.destination().await?;
+    let is_move = asked.head.method == "MOVE";
     let source = asked.existing(&from).await?;
     asked.check_preconditions(Some(&source))?;
     let moved_share = asked.mount.as_ref().filter(|mount| is_move && mount.is_top(&from));
@@ -160,7 +163,8 @@ pub async fn copy_or_move(asked: &DavRequest<'_>, from: TreePath) -> Result<Resp
     if !may_write(&there) || is_move && !may_write(asked) {
         return Err(Error::Refused(Refusal::RoleForbids).into());
     }
-    let (standing, is_across) = (there.entry(&to).await?, !asked.is_same_scope(&there.actor));
+    let standing = there.entry(&to).await?;
+    let is_across = !asked.is_same_scope(&there.actor);
     let hidden = there.mount.as_ref().filter(|mount| mount.kind == MountKind::Hidden).map(|mount| &mount.shared.top);
     // Two shares of one owner can hold the same entry.
     let is_same = asked.actor.principal.user == there.actor.principal.user
@@ -233,7 +237,8 @@ async fn replace(
     is_move: bool,
 ) -> Result<Entry> {
     let is_across = !asked.is_same_scope(&there.actor);
-    let (mut trashed, mut mode) = (None, WriteMode::Add);
+    let mut trashed = None;
+    let mut mode = WriteMode::Add;
     if there.is_in_mount(MountKind::Hidden) {
         mode = WriteMode::Replace(WriteCondition::None);
     } else if let Some(replaced) = replaced {
@@ -248,7 +253,9 @@ async fn replace(
     let done = if !is_move && source.record.is_folder() && asked.header("depth") == Some("0") {
         asked.drive.create_folder(&there.actor, to, false).await
     } else if is_across {
-        let (from, path, to) = (asked.actor.clone(), to, there.actor.clone());
+        let from = asked.actor.clone();
+        let path = to;
+        let to = there.actor.clone();
         asked.drive.copy_across(CrossTreeCopy { from, source, to, path, mode, is_move }).await
     } else {
         copy_or_move_in_tree(asked, &source, to, is_move).await
@@ -277,7 +284,9 @@ async fn copy_or_move_in_tree(
     to: TreePath,
     is_move: bool,
 ) -> onggi_services::Result<Entry> {
-    let (drive, actor, at) = (asked.drive, &asked.actor, At::Entry(source.record.id));
+    let drive = asked.drive;
+    let actor = &asked.actor;
+    let at = At::Entry(source.record.id);
     match is_move {
         true if asked.is_conditional() && asked.mount.is_none() => drive.move_if_unchanged(actor, source, to).await,
         true => drive.move_entry(actor, at, to, false).await,

@@ -53,7 +53,8 @@ pub async fn propfind_response(
     let base = escaped(asked.head.uri.path().trim_end_matches('/'));
     let members = if asked.header("depth") == Some("0") { row_stream(Vec::new()) } else { members };
     let rows = stream::iter([Ok(own)]).chain(members).map_ok(move |row| {
-        let (mut found, mut missing) = (String::new(), String::new());
+        let mut found = String::new();
+        let mut missing = String::new();
         for (name, value) in
             row.values.iter().filter(|(name, _)| names.as_ref().is_none_or(|names| names.contains(name)))
         {

@@ -116,7 +116,10 @@ pub fn discovery(locks: &[DavLock], base: &str, home: &EntryHome, path: &str) ->
 }
 
 fn parse_if_header(header: &str) -> Option<Vec<IfList<'_>>> {
-    let (mut lists, mut address, mut rest, mut count) = (Vec::new(), None, header.trim(), 0);
+    let mut lists = Vec::new();
+    let mut address = None;
+    let mut rest = header.trim();
+    let mut count = 0;
     let mut open: Option<(Vec<(bool, &str)>, bool)> = None;
     while !rest.is_empty() && count < CONDITIONS_MAX {
         let end = match (rest.as_bytes()[0], &mut open) {
@@ -227,7 +230,9 @@ impl DavRequest<'_> {
             Some(_) => None,
         };
         let Some((there, path)) = place else { return Ok(false) };
-        let (entry, locks, text) = (there.entry(&path).await?, there.locks().await?, lock_path(&path));
+        let entry = there.entry(&path).await?;
+        let locks = there.locks().await?;
+        let text = lock_path(&path);
         // A new entry changes its folder, so the folder's lock counts for it.
         let is_here = |lock: &DavLock| covers(lock, &text) || depth_below(&lock.path, &text) == Some(1);
         let is_true = |condition: &str| match condition.split_at(1) {
@@ -268,7 +273,9 @@ impl DavRequest<'_> {
 }
 
 pub async fn lock(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (document, text, key) = (request::document(body).await?, name::path_text(&path), lock_path(&path));
+    let document = request::document(body).await?;
+    let text = name::path_text(&path);
+    let key = lock_path(&path);
     let wanted = asked.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
     let expires_ms = unix_ms(SystemTime::now()) + wanted.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
     let standing = asked.entry(&path).await?;
@@ -331,7 +338,8 @@ fn lock_response(status: StatusCode, locks: &str) -> Response {
 
 pub async fn unlock(asked: &DavRequest<'_>, path: TreePath) -> Result<Response> {
     let token = asked.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
-    let (token, path) = (token.trim_matches(['<', '>']), lock_path(&path));
+    let token = token.trim_matches(['<', '>']);
+    let path = lock_path(&path);
     let end = |locks: &mut Locks| {
         let at = locks.seen.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
         let lock = locks.seen.remove(at.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);

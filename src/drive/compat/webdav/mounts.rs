@@ -197,9 +197,12 @@ impl EntryHome {
 
 impl VirtualFolder {
     fn new(path: String, number: u64, members: Vec<(Entry, EntryHome)>) -> Self {
-        let (mut state, mut totals, mut created_ms) = (String::new(), Totals::default(), u64::MAX);
+        let mut state = String::new();
+        let mut totals = Totals::default();
+        let mut created_ms = u64::MAX;
         for (entry, home) in &members {
-            let (path, id) = (home.dav_path(&entry.path), home.file_id(entry));
+            let path = home.dav_path(&entry.path);
+            let id = home.file_id(entry);
             state += &format!("{path}\n{id} {} {}\n", home.permissions(entry), etag(entry));
             totals.bytes += entry.record.totals().bytes;
             created_ms = created_ms.min(match home {
@@ -229,7 +232,8 @@ impl VirtualFolder {
 /// entry appended.
 fn mount_shares(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<Vec<Arc<Mount>>> {
     shares.sort_by_key(|(shared, _)| (shared.member.since_ms, shared.root.folder));
-    let (mut taken, mut mounts) = (HashSet::new(), Vec::new());
+    let mut taken = HashSet::new();
+    let mut mounts = Vec::new();
     for (shared, kind) in shares {
         let own = EntryName { name: shared.name.clone(), key: name::folded(&shared.name) };
         let labelled = |more: usize| {
@@ -246,7 +250,8 @@ fn mount_shares(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Res
 /// folder for the other shares, which may give a better role than the space does.
 fn take_space(top: &EntryName, name: EntryName, shares: &mut Vec<SharedWithMe>) -> (Option<Arc<Mount>>, EntryName) {
     let Some(at) = shares.iter().position(|shared| shared.root.folder == EntryId::ROOT) else { return (None, name) };
-    let (path, beside) = (name::path_text(&[top.clone(), name.clone()]), name::labelled(&name, true, BESIDE_SPACE));
+    let path = name::path_text(&[top.clone(), name.clone()]);
+    let beside = name::labelled(&name, true, BESIDE_SPACE);
     (Some(Arc::new(Mount { shared: shares.remove(at), path, name, kind: MountKind::Share })), beside)
 }
 
@@ -355,7 +360,8 @@ impl Mounts<'_> {
 
     /// Returns the share that has the entry with this `fileid`, if it is in one, and the entry's id there.
     pub async fn resolve_file_id(self, id: u64) -> Result<(Option<Arc<Mount>>, EntryId)> {
-        let (place, entry) = (id >> ENTRY_BITS, EntryId(id % (1 << ENTRY_BITS)));
+        let place = id >> ENTRY_BITS;
+        let entry = EntryId(id % (1 << ENTRY_BITS));
         if place == 0 {
             return Ok((None, entry));
         }
@@ -390,7 +396,8 @@ impl Mounts<'_> {
     /// Returns the users who share something, with their folder names. A user whose name is not valid for a folder, or
     /// differs from an older user's only in case, is named by id.
     async fn owners(self) -> Result<Vec<(UserId, EntryName)>> {
-        let (mut taken, mut owners) = (HashSet::new(), Vec::new());
+        let mut taken = HashSet::new();
+        let mut owners = Vec::new();
         for owner in self.api.shares().sharers(self.user).await? {
             let own = name::entry_name(&owner.name).ok().filter(|name| taken.insert(name.key.clone()));
             owners.push((owner.user, own.map_or_else(|| name::entry_name(&format!("user {}", owner.user.0)), Ok)?));

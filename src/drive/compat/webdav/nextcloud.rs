@@ -100,7 +100,8 @@ fn capabilities() -> Value {
 
 async fn user(api: &DriveApi, request: Request) -> Result<Value> {
     let actor = actor(api, &request.into_parts().0).await?;
-    let (used, name) = (api.drive().usage(&actor).await?.total, &actor.principal.name);
+    let used = api.drive().usage(&actor).await?.total;
+    let name = &actor.principal.name;
     let quota = match actor.principal.quota_bytes {
         Some(total) => {
             let relative = 100.0 * used as f64 / total.max(1) as f64;

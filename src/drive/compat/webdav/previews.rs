@@ -72,7 +72,8 @@ pub async fn handle(State(api): State<DriveApi>, request: Request) -> Response {
 
 async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
     let user = actor(api, head).await?;
-    let (asked, preview) = (DavRequest::new(api, head, &user), Preview::from_request(head)?);
+    let asked = DavRequest::new(api, head, &user);
+    let preview = Preview::from_request(head)?;
     let missing = || DriveError::not_found("there is no such file");
     let (there, at) = match (&preview.file_id, &preview.file) {
         (Some(id), _) => {

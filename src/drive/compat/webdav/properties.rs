@@ -175,9 +175,10 @@ fn check_count(own: u64, shares: &[WalkRoot]) -> Result<()> {
 type Texts = BoxStream<'static, onggi_services::Result<String>>;
 
 pub async fn find(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (mut answer, mut entry) =
-        (PropfindRenderer::new(asked, base, requested_properties(body).await?).await?, asked.existing(&path).await?);
-    let (depth, home) = (if entry.record.is_folder() { depth(asked)? } else { Depth::Zero }, asked.home());
+    let mut answer = PropfindRenderer::new(asked, base, requested_properties(body).await?).await?;
+    let mut entry = asked.existing(&path).await?;
+    let depth = if entry.record.is_folder() { depth(asked)? } else { Depth::Zero };
+    let home = asked.home();
     let wants_stored = answer.wants_stored(&home);
     let stored =
         if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
@@ -187,7 +188,8 @@ pub async fn find(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body
         index.iter().for_each(|index| index.add_to(&mut entry));
         return Ok(multistatus(format!("{BEGIN}{}{END}", answer.render(&entry, &home, &stored)).into()));
     }
-    let (answer, recursive) = (Arc::new(answer), depth == Depth::Infinity);
+    let answer = Arc::new(answer);
+    let recursive = depth == Depth::Infinity;
     let (mut folder, pages) = asked.drive.children(&asked.actor, entry.record.id, recursive, wants_stored).await?;
     let shares = if recursive && index.is_some() { WalkRoot::shares(asked.mounts, "/").await? } else { Vec::new() };
     if recursive {
@@ -203,8 +205,8 @@ pub async fn find(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Body
 }
 
 pub async fn find_in_index(asked: &DavRequest<'_>, base: &str, index: &VirtualFolder, body: Body) -> Result<Response> {
-    let (answer, depth) =
-        (Arc::new(PropfindRenderer::new(asked, base, requested_properties(body).await?).await?), depth(asked)?);
+    let answer = Arc::new(PropfindRenderer::new(asked, base, requested_properties(body).await?).await?);
+    let depth = depth(asked)?;
     let shares =
         if depth == Depth::Infinity { WalkRoot::shares(asked.mounts, &index.entry.path).await? } else { Vec::new() };
     check_count(0, &shares)?;
@@ -388,7 +390,8 @@ pub fn element((space, name): &Name, content: &str) -> String {
 
 impl PropfindRenderer {
     pub(super) async fn new(asked: &DavRequest<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
-        let ((names, has_values), user) = (wanted, asked.mounts.user);
+        let (names, has_values) = wanted;
+        let user = asked.mounts.user;
         let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
         let is_in_space = asked.mount.as_ref().is_some_and(|mount| mount.is_space());
         let charged = if is_in_space { &asked.actor } else { user };
@@ -413,7 +416,9 @@ impl PropfindRenderer {
         let (users, teams) = asked.mounts.api.shares().users_and_teams(holders).await?;
         let with_members = members.iter().filter(|(_, id)| users.contains_key(id)).map(|(entry, _)| *entry).collect();
         let with_teams = members.iter().filter(|(_, id)| teams.contains_key(id)).map(|(entry, _)| *entry).collect();
-        let (base, user, user_name) = (base.to_owned(), user.principal.user, user.principal.name.clone());
+        let base = base.to_owned();
+        let user_name = user.principal.name.clone();
+        let user = user.principal.user;
         Ok(Self {
             base,
             user,
@@ -450,7 +455,8 @@ impl PropfindRenderer {
             computed.chain(stored.iter().map(|(name, _)| name.clone())).collect()
         };
         let stored_value = |name: &Name| stored.iter().find(|(of, _)| of == name).map(|(_, content)| content.clone());
-        let (mut found, mut missing) = (String::new(), String::new());
+        let mut found = String::new();
+        let mut missing = String::new();
         for name in self.names.clone().unwrap_or_else(usual) {
             match stored_value(&name).or_else(|| self.value(entry, home, &name)) {
                 Some(value) => found += &element(&name, if self.has_values { &value } else { "" }),
@@ -463,8 +469,10 @@ impl PropfindRenderer {
 
     /// Returns the value of a computed property as XML.
     fn value(&self, entry: &Entry, home: &EntryHome, (space, name): &Name) -> Option<String> {
-        let (path, is_own) = (home.dav_path(&entry.path), matches!(home, EntryHome::Own));
-        let (head, own_name) = (head(entry), path.rsplit('/').next().unwrap_or(""));
+        let path = home.dav_path(&entry.path);
+        let is_own = matches!(home, EntryHome::Own);
+        let head = head(entry);
+        let own_name = path.rsplit('/').next().unwrap_or("");
         let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
         Some(match (space.as_str(), name.as_str(), head) {
             (DAV, "resourcetype", None) => "<d:collection/>".into(),

@@ -109,7 +109,8 @@ impl Query {
         check_children(&request, &["basicsearch"])?;
         let search = required(&request, "basicsearch")?;
         check_children(search, &["select", "from", "where", "orderby", "limit"])?;
-        let (select, from) = (required(search, "select")?, required(search, "from")?);
+        let select = required(search, "select")?;
+        let from = required(search, "from")?;
         check_children(select, &["prop", "allprop"])?;
         check_children(from, &["scope"])?;
         let scope = required(from, "scope")?;
@@ -130,7 +131,8 @@ impl Query {
         }
         let order = orders.iter().map(order).collect::<Result<_>>()?;
         let (skipped, limit) = limits(search)?;
-        let (names, scope) = (properties::names_in(select)?, required(scope, "href")?.text().trim().to_owned());
+        let names = properties::names_in(select)?;
+        let scope = required(scope, "href")?.text().trim().to_owned();
         Ok(Self { names, scope, depth, condition, order, skipped, limit })
     }
 
@@ -144,7 +146,8 @@ impl Query {
         let rules = named(&report, "filter-rules").ok_or_else(|| DriveError::invalid("`filter-rules` is missing"))?;
         check_children(rules, &["favorite"])?;
         let condition = Condition::is(Field::IsFavourite, Field::IsFavourite.value(&only_child(rules)?.text())?);
-        let (names, (skipped, limit)) = (properties::names_in(&report)?, limits(&report)?);
+        let names = properties::names_in(&report)?;
+        let (skipped, limit) = limits(&report)?;
         Ok(Self { names, scope: scope.to_owned(), depth: usize::MAX, condition, order: Vec::new(), skipped, limit })
     }
 }
@@ -229,7 +232,8 @@ impl Condition {
             _ => return Err(unknown(node)),
         };
         check_children(node, &["prop", "literal"])?;
-        let (field, literal) = (Field::from_prop(node)?, required(node, "literal")?.text());
+        let field = Field::from_prop(node)?;
+        let literal = required(node, "literal")?.text();
         if literal.len() > LITERAL_BYTES_MAX {
             return Err(DriveError::invalid(format!("a literal can have {LITERAL_BYTES_MAX} bytes")));
         }
@@ -271,7 +275,8 @@ impl Condition {
 }
 
 fn pattern(text: &str) -> Vec<Wildcard> {
-    let (mut pattern, mut characters) = (Vec::new(), text.chars());
+    let mut pattern = Vec::new();
+    let mut characters = text.chars();
     while let Some(character) = characters.next() {
         pattern.push(match character {
             '%' => Wildcard::Any,
@@ -287,7 +292,9 @@ fn pattern(text: &str) -> Vec<Wildcard> {
 /// product of the lengths.
 fn is_like(text: &str, pattern: &[Wildcard]) -> bool {
     let text: Vec<char> = text.chars().collect();
-    let (mut at, mut next, mut last_any) = (0, 0, None);
+    let mut at = 0;
+    let mut next = 0;
+    let mut last_any = None;
     while at < text.len() {
         match (pattern.get(next).copied(), last_any) {
             (Some(Wildcard::Any), _) => (last_any, next) = (Some((at, next + 1)), next + 1),

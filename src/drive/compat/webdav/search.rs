@@ -70,9 +70,11 @@ pub async fn handle(asked: &DavRequest<'_>, body: Body) -> Result<Response> {
     let scope = Scope::resolve(asked, &query.scope).await?;
     let found = find(asked, &query, &scope).await?;
     let answer = PropfindRenderer::new(asked, &scope.base, (query.names, true)).await?;
-    let (drive, shared) = (asked.drive.clone(), Arc::new((answer, scope.tops)));
+    let drive = asked.drive.clone();
+    let shared = Arc::new((answer, scope.tops));
     let pages = stream::iter(found).chunks(ENTRIES_AT_ONCE).then(move |page| {
-        let (drive, shared) = (drive.clone(), shared.clone());
+        let drive = drive.clone();
+        let shared = shared.clone();
         async move { render_page(&drive, &shared.0, &shared.1, page).await }
     });
     let document = stream::iter([Ok(BEGIN.to_owned())]).chain(pages).chain(stream::iter([Ok(END.to_owned())]));
@@ -86,7 +88,8 @@ async fn render_page(
     tops: &[WalkRoot],
     page: Vec<(usize, EntryId)>,
 ) -> std::result::Result<String, Error> {
-    let (mut by_top, mut texts) = (BTreeMap::<usize, Vec<EntryId>>::new(), HashMap::new());
+    let mut by_top = BTreeMap::<usize, Vec<EntryId>>::new();
+    let mut texts = HashMap::new();
     for (top, entry) in &page {
         by_top.entry(*top).or_default().push(*entry);
     }
@@ -165,7 +168,8 @@ impl Scope {
             }
             ResolvedPath::Nowhere => return Err(DriveError::not_found("there is no such file or folder")),
         };
-        let (entry, home) = (there.existing(&path).await?, there.home());
+        let entry = there.existing(&path).await?;
+        let home = there.home();
         let path = home.dav_path(&entry.path).trim_end_matches('/').to_owned();
         let mut tops = vec![WalkRoot { actor: there.actor, home, entry }];
         if is_root {
@@ -177,7 +181,8 @@ impl Scope {
 
 impl Matches<'_> {
     async fn walk(&mut self, drive: &DriveService) -> Result<()> {
-        let (query, scope) = (self.query, self.scope);
+        let query = self.query;
+        let scope = self.scope;
         let end = Instant::now() + WALK_TIME_MAX;
         let with_dav = query.condition.reads(Field::IsFavourite)
             || query.order.iter().any(|(field, _)| *field == Field::IsFavourite);
@@ -203,7 +208,8 @@ impl Matches<'_> {
 
     /// Keeps the entry if it matches. As in Nextcloud, the searched folder itself is not a match.
     fn add_if_match(&mut self, at: usize, entry: &Entry, is_starred: bool) {
-        let (query, scope) = (self.query, self.scope);
+        let query = self.query;
+        let scope = self.scope;
         let top = &scope.tops[at];
         let path = top.home.dav_path(&entry.path);
         let is_inside = match path.trim_end_matches('/').strip_prefix(&scope.path) {
@@ -234,7 +240,8 @@ impl Matches<'_> {
 }
 
 fn value(field: Field, top: &WalkRoot, entry: &Entry, path: &str, is_starred: bool) -> Value {
-    let (head, own_name) = (entry.record.file().map(|file| &file.head), path.rsplit('/').next().unwrap_or(""));
+    let head = entry.record.file().map(|file| &file.head);
+    let own_name = path.rsplit('/').next().unwrap_or("");
     Value::Number(match field {
         Field::Name => return Value::Text(name::folded(own_name)),
         Field::Owner => return Value::Text(name::folded(&top.actor.principal.name)),

@@ -119,7 +119,8 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
     if head.method != Method::GET && !head.headers.contains_key("ocs-apirequest") {
         return Err(forbidden("the header OCS-APIRequest is missing"));
     }
-    let (body, mut fields) = (request::document(body).await?, request::query::<HashMap<String, String>>(&head.uri)?);
+    let body = request::document(body).await?;
+    let mut fields = request::query::<HashMap<String, String>>(&head.uri)?;
     if request::content_type(&head.headers).is_some_and(|kind| kind.starts_with("application/json")) {
         let document: Map<String, Value> = request::parse(&body)?;
         fields.extend(document.into_iter().map(|(name, value)| (name, text(&value))));
@@ -203,7 +204,8 @@ impl ShareCall<'_> {
                 .as_ref()
                 .is_none_or(|folder| parent.is_some_and(|(parent, _)| parent == folder.trim_end_matches('/')))
         };
-        let (mut shown, mut after) = (self.list_members(of.clone(), is_wanted).await?, None);
+        let mut shown = self.list_members(of.clone(), is_wanted).await?;
+        let mut after = None;
         for _ in 0..LISTED_MAX / PAGE {
             let page = self.api.shares().list(&self.actor, of.clone(), after, PAGE).await?;
             let wanted = page.links.iter().filter(|shared| shared.entry.as_ref().is_some_and(is_wanted));
@@ -271,7 +273,8 @@ impl ShareCall<'_> {
 
     /// Returns a link as JSON, or `None` if its entry is in the trash or gone.
     fn link_json(&self, shared: &OwnedLink) -> Option<Value> {
-        let (link, entry) = (&shared.link, shared.entry.as_ref()?);
+        let link = &shared.link;
+        let entry = shared.entry.as_ref()?;
         let permissions = match link.role {
             LinkRole::View => READ,
             LinkRole::Edit if entry.record.is_folder() => READ | UPDATE | CREATE,
@@ -298,8 +301,10 @@ impl ShareCall<'_> {
     /// Adds the fields that all types of shares have.
     fn with_entry(&self, mut share: Value, entry: &Entry) -> Value {
         // `uid_owner` is who shares. Clients let only that user change the share.
-        let (user, owner) = (&self.user.principal.name, &self.actor.principal.name);
-        let (path, file_id) = (self.home.dav_path(&entry.path), self.home.file_id(entry));
+        let user = &self.user.principal.name;
+        let owner = &self.actor.principal.name;
+        let path = self.home.dav_path(&entry.path);
+        let file_id = self.home.file_id(entry);
         let (kind, media_type) = match entry.record.is_folder() {
             true => ("folder", "httpd/unix-directory"),
             false => ("file", file_metadata::media_type(None, &entry.path)),

@@ -29,7 +29,9 @@ use crate::operations::download::{self, CACHE_REVALIDATE};
 const PAGE: usize = 200;
 
 pub async fn handle(asked: &DavRequest<'_>, names: &[String], body: Body) -> Result<Response> {
-    let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
+    let drive = asked.drive;
+    let actor = &asked.actor;
+    let method = asked.head.method.as_str();
     let item = match (names, method) {
         ([], "PROPFIND") => {
             return listing::propfind_response(asked, body, Row::folder(String::new()), rows(asked)).await;
@@ -82,7 +84,8 @@ async fn item(asked: &DavRequest<'_>, name: &str) -> Result<TrashRecord> {
 }
 
 fn rows(asked: &DavRequest<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
-    let (start, previews) = ((asked.drive.clone(), asked.actor.clone(), None), asked.previews());
+    let start = (asked.drive.clone(), asked.actor.clone(), None);
+    let previews = asked.previews();
     let pages = stream::try_unfold(start, move |(drive, actor, before)| async move {
         let items = drive.trash(&actor, before, PAGE).await?;
         let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
@@ -99,8 +102,8 @@ fn rows_inside(asked: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, 
         let Some((drive, actor, item, after)) = next else { return Ok::<_, Error>(None) };
         let page = drive.trashed_children(&actor, &item, after).await?;
         let inside = |Walked { path: name, record }| {
-            let (path, own_name) =
-                (format!("{}/{name}", item.path), EntryName { key: name::folded(&name), name: name.clone() });
+            let path = format!("{}/{name}", item.path);
+            let own_name = EntryName { key: name::folded(&name), name: name.clone() };
             row(
                 name,
                 &TrashRecord { parent: item.entry.id, name: own_name, path, entry: record, ..item.clone() },
@@ -114,7 +117,8 @@ fn rows_inside(asked: &DavRequest<'_>, item: TrashRecord) -> BoxStream<'static, 
 }
 
 fn row(name: String, item: &TrashRecord, previews: ThumbnailSupport) -> Row {
-    let (own_name, place) = (name_text(&item.name.name), name_text(item.path.trim_start_matches('/')));
+    let own_name = name_text(&item.name.name);
+    let place = name_text(item.path.trim_start_matches('/'));
     let row = match &item.entry.kind {
         EntryKind::Folder(folder) => Row::folder(name).with(OWNCLOUD, "size", folder.totals.bytes),
         EntryKind::File(file) => {

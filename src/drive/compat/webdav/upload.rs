@@ -45,7 +45,8 @@ pub async fn drain_unauthenticated(headers: &HeaderMap, body: Body) {
     let Some(_permit) = DRAIN_PERMITS.try_acquire().ok().filter(|_| is_sent && !headers.contains_key(EXPECT)) else {
         return;
     };
-    let (mut pieces, mut end) = (request::pieces(body), Instant::now() + DRAIN_PAUSE_MAX);
+    let mut pieces = request::pieces(body);
+    let mut end = Instant::now() + DRAIN_PAUSE_MAX;
     while let Ok(Some(Ok(piece))) = timeout_at(end, pieces.next()).await {
         let earned = Duration::from_secs_f64(piece.len() as f64 / DRAIN_BYTES_PER_SECOND_MIN as f64);
         end = (end + earned).min(Instant::now() + DRAIN_PAUSE_MAX);

@@ -29,9 +29,12 @@ pub async fn handle(asked: &DavRequest<'_>, file: &str, version: Option<&str>, b
     let file = file.parse().map_err(|_| DriveError::not_found("there is no file with this id"))?;
     let (mount, id) = asked.mounts.resolve_file_id(file).await?;
     let asked = &asked.within(mount);
-    let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
+    let drive = asked.drive;
+    let actor = &asked.actor;
+    let method = asked.head.method.as_str();
     let Revisions { of, revisions, .. } = drive.revisions(actor, At::Entry(id), None, REVISIONS_MAX).await?;
-    let (mut named, path) = (with_version_names(revisions).into_iter(), &of.entry.path);
+    let mut named = with_version_names(revisions).into_iter();
+    let path = &of.entry.path;
     let Some(version) = version else {
         if method != "PROPFIND" {
             return Err(not_allowed("the versions of a file take PROPFIND"));

@@ -92,7 +92,8 @@ impl Editor {
 }
 
 fn parse(document: &str) -> Result<Actions, BoxError> {
-    let (mut reader, mut actions) = (Reader::from_str(document), Actions::new());
+    let mut reader = Reader::from_str(document);
+    let mut actions = Actions::new();
     loop {
         let element = match reader.read_event()? {
             Event::Start(element) | Event::Empty(element) if element.local_name().as_ref() == "action" => element,

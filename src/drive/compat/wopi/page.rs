@@ -53,7 +53,8 @@ pub async fn open(State(api): State<DriveApi>, head: Parts) -> Response {
 
 async fn with_editor(api: &DriveApi, head: &Parts) -> Result<Response> {
     let caller = auth::authenticate(api.accounts(), head).await?;
-    let (user, grant) = (caller.principal.user, caller.grant);
+    let user = caller.principal.user;
+    let grant = caller.grant;
     let actor = request::enter(api, caller, &head.uri).await?;
     let entry = api.drive().file(&actor, request::query::<EntryReference>(&head.uri)?.at()?, None).await?.entry;
     let missing = || DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", "this server has no editor");

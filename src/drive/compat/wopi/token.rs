@@ -42,8 +42,11 @@ impl Token {
     pub fn open(key: &SealKey, text: &str, now: LatestTime) -> Option<Self> {
         let Fields(user, grant, owner, shared, entry, created_ms, may_write, expires_ms) =
             serde_json::from_slice(&key.open(text)?).ok()?;
-        let (user, grant, owner) = (UserId(user), GrantId(grant), UserId(owner));
-        let (shared, entry) = (shared.map(EntryId), EntryId(entry));
+        let user = UserId(user);
+        let grant = GrantId(grant);
+        let owner = UserId(owner);
+        let shared = shared.map(EntryId);
+        let entry = EntryId(entry);
         let is_valid = now.is_within(expires_ms, Duration::from_millis(TOKEN_LIFE_MS));
         is_valid.then_some(Self { user, grant, owner, shared, entry, created_ms, may_write, expires_ms })
     }

@@ -92,7 +92,8 @@ pub async fn search_contents(
         waits_for_context: asked.wait_for_context,
     };
     let found = contents.search(api.services(), &actor, wanted).await?;
-    let (hits, cursor) = (found.hits.into_iter().map(HitJson::from).collect(), found.next.map(Rank::text));
+    let hits = found.hits.into_iter().map(HitJson::from).collect();
+    let cursor = found.next.map(Rank::text);
     Ok(Json(FoundContents { hits, has_more: cursor.is_some(), cursor, indexing: found.is_indexing }))
 }
 

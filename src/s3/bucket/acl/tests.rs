@@ -95,7 +95,8 @@ fn headers_describe_the_whole_list() {
 #[test]
 fn the_first_of_several_errors_is_that_of_amazon_s3() {
     let everybody = "uri=\"http://acs.amazonaws.com/groups/global/AllUsers\"";
-    let (closed, open) = (Ownership::BucketOwnerEnforced, Ownership::Unset);
+    let closed = Ownership::BucketOwnerEnforced;
+    let open = Ownership::Unset;
     for (headers, ownership, expected) in [
         (&[("x-amz-acl", "public"), ("x-amz-grant-read", everybody)][..], closed, ErrorCode::InvalidArgument),
         (&[("x-amz-acl", "private"), ("x-amz-grant-read", "x")], closed, ErrorCode::AccessControlListNotSupported),

@@ -73,7 +73,8 @@ fn second_form() {
 #[test]
 fn filters() {
     let tag = |key: &str| format!("<Tag><Key>{key}</Key><Value>v</Value></Tag>");
-    let (a, b) = (tag("a"), tag("b"));
+    let a = tag("a");
+    let b = tag("b");
     assert_eq!(answer_to_filter(""), "<Prefix></Prefix>");
     assert_eq!(answer_to_filter("<Prefix> x</Prefix>"), "<Prefix> x</Prefix>");
     assert_eq!(answer_to_filter(&a), a);

@@ -93,7 +93,8 @@ fn documents_must_prove_their_integrity() {
 #[test]
 fn types_of_multipart_checksums() {
     let of = |pairs: &[(&str, &str)]| upload_checksum(&headers(pairs));
-    let (algorithm, kind) = ("x-amz-checksum-algorithm", "x-amz-checksum-type");
+    let algorithm = "x-amz-checksum-algorithm";
+    let kind = "x-amz-checksum-type";
     assert_eq!(of(&[]).unwrap(), None);
     assert_eq!(of(&[(algorithm, "CRC32")]).unwrap(), Some((ChecksumAlgorithm::Crc32, ChecksumType::Composite)));
     assert_eq!(

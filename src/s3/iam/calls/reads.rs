@@ -20,7 +20,8 @@ const PAGE_DEFAULT: usize = 100;
 
 impl Call {
     pub(super) async fn read(&self, services: &Services, caller: &Principal) -> Result<Content> {
-        let (identity, account) = (&services.identity, caller.user);
+        let identity = &services.identity;
+        let account = caller.user;
         if self.verb == "ListUsers" {
             return self.users(services, caller).await;
         }
@@ -146,7 +147,8 @@ impl Call {
 
     /// Lists the access keys of `name`, which is an IAM user or the account's owner.
     async fn keys(&self, services: &Services, caller: &Principal, name: &str) -> Result<Content> {
-        let (iam_user, limit) = ((name != caller.name).then_some(name), self.limit(PAGE_MAX)?);
+        let iam_user = (name != caller.name).then_some(name);
+        let limit = self.limit(PAGE_MAX)?;
         if iam_user.is_some() {
             services.identity.iam_user(caller.user, name).await?;
         }
@@ -158,7 +160,8 @@ impl Call {
 
     /// Lists the users, groups and roles that a managed policy is attached to.
     async fn entities(&self, services: &Services, caller: &Principal) -> Result<Content> {
-        let (policy, only) = (self.subject(caller)?, self.form.get("EntityFilter"));
+        let policy = self.subject(caller)?;
+        let only = self.form.get("EntityFilter");
         if !policy.starts_with(BUILT_IN_POLICY) {
             services.identity.iam_user(caller.user, &policy).await?;
         }

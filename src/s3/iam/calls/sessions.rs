@@ -108,8 +108,10 @@ impl Call {
         sender: &RequestSender,
         caller: &Principal,
     ) -> Result<Content> {
-        let (arn, parent) = (self.form.get("RoleArn").unwrap_or(""), session_parent(caller)?);
-        let (session, tags) = (self.session_name("session")?, self.session_tags()?);
+        let arn = self.form.get("RoleArn").unwrap_or("");
+        let parent = session_parent(caller)?;
+        let session = self.session_name("session")?;
+        let tags = self.session_tags()?;
         let mut assume = role_access(Action::AssumeRole, arn, session);
         condition_keys::add_request_tags(&mut assume.facts, &tags);
         if let Some(id) = self.form.get("ExternalId") {
@@ -120,7 +122,8 @@ impl Call {
         }
         let denied = |what: &str| IamFault::denied(format!("{} may not {what} the role {arn}", caller.arn()));
         let Some(account) = account_of_role(services, arn).await? else {
-            let (all_facts, budget) = (sender.all_facts(), Budget::default());
+            let all_facts = sender.all_facts();
+            let budget = Budget::default();
             let asker = sender.requester(&all_facts, &budget, caller.user, "");
             if sender.limits().is_some_and(|limits| limits.deny(asker, &assume)) {
                 return Err(denied("assume"));
@@ -150,8 +153,8 @@ impl Call {
             // Older releases would not see the tags.
             services.identity.require_level(Level(3)).await?;
         }
-        let (terms, (arn, id)) =
-            (self.session_terms(services, role.seconds_max).await?, session_arn_and_id(&role.session));
+        let terms = self.session_terms(services, role.seconds_max).await?;
+        let (arn, id) = session_arn_and_id(&role.session);
         let credentials =
             services.identity.create_session(parent, SessionTerms { role: Some(role.session), tags, ..terms })?;
         self.log(caller, &arn);
@@ -161,7 +164,8 @@ impl Call {
     /// Runs AssumeRoleWithWebIdentity. The role and the session name are optional, because MinIO's clients send
     /// neither.
     pub async fn assume_with_token(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
-        let (sign_on, session) = (&services.single_sign_on, self.session_name("web")?);
+        let sign_on = &services.single_sign_on;
+        let session = self.session_name("web")?;
         let mut terms = self.session_terms(services, *ROLE_SECONDS.end()).await?;
         let usual = if sign_on.has_account() { CLAIMS_ROLE } else { OWN_ROLE };
         let asked = self.required("RoleArn").unwrap_or(usual);
@@ -180,7 +184,8 @@ impl Call {
         };
         terms.claims = Some(bearer.claims.for_session());
         let credentials = services.identity.create_session(parent, terms)?;
-        let (issuer, subject) = (&bearer.issuer, bearer.claims.subject().escape_debug());
+        let issuer = &bearer.issuer;
+        let subject = bearer.claims.subject().escape_debug();
         tracing::info!(target: "onggi::audit", issuer, %subject, arn, "temporary credentials were issued for a token");
         Ok(Content::RoleSession { credentials, arn, id, bearer: Some(bearer) })
     }
@@ -213,7 +218,8 @@ impl Call {
         // absent.
         terms.claims = Some(SessionClaims::default());
         let credentials = services.identity.create_session(SessionParent::Password(user.id.0), terms)?;
-        let (user, address) = (user.name, sign_in.address);
+        let user = user.name;
+        let address = sign_in.address;
         tracing::info!(target: "onggi::audit", %user, %address, "temporary credentials were issued for a password");
         Ok(Content::Session(credentials))
     }
@@ -318,7 +324,9 @@ async fn role_for_web_identity(
 ) -> Result<(SessionRole, u32)> {
     if arn == CLAIMS_ROLE {
         let (account, links) = services.single_sign_on.links_of(bearer).await?;
-        let (name, id, session) = ("claims".to_owned(), "AROACLAIMS".to_owned(), session.to_owned());
+        let name = "claims".to_owned();
+        let id = "AROACLAIMS".to_owned();
+        let session = session.to_owned();
         return Ok((SessionRole { account: account.0, name, id, session, links: Some(links) }, *ROLE_SECONDS.end()));
     }
     let denied = || IamFault::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");

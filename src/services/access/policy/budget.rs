@@ -120,9 +120,11 @@ mod tests {
         let with = |policies: usize| {
             (0..policies).fold(all(), |limits, _| limits.restrict_to(&document("Allow", &slow)).unwrap())
         };
-        let (key, small) = ("a".repeat(1_000), || Budget::with_steps(1_000_000));
+        let key = "a".repeat(1_000);
+        let small = || Budget::with_steps(1_000_000);
         assert!(allows(&with(2), &small(), &key) && !allows(&with(5), &small(), &key));
-        let (limits, budget) = (with(1), small());
+        let limits = with(1);
+        let budget = small();
         let allowed = (0..10).filter(|_| allows(&limits, &budget, &key)).count();
         assert!((2..5).contains(&allowed) && budget.is_spent(), "{allowed}");
     }

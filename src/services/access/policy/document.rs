@@ -286,7 +286,8 @@ fn parse_actions(
 /// Returns the actions that a pattern names. The list is empty if the pattern names only actions that Onggi never
 /// checks.
 fn actions_named_by(pattern: &str, context: &Context<'_>) -> Result<Vec<Action>> {
-    let (is_of_identity, is_of_level_3) = (context.bucket.is_none(), context.language.is_at_least_level_3());
+    let is_of_identity = context.bucket.is_none();
+    let is_of_level_3 = context.language.is_at_least_level_3();
     let named = Action::matching(pattern);
     let is_known = named.iter().any(|action| is_of_level_3 || action.level() < Level(3));
     let service = pattern.split_once(':').map(|(service, _)| service.to_ascii_lowercase());

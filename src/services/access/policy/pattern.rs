@@ -61,7 +61,8 @@ impl Match {
             Self::Equals => plain().eq(text.chars()),
             Self::EqualsInAnyCase => plain().collect::<String>().to_lowercase() == text.to_lowercase(),
             Self::Arn => {
-                let (wanted, found) = (pattern.splitn(6, ':'), text.splitn(6, ':'));
+                let wanted = pattern.splitn(6, ':');
+                let found = text.splitn(6, ':');
                 wanted.clone().count() == found.clone().count()
                     && wanted.zip(found).all(|(part, text)| matches_within(part, text, steps_left))
             }
@@ -94,7 +95,8 @@ impl Pattern {
         if text.contains(LITERALS.map(|(_, stand_in)| stand_in)) {
             return Err(PolicyFault::malformed("A policy contains characters that are none"));
         }
-        let (mut pieces, mut rest) = (Vec::new(), text);
+        let mut pieces = Vec::new();
+        let mut rest = text;
         while let Some((before, variable)) = rest.split_once("${") {
             if !language.has_variables {
                 return Err(PolicyFault::not_enforced("A variable in a policy without \"Version\": \"2012-10-17\""));
@@ -167,7 +169,8 @@ impl Pattern {
 
     /// Returns the length of the pattern after the first `*`, which may be compared again at every character of a text.
     pub fn retried_bytes(&self) -> usize {
-        let (mut bytes, mut is_behind) = (0, false);
+        let mut bytes = 0;
+        let mut is_behind = false;
         for piece in &self.pieces {
             match piece {
                 Piece::Text(text) if is_behind => bytes += text.len(),
@@ -218,7 +221,8 @@ pub(super) fn matches(pattern: &str, text: &str) -> bool {
 /// Returns whether `text` matches `pattern`, or false if the steps run out. The number of steps is at most the product
 /// of both lengths, because only the last `*` is retried.
 fn matches_within(pattern: &str, text: &str, steps_left: &mut usize) -> bool {
-    let (mut pattern, mut text) = (pattern.chars(), text.chars());
+    let mut pattern = pattern.chars();
+    let mut text = text.chars();
     // The pattern after the last `*`, and where in the text it was tried.
     let mut retry = None;
     while *steps_left > 0 {

@@ -33,7 +33,10 @@ pub fn hint(typed: &str) -> String {
 /// Corrects the case of element names and effects. All other bytes, including those in conditions, stay unchanged.
 pub fn with_corrected_case(document: &str) -> String {
     let mut mended = document.to_owned();
-    let (mut depth, mut start, mut is_escaped, mut element) = (0_usize, None, false, None);
+    let mut depth = 0_usize;
+    let mut start = None;
+    let mut is_escaped = false;
+    let mut element = None;
     for (at, byte) in document.bytes().enumerate() {
         match (start, byte) {
             (None, b'{') => depth += 1,

@@ -21,7 +21,8 @@ pub(super) fn parse(document: &Value) -> Result<Policy, PolicyFault> {
 pub(super) fn statement(changes: &Value) -> Value {
     let mut statement =
         json!({"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::jars/*"});
-    let (statement_elements, changes) = (statement.as_object_mut().unwrap(), changes.as_object().unwrap());
+    let statement_elements = statement.as_object_mut().unwrap();
+    let changes = changes.as_object().unwrap();
     statement_elements.extend(changes.clone());
     statement_elements.retain(|_, value| !value.is_null());
     statement
@@ -36,7 +37,8 @@ pub(super) fn on_key(action: Action, key: &str) -> Access {
 }
 
 fn listing(action: Action, prefix: Option<&str>, delimiter: Option<&str>) -> Access {
-    let (prefix, delimiter) = (prefix.map(str::to_owned), delimiter.map(str::to_owned));
+    let prefix = prefix.map(str::to_owned);
+    let delimiter = delimiter.map(str::to_owned);
     Access::new(action, AccessTarget::Bucket { prefix, delimiter })
 }
 
@@ -127,7 +129,8 @@ fn a_deny_wins_wherever_it_stands() {
         on_key(Action::GetObject, "secret/a"),
         on_key(Action::PutObject, "secret/a"),
     ];
-    let (denied_first, denied_last) = ([statement(&deny), statement(&allow)], [statement(&allow), statement(&deny)]);
+    let denied_first = [statement(&deny), statement(&allow)];
+    let denied_last = [statement(&allow), statement(&deny)];
     assert_eq!(table(&json!({"Statement": denied_first}), &asks), table(&json!({"Statement": denied_last}), &asks));
     check(
         &json!({"Statement": denied_last}),

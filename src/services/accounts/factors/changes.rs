@@ -89,7 +89,8 @@ impl AccountService {
         self.metadata.require_level(Level(3)).await?;
         let record = self.factors(user.id).await?.record;
         let needs_new_password = !record.has_factor() && self.is_secret_of_key(user.id, &sign_in.password).await?;
-        let (mut secret, mut challenge) = ([0; totp::SECRET_BYTES], [0; 32]);
+        let mut secret = [0; totp::SECRET_BYTES];
+        let mut challenge = [0; 32];
         fresh::fill(&mut secret);
         fresh::fill(&mut challenge);
         let origin = sign_in.second.origin;
@@ -218,7 +219,8 @@ fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> 
         AccountError::Invalid("the passkey could not be verified")
     })?;
     let Passkey { id, public_key, algorithm, counter, is_backup_eligible } = made;
-    let (origin, created_ms) = (site.origin().to_owned(), fresh::unix_ms());
+    let origin = site.origin().to_owned();
+    let created_ms = fresh::unix_ms();
     Ok(StoredPasskey { id, name, origin, public_key, algorithm, counter, is_backup_eligible, created_ms })
 }
 

@@ -249,7 +249,8 @@ impl IdentityService {
 
     /// Returns a page of the members of a group, or of the identities to which a managed policy is attached.
     pub async fn list_linked(&self, account: UserId, name: &str, after: &str, limit: usize) -> Result<IdentityPage> {
-        let (name, after) = (name.to_owned(), after.to_owned());
+        let name = name.to_owned();
+        let after = after.to_owned();
         self.metadata.read_system(move |view| iam::list_linked(view, account, &name, &after, limit)).await
     }
 
@@ -280,7 +281,8 @@ impl IdentityService {
         after: &str,
         limit: usize,
     ) -> Result<Vec<AccessKeyRecord>> {
-        let (iam_user, after) = (iam_user.map(str::to_owned), after.to_owned());
+        let iam_user = iam_user.map(str::to_owned);
+        let after = after.to_owned();
         let read = move |view: &dyn MetadataView| {
             let mut keys = if iam_user.is_none() { account::query::access_keys(view, account)? } else { Vec::new() };
             keys.retain(|key| key.access_key > after);

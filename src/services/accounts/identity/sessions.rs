@@ -270,7 +270,8 @@ impl IdentityService {
     async fn principal_of_role(&self, role: SessionRole) -> Result<Principal> {
         let SessionRole { account, name, id, session, links } = role;
         let account = UserId(account);
-        let (principal, stored_name) = (self.principal_of_account(account).await?, format!("{ROLE}{name}"));
+        let principal = self.principal_of_account(account).await?;
+        let stored_name = format!("{ROLE}{name}");
         let limits = match links {
             Some(links) => {
                 let policies = self.metadata.read_system(move |view| group_links::policies(view, account, &links));

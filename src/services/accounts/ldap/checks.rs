@@ -108,7 +108,9 @@ impl LdapService {
 
     /// Queries the directory about each person. People for whom the query fails are left out of the result.
     async fn query_people(&self, mut persons: Vec<(PersonRecord, UserRecord)>) -> Vec<CheckResult> {
-        let (asked, mut answers, mut problem) = (persons.len(), Vec::new(), None);
+        let asked = persons.len();
+        let mut answers = Vec::new();
+        let mut problem = None;
         for _ in 0..CONNECTIONS_MAX {
             if persons.is_empty() {
                 break;
@@ -192,7 +194,8 @@ impl LdapService {
         if groups.is_empty() {
             return Ok(());
         }
-        let (user, left) = (&answer.user, groups.len());
+        let user = &answer.user;
+        let left = groups.len();
         let change = PersonChange::LeaveIamGroups { user: user.id, groups };
         self.metadata.commit_system(SystemChange::ChangePerson(change)).await?;
         tracing::info!(target: "onggi::audit", user = %user.name, left, "temporary credentials end with their groups");
@@ -200,7 +203,8 @@ impl LdapService {
     }
 
     async fn commit_check(&self, record: &PersonRecord, word: Word) -> Result<()> {
-        let (user, step) = (record.user, record.step);
+        let user = record.user;
+        let step = record.step;
         self.metadata.commit_system(SystemChange::ChangePerson(PersonChange::BeginCheck { user, step })).await?;
         let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, word };
         self.metadata.commit_system(SystemChange::ChangePerson(end)).await.map(drop)

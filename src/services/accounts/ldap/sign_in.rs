@@ -90,7 +90,8 @@ impl AccountService {
     pub async fn ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
         let proven = Box::pin(self.prove_ldap_identity(identity, sign_in)).await;
         if let Err(error) = &proven {
-            let (user, address) = (sign_in.user.escape_debug(), sign_in.address);
+            let user = sign_in.user.escape_debug();
+            let address = sign_in.address;
             tracing::warn!(target: "onggi::audit", %user, %address, %error, "temporary credentials refused");
         }
         proven

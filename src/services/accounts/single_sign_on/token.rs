@@ -73,7 +73,8 @@ impl<'a> Token<'a> {
 
     fn verify(&self, key: &Value) -> Option<()> {
         let number = |field: &str| URL_SAFE_NO_PAD.decode(key[field].as_str()?.trim_end_matches('=')).ok();
-        let (signed, signature) = (self.signed.as_bytes(), &self.signature[..]);
+        let signed = self.signed.as_bytes();
+        let signature = &self.signature[..];
         let rsa = |algorithm| {
             let n: Vec<u8> = number("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
             RsaPublicKeyComponents { n, e: number("e")? }.verify(algorithm, signed, signature).ok()
@@ -280,7 +281,9 @@ mod tests {
 
     #[test]
     fn only_a_key_of_the_issuer_signs() {
-        let (issuer, other, usual) = (Issuer::new(), Issuer::new(), json!({}));
+        let issuer = Issuer::new();
+        let other = Issuer::new();
+        let usual = json!({});
         assert!(check(&other.token(&json!({"jwk": other.key()}), &usual), issuer.key()).is_err());
         for header in
             [json!({"alg": "none"}), json!({"alg": "HS256"}), json!({"alg": "ES384"}), json!({"crit": ["b64"]})]

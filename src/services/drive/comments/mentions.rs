@@ -25,7 +25,9 @@ impl CommentService {
     /// Returns some other users who see the file, and whose names begin with the text, whatever its case.
     pub async fn suggest(&self, actor: &Actor, at: At, beginning: &str) -> Result<Vec<String>> {
         let file = self.file(actor, at).await?;
-        let (me, owner, beginning) = (actor.user(), actor.principal.user, folded(beginning));
+        let me = actor.user();
+        let owner = actor.principal.user;
+        let beginning = folded(beginning);
         let read = self.drive.metadata.read_system(move |view| {
             let mut users = account::space::people(view)?;
             users.retain(|user| user.id != me && user.enabled && folded(&user.name).starts_with(&beginning));
@@ -45,7 +47,8 @@ impl CommentService {
     /// Notifies the mentioned people who were not yet notified of this comment. Returns the names that could not be
     /// notified.
     pub(super) async fn notify(&self, actor: &Actor, file: &File, comment: &CommentRecord) -> Result<Vec<String>> {
-        let (mut notified, mut left_out) = (Vec::<UserId>::new(), Vec::new());
+        let mut notified = Vec::<UserId>::new();
+        let mut left_out = Vec::new();
         for (name, user) in self.mentioned(&comment.text).await? {
             let Some(user) = user else {
                 left_out.push(name);
@@ -150,7 +153,8 @@ fn find_user(users: &[UserRecord], name: &str) -> Option<UserRecord> {
 /// scan stops at the first word beyond `MENTIONS_MAX`.
 pub(super) fn mentioned_words(text: &str) -> Vec<&str> {
     let is_of_name = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
-    let (mut found, mut end) = (Vec::<&str>::new(), 0);
+    let mut found = Vec::<&str>::new();
+    let mut end = 0;
     for (at, _) in text.match_indices('@') {
         if at < end || text[..at].ends_with(char::is_alphanumeric) {
             continue;

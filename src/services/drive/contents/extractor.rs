@@ -77,7 +77,8 @@ impl TextSource {
         let Some(file) = entry.record.file() else { return Ok(None) };
         let media_type = file.head.headers.content_type.as_deref().unwrap_or_default();
         let Some(format) = Format::detect(name_of(&entry), media_type) else { return Ok(None) };
-        let (revision, content) = (file.head.clone(), stored_content(view, tree.0.owner, &file.head)?);
+        let revision = file.head.clone();
+        let content = stored_content(view, tree.0.owner, &file.head)?;
         Ok(Some(Self { file: StoredFile { entry, revision, tree, content }, format }))
     }
 
@@ -155,7 +156,8 @@ impl Extractor {
         if bytes > SOURCE_BYTES_MAX.min(self.job_bytes / 3) {
             return Ok(Arc::from(""));
         }
-        let (input, mut at) = (sandbox::file_in_memory()?, 0_u64);
+        let input = sandbox::file_in_memory()?;
+        let mut at = 0_u64;
         let keep = |piece: &[u8]| input.write_all_at(piece, at).map(|()| at += piece.len() as u64);
         copy(drive, &source.file, bytes, keep).await?;
         let (status, output) = sandbox::run(arguments, input, self.job_bytes - bytes).await?;

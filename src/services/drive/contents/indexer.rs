@@ -75,8 +75,10 @@ impl ContentSearch {
     }
 
     async fn run_turn(&self, services: &Services, owner: UserId) -> Result<NextTurn, BoxError> {
-        let (drive, index) = (&services.drive, self.index_of(services, owner));
-        let (state, of_disk) = (state_of(drive, owner).await?, index.clone());
+        let drive = &services.drive;
+        let index = self.index_of(services, owner);
+        let state = state_of(drive, owner).await?;
+        let of_disk = index.clone();
         let Some(state) = state else {
             run_blocking(move || of_disk.remove()).await??;
             return Ok(NextTurn::AfterChange);
@@ -106,7 +108,9 @@ impl ContentSearch {
         if turn.progress == progress && turn.changes.is_empty() {
             return Ok(next);
         }
-        let (cursor, index, changes) = (serde_json::to_string(&turn.progress)?, turn.index, turn.changes);
+        let cursor = serde_json::to_string(&turn.progress)?;
+        let index = turn.index;
+        let changes = turn.changes;
         let memory = self.0.shares.reserve_in_background(self.0.commit_bytes).await;
         let commit = move || {
             let _memory = memory;
@@ -121,7 +125,8 @@ impl ContentSearch {
 async fn state_of(drive: &DriveService, owner: UserId) -> Result<Option<DriveState>> {
     let user = drive.metadata.read_system(move |view| account::query::user(view, owner)).await?;
     let Some(user) = user else { return Ok(None) };
-    let (key, names) = (owner.owner_key(), drive_bucket_names(owner, &user.name));
+    let key = owner.owner_key();
+    let names = drive_bucket_names(owner, &user.name);
     drive.metadata.read_owner(key, move |view| DriveState::read(view, key, &names)).await
 }
 
@@ -154,7 +159,8 @@ impl Turn<'_> {
     /// Indexes the files of the latest changes, newest first. The cursor does not move, and the feed later skips these
     /// files.
     async fn index_newest(&mut self, last_seq: u64) -> Result<()> {
-        let (tree, first_seq) = (self.tree, self.progress.seq.max(last_seq.saturating_sub(NEWEST)));
+        let tree = self.tree;
+        let first_seq = self.progress.seq.max(last_seq.saturating_sub(NEWEST));
         if first_seq >= last_seq {
             return Ok(());
         }
@@ -192,7 +198,8 @@ impl Turn<'_> {
     /// Indexes the files in `work`, except those that the index already has. Returns `false` if the turn ended before
     /// the last file.
     async fn index_changed(&mut self, work: Work) -> Result<bool> {
-        let (index, entries) = (self.index.clone(), Vec::from_iter(work.iter().map(|(entry, _)| *entry)));
+        let index = self.index.clone();
+        let entries = Vec::from_iter(work.iter().map(|(entry, _)| *entry));
         let known = if entries.is_empty() {
             Vec::new()
         } else {
@@ -234,7 +241,8 @@ impl Turn<'_> {
             let _slot = if source.format == Format::Plain { None } else { Some(shared.slots.for_indexing().await) };
             timeout(FILE_TIME_MAX, shared.extractor.text(self.drive, &source)).await
         };
-        let (mut document, mut terms) = (source.document(), String::new());
+        let mut document = source.document();
+        let mut terms = String::new();
         match text.unwrap_or_else(|late| Err(late.into())) {
             Ok(text) => terms = run_blocking(move || words::terms(&text)).await?,
             Err(error) => {
@@ -266,7 +274,9 @@ impl Turn<'_> {
     }
 
     async fn sweep(&mut self) -> Result<()> {
-        let (tree, index, after) = (self.tree, self.index.clone(), self.progress.sweeping.unwrap_or(0));
+        let tree = self.tree;
+        let index = self.index.clone();
+        let after = self.progress.sweeping.unwrap_or(0);
         let documents = run_blocking(move || {
             let mut documents = index.all();
             documents.retain(|document| document.entry > after);
@@ -275,7 +285,8 @@ impl Turn<'_> {
         });
         let documents = documents.await?;
         for page in documents.chunks(PAGE) {
-            let (last, page) = (page.last().map(|document| document.entry), page.to_vec());
+            let last = page.last().map(|document| document.entry);
+            let page = page.to_vec();
             let work =
                 self.drive.metadata.read_owner(tree.0.owner, move |view| stale_documents(view, tree, &page)).await?;
             for (entry, source) in work {
@@ -303,7 +314,8 @@ fn feed_page(
     after: &ChangesAfter,
     limit: usize,
 ) -> onggi_cluster::Result<(Work, ChangesAfter, bool)> {
-    let (page, mut work) = (tree::query::changes(view, tree, EntryId::ROOT, true, after, limit)?, Work::new());
+    let page = tree::query::changes(view, tree, EntryId::ROOT, true, after, limit)?;
+    let mut work = Work::new();
     for event in page.events {
         if let TreeEvent::Changed { path, entry } = event
             && !entry.is_folder()

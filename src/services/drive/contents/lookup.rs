@@ -122,7 +122,8 @@ impl ContentSearch {
             let _searching = self.0.searchers.begin(actor.user())?;
             let drives = Vec::from_iter(scopes(services, actor, wanted.folder.clone()).await?);
             let Some(query) = &wanted.query else { return Ok(Hits::default()) };
-            let (mut best, mut is_indexing) = (BestHits::new(), false);
+            let mut best = BestHits::new();
+            let mut is_indexing = false;
             for drives in drives.chunks(DRIVES_AT_ONCE) {
                 let mut lookups = Vec::new();
                 for (owner, _) in drives {
@@ -165,7 +166,8 @@ impl ContentSearch {
         query: &Query,
         after: Option<Rank>,
     ) -> Result<Found> {
-        let (index, query) = (self.index_of(services, owner), query.clone());
+        let index = self.index_of(services, owner);
+        let query = query.clone();
         let lookup = async {
             let permit = self.0.disks.current().lookups.clone().acquire_owned().await;
             let find = move || {
@@ -193,11 +195,13 @@ impl ContentSearch {
             return Ok(Vec::new());
         }
         let _memory = ticket::reserve(CONTEXT_BYTES).await?;
-        let (deadline, mut reading) = (Instant::now() + CONTEXT_TIME_MAX, Vec::new());
+        let deadline = Instant::now() + CONTEXT_TIME_MAX;
+        let mut reading = Vec::new();
         for (_, source) in &found {
             reading.push(timeout_at(deadline, self.context_line(drive, query, source, waits)));
         }
-        let (lines, mut hits) = (join_all(reading).await, Vec::new());
+        let lines = join_all(reading).await;
+        let mut hits = Vec::new();
         for ((actor, source), line) in found.into_iter().zip(lines) {
             let context = match line {
                 Ok(Ok(None)) => continue,
@@ -216,7 +220,8 @@ impl ContentSearch {
         source: &TextSource,
         waits: bool,
     ) -> Result<Option<String>, BoxError> {
-        let (shared, query) = (&self.0, query.clone());
+        let shared = &self.0;
+        let query = query.clone();
         let cached = shared.extractor.cached(source);
         let needs_process = cached.is_none() && source.format != Format::Plain;
         if needs_process && !waits {
@@ -300,7 +305,8 @@ impl Scope {
         let listing_cost = (totals.files + totals.folders) as usize / LISTED_PER_CHECK;
         let before_listing = listing_cost / CHECKED_AT_ONCE * CHECKED_AT_ONCE;
         let (first, rest) = candidates.split_at(before_listing.min(candidates.len()));
-        let (mut sources, mut narrowed) = (Vec::new(), Vec::new());
+        let mut sources = Vec::new();
+        let mut narrowed = Vec::new();
         self.check(drive, first, wanted, &mut sources).await?;
         if sources.len() > wanted.limit {
             return Ok(sources);
@@ -325,7 +331,9 @@ impl Scope {
     ) -> Result<()> {
         let top = self.top.record.id;
         for some in candidates.chunks(CHECKED_AT_ONCE) {
-            let (some, fits, missing) = (some.to_vec(), wanted.fits.clone(), wanted.limit + 1 - sources.len());
+            let some = some.to_vec();
+            let fits = wanted.fits.clone();
+            let missing = wanted.limit + 1 - sources.len();
             if missing == 0 {
                 break;
             }
@@ -352,8 +360,10 @@ impl Scope {
     }
 
     async fn files(&self, drive: &DriveService) -> Result<HashSet<u64>> {
-        let (folder, limit) = (self.top.record.id, LISTED_AT_ONCE);
-        let (mut files, mut after) = (HashSet::from([folder.0]), None);
+        let folder = self.top.record.id;
+        let limit = LISTED_AT_ONCE;
+        let mut files = HashSet::from([folder.0]);
+        let mut after = None;
         if !self.top.record.is_folder() {
             return Ok(files);
         }

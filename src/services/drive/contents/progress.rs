@@ -33,9 +33,12 @@ impl DriveState {
             let Some(record) = tree::query::tree(view, owner, bucket.id)? else { continue };
             let space = space(owner, bucket.id);
             let root = tree::query::find(view, space, &At::Entry(EntryId::ROOT))?;
-            let (live, trash) = (root.map(|root| root.record.totals()).unwrap_or_default(), record.trash);
+            let live = root.map(|root| root.record.totals()).unwrap_or_default();
+            let trash = record.trash;
             let purged = record.last_entry.saturating_sub(live.files + live.folders + trash.files + trash.folders);
-            let (created_ms, seq, files) = (record.created_ms, record.seq, live.files + trash.files);
+            let created_ms = record.created_ms;
+            let seq = record.seq;
+            let files = live.files + trash.files;
             return Ok(Some(Self { tree: space, created_ms, seq, purged, files }));
         }
         Ok(None)

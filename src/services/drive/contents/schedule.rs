@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn a_change_during_a_turn_gets_the_next_one() {
-        let (mut schedule, owner) = (Schedule::default(), UserId(1));
+        let mut schedule = Schedule::default();
+        let owner = UserId(1);
         schedule.enqueue(owner, Lane::Background);
         assert!(schedule.begin_turn().is_some());
         schedule.enqueue(owner, Lane::Searched);

@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn only_who_has_many_searches_is_refused() {
-        let (searchers, ann) = (SearchLimiter::default(), UserId(1));
+        let searchers = SearchLimiter::default();
+        let ann = UserId(1);
         let mut running: Vec<_> = (0..SEARCHES_PER_USER_MAX).map(|_| searchers.begin(ann).unwrap()).collect();
         assert!(searchers.begin(ann).is_err() && searchers.begin(UserId(2)).is_ok());
         running.pop();

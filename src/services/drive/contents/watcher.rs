@@ -37,7 +37,8 @@ struct WatcherState {
 
 impl ContentSearch {
     pub(super) async fn watch(&self, services: &Services) {
-        let (metadata, mut seen) = (&services.drive.metadata, WatcherState::default());
+        let metadata = &services.drive.metadata;
+        let mut seen = WatcherState::default();
         loop {
             let begun = Instant::now();
             if seen.key != key(services) {
@@ -68,7 +69,8 @@ impl ContentSearch {
         if seen.drives.is_some() && seen.system == position {
             return Ok(());
         }
-        let (mut drives, mut after) = (BTreeMap::new(), None::<String>);
+        let mut drives = BTreeMap::new();
+        let mut after = None::<String>;
         loop {
             let page =
                 metadata.read_system(move |view| bucket::query::bucket_names(view, after.as_deref(), NAMES_PAGE));
@@ -108,7 +110,8 @@ impl ContentSearch {
             return Ok(());
         }
         for (owner, name) in drives {
-            let (key, names) = (owner.owner_key(), [name]);
+            let key = owner.owner_key();
+            let names = [name];
             let state = metadata.read_owner(key, move |view| DriveState::read(view, key, &names)).await?;
             if seen.states.insert(owner, state) != Some(state) {
                 self.enqueue(owner, Lane::Background);

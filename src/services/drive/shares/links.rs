@@ -111,7 +111,8 @@ impl ShareService {
 
     fn with_token(&self, actor: &Actor, stored: LinkWithEntry) -> OwnedLink {
         // A link that came with a folder keeps the token of its first owner.
-        let (owners, link) = ([actor.principal.user, stored.link.created_by.user], stored.link.link);
+        let owners = [actor.principal.user, stored.link.created_by.user];
+        let link = stored.link.link;
         let mut tokens = owners.into_iter().flat_map(|owner| self.key.tokens(owner, link));
         let token = tokens.find(|token| token.hash() == stored.link.secret_hash);
         OwnedLink { token: token.map(|token| token.into_text()), entry: stored.entry, link: stored.link }
@@ -143,6 +144,7 @@ impl ShareService {
 }
 
 fn audit(actor: &Actor, action: &'static str, link: LinkId) {
-    let (user, link) = (actor.user_name(), hex::encode(&link.0[..4]));
+    let user = actor.user_name();
+    let link = hex::encode(&link.0[..4]);
     tracing::info!(target: "onggi::audit", %user, action, link, "share link");
 }

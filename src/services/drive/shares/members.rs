@@ -61,8 +61,10 @@ pub struct SharedWithMe {
 impl ShareService {
     /// Adds a member, or changes the role of an existing one.
     pub async fn set_member(&self, actor: &Actor, at: At, user: &str, role: MemberRole) -> Result<FolderMember> {
-        let (entry, member) = (self.drive.entry(actor, at).await?.record, self.user(user).await?);
-        let (owner, folder) = (actor.principal.user, entry.id);
+        let entry = self.drive.entry(actor, at).await?.record;
+        let member = self.user(user).await?;
+        let owner = actor.principal.user;
+        let folder = entry.id;
         if !entry.is_folder() {
             self.metadata.require_level(Level(2)).await?;
         }
@@ -217,8 +219,8 @@ impl ShareService {
                 let teams: Vec<UserId> = notes.iter().filter_map(|note| note.team).collect();
                 match self.drive.best_membership(&as_member, teams).await? {
                     Membership::Stands { name, member, team, top } => {
-                        let (owner, actor) =
-                            (as_member.principal.name.clone(), with_membership(as_member, team, member.role));
+                        let owner = as_member.principal.name.clone();
+                        let actor = with_membership(as_member, team, member.role);
                         let name = if root.folder == EntryId::ROOT { owner.clone() } else { name };
                         return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top }));
                     }
@@ -246,7 +248,8 @@ impl ShareService {
 
     /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case.
     pub async fn suggest(&self, actor: &Actor, beginning: &str) -> Result<Vec<String>> {
-        let (me, beginning) = (actor.principal.user, beginning.to_lowercase());
+        let me = actor.principal.user;
+        let beginning = beginning.to_lowercase();
         let users = self.metadata.read_system(account::space::people).await?;
         let others = users.into_iter().filter(|user| user.enabled && user.id != me).map(|user| user.name);
         let names: BTreeSet<String> = others.filter(|name| name.to_lowercase().starts_with(&beginning)).collect();

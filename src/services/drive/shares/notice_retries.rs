@@ -36,7 +36,9 @@ pub(super) async fn store_for_each<F>(users: &[UserId], pauses: &[Duration], sto
 where
     F: Future<Output = Result<()>>,
 {
-    let (mut lost, mut in_a_row, mut last_error) = (users.len(), 0, None::<Error>);
+    let mut lost = users.len();
+    let mut in_a_row = 0;
+    let mut last_error = None::<Error>;
     for &user in users {
         match with_retries(pauses, || store(user)).await {
             Ok(()) => {

@@ -72,7 +72,8 @@ impl ShareService {
                 Err(Error::Refused(Refusal::NotAMember)) => continue,
                 checked => checked?,
             }
-            let (key, names) = (id.owner_key(), bucket_names(&owner));
+            let key = id.owner_key();
+            let names = bucket_names(&owner);
             let read = self.metadata.read_owner(key, move |view| {
                 let mut found: Vec<BucketRecord> = Vec::new();
                 for name in &names {
@@ -94,8 +95,10 @@ impl ShareService {
             return Ok(known);
         }
         let read = self.metadata.read_system(|view| {
-            let (from, to) = (SystemSpace.team_space(UserId(0)), SystemSpace.team_space(UserId(u64::MAX)));
-            let (marks, mut is_found) = (KeyRange { from, to }, false);
+            let from = SystemSpace.team_space(UserId(0));
+            let to = SystemSpace.team_space(UserId(u64::MAX));
+            let marks = KeyRange { from, to };
+            let mut is_found = false;
             view.scan(marks.bounds(), &mut |_, _| {
                 is_found = true;
                 ControlFlow::Break(())

@@ -59,7 +59,8 @@ impl ShareService {
         let Some(permit) = self.mail_tasks.try_acquire(actor.user()) else {
             return self.notify_team_members(actor, entry, team).await;
         };
-        let (service, actor) = (self.clone(), actor.clone());
+        let service = self.clone();
+        let actor = actor.clone();
         spawn(async move {
             service.notify_team_members(&actor, entry, team).await;
             drop(permit);

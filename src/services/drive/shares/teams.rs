@@ -128,7 +128,9 @@ impl ShareService {
 
     /// Deletes a note of the user, unless it was renewed.
     pub(super) async fn delete_note(&self, user: UserId, root: SharedRoot, note: ShareNote) -> Result<()> {
-        let (by, folder, noted_ms) = (root.owner, root.folder, note.noted_ms);
+        let by = root.owner;
+        let folder = root.folder;
+        let noted_ms = note.noted_ms;
         let forgotten = match note.team {
             None => self.metadata.commit(user.owner_key(), OwnerChange::ForgetShared { by, folder, noted_ms }),
             Some(team) => {

@@ -58,7 +58,8 @@ impl Profile {
     }
 
     fn convert_to_srgb(&self, pixels: &[u8], from: Layout, to: Layout) -> Option<Vec<u8>> {
-        let (own, srgb) = (ColorProfile::new_from_slice(&self.0).ok()?, ColorProfile::new_srgb());
+        let own = ColorProfile::new_from_slice(&self.0).ok()?;
+        let srgb = ColorProfile::new_srgb();
         let transform = own.create_transform_8bit(from, &srgb, to, TransformOptions::default()).ok()?;
         let mut converted = vec![0; pixels.len() / from.channels() * to.channels()];
         transform.transform(pixels, &mut converted).ok()?;
@@ -77,7 +78,8 @@ fn decode_cmyk_jpeg(bytes: &[u8]) -> Option<RgbaImage> {
     let mut decoder = zune_jpeg::JpegDecoder::new_with_options(ZCursor::new(bytes), options);
     decoder.decode_headers().ok()?;
     decoder.input_colorspace().filter(|space| matches!(space, ColorSpace::CMYK | ColorSpace::YCCK))?;
-    let (mut inks, info) = (decoder.decode().ok()?, decoder.info()?);
+    let mut inks = decoder.decode().ok()?;
+    let info = decoder.info()?;
     // JPEG stores the channels inverted, as Photoshop writes them.
     for ink in &mut inks {
         *ink = !*ink;

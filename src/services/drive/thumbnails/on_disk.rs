@@ -88,7 +88,9 @@ impl Original {
 /// Returns the name of the cache file, and the text that its encryption is bound to. That text includes the MD5,
 /// because a restored backup may reuse the numbers.
 fn names(file: &StoredFile, source: ThumbnailSource, edge: u32) -> (String, String) {
-    let (tree, entry, revision) = (file.tree.0, file.entry.record.id, &file.revision);
+    let tree = file.tree.0;
+    let entry = file.entry.record.id;
+    let revision = &file.revision;
     let name = format!("{:x}-{:x}-{:x}-{:x}-{edge}", tree.owner.0, tree.bucket.0, entry.0, revision.rev);
     (name.clone(), format!("{name} {} {} {EDITION}", source.name(), hex::encode(revision.etag.md5)))
 }
@@ -105,7 +107,8 @@ impl ThumbnailDiskCache {
         &self,
         work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,
     ) -> Result<T, BoxError> {
-        let (folder, permit) = (self.0.clone(), self.0.threads.clone().acquire_owned().await?);
+        let folder = self.0.clone();
+        let permit = self.0.threads.clone().acquire_owned().await?;
         spawn_blocking(move || {
             let _permit = permit;
             let outcome = work(&folder);
@@ -136,7 +139,8 @@ impl ThumbnailDiskCache {
         source: ThumbnailSource,
         edge: u32,
     ) -> Option<Bytes> {
-        let ((name, bound_to), key) = (names(file, source, edge), drive.thumbnail_box.clone());
+        let (name, bound_to) = names(file, source, edge);
+        let key = drive.thumbnail_box.clone();
         self.blocking_with_timeout(move |folder| Ok(Bytes::from(key.open(&bound_to, &folder.read(&name)?)?))).await.ok()
     }
 
@@ -148,8 +152,9 @@ impl ThumbnailDiskCache {
         edge: u32,
         picture: &Bytes,
     ) {
-        let ((name, bound_to), key, picture) =
-            (names(file, source, edge), drive.thumbnail_box.clone(), picture.clone());
+        let (name, bound_to) = names(file, source, edge);
+        let key = drive.thumbnail_box.clone();
+        let picture = picture.clone();
         let writing =
             self.blocking_with_timeout(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?));
         if let Err(error) = writing.await {
@@ -158,7 +163,8 @@ impl ThumbnailDiskCache {
     }
 
     pub(super) async fn run_cleanup(self, drive: DriveService) {
-        let (_turn, mut retry) = (self.0.sweeper.lock().await, RETRY_MIN);
+        let _turn = self.0.sweeper.lock().await;
+        let mut retry = RETRY_MIN;
         loop {
             match self.sweep(&drive).await {
                 Ok(()) => {
@@ -190,7 +196,8 @@ impl ThumbnailDiskCache {
 
     async fn sweep_tree(&self, drive: &DriveService, kept: &[(Original, String)]) -> Result<(), BoxError> {
         for some in kept.chunks(REVISIONS_AT_ONCE) {
-            let (owner, some) = (some[0].0.tree.0, some.to_vec());
+            let owner = some[0].0.tree.0;
+            let some = some.to_vec();
             let gone = drive.metadata.read_owner(owner, move |view| {
                 let mut gone = Vec::new();
                 for (original, name) in &some {
@@ -207,7 +214,8 @@ impl ThumbnailDiskCache {
 
 impl Folder {
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        let (mut file, mut bytes) = (File::open(self.path.join(name))?, Vec::new());
+        let mut file = File::open(self.path.join(name))?;
+        let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         // A file's modification time records its last use. Errors are ignored, so that a read-only disk still serves
         // the file.
@@ -216,7 +224,8 @@ impl Folder {
     }
 
     fn write(&self, name: &str, sealed: &[u8]) -> io::Result<()> {
-        let (bytes, mut used) = ((sealed.len() as u64).next_multiple_of(BLOCK_BYTES), self.used_bytes.lock());
+        let bytes = (sealed.len() as u64).next_multiple_of(BLOCK_BYTES);
+        let mut used = self.used_bytes.lock();
         if bytes > self.budget.bytes_max {
             return Ok(());
         }
@@ -248,7 +257,8 @@ impl Folder {
             }
         }
         files.sort_unstable();
-        let (mut total, mut left) = (files.iter().map(|(_, bytes, _)| bytes).sum::<u64>(), Vec::new());
+        let mut total = files.iter().map(|(_, bytes, _)| bytes).sum::<u64>();
+        let mut left = Vec::new();
         for (_, bytes, name) in files {
             if total + wanted_bytes > self.budget.bytes_max {
                 self.remove(&name)?;

@@ -125,9 +125,11 @@ impl TransferService {
         let Some(job) = job.filter(|job| job.state.is_running()) else { return Ok(false) };
         let state = if job.state.is_copying() { TransferState::Copying } else { job.state };
         let mut job = self.replace(TransferRecord { run: job.run + 1, state, ..job }).await?;
-        let (begun, owners) = (job.clone(), self.owners(&job).await?);
+        let begun = job.clone();
+        let owners = self.owners(&job).await?;
         let side = |user: UserId| TransferSide::open(&self.drive, owners.get(&user).cloned(), run_of(&begun));
-        let (from, to) = (side(job.from).await?, side(job.to).await?);
+        let from = side(job.from).await?;
+        let to = side(job.to).await?;
         let interrupted = async {
             let mut claimed = Instant::now();
             loop {
@@ -239,7 +241,8 @@ impl TransferService {
         let rename = to.actor.auto_rename(&path, RenameReason::Numbered, true);
         let copy = to.begin(TransferStep::BeginArrival { to: path, rename }).await?;
         // The target's drive may be younger than the offer.
-        let (state, created_ms) = (TransferState::Copying, job.created_ms.max(to.created_ms));
+        let state = TransferState::Copying;
+        let created_ms = job.created_ms.max(to.created_ms);
         *job = self.replace(TransferRecord { state, copy: Some(copy), created_ms, ..job.clone() }).await?;
         Ok(copy)
     }

@@ -165,7 +165,9 @@ impl Mirror {
         }
         for revision in source.revisions.into_iter().skip(copied) {
             let content = self.copy_content(entry, revision.rev).await?;
-            let (copy, place, revision) = (self.copy, place.clone(), portable(&revision));
+            let copy = self.copy;
+            let place = place.clone();
+            let revision = portable(&revision);
             self.to.step(TransferStep::AddRevision { copy, place, content, revision }).await?;
         }
         Ok(())
@@ -179,7 +181,8 @@ impl Mirror {
             revision.map(|revision| stored_content(view, tree.0.owner, &revision)).transpose()
         });
         let source = found.await?.ok_or(Error::Vanished)?;
-        let (drive, is_encrypted) = (&self.to.drive, source.content.is_encrypted());
+        let drive = &self.to.drive;
+        let is_encrypted = source.content.is_encrypted();
         let mut writer = drive.metadata.blob_writer(&drive.data, self.to.tree.0.owner, is_encrypted, None).await?;
         let mut pieces = drive.content.read(&source, 0..source.bytes).await?.into_pieces();
         while let Some(piece) = pieces.next().await {
@@ -190,7 +193,8 @@ impl Mirror {
     }
 
     async fn occupant(&self, place: &ArrivingEntry) -> Result<Option<Stored>> {
-        let (parent, key) = (place.parent, place.name.key.clone());
+        let parent = place.parent;
+        let key = place.name.key.clone();
         let found = self.to.read(move |view, tree| match tree::query::occupant(view, tree, parent, &key)? {
             Some(entry) => read_stored_entry(view, tree, entry),
             None => Ok(None),
@@ -205,10 +209,12 @@ impl Mirror {
 
     /// Copies the attachments of all entries. The source must be sealed, and the copy equal to it.
     pub async fn copy_attachments(&self, with_members: bool) -> Result<()> {
-        let (folder, mut from) = (self.folder, Vec::<u8>::new());
+        let folder = self.folder;
+        let mut from = Vec::<u8>::new();
         loop {
             let page = self.from.read(move |view, tree| {
-                let (page, mut inside) = (attachment::attachments(view, tree, &from, ATTACHMENTS)?, Vec::new());
+                let page = attachment::attachments(view, tree, &from, ATTACHMENTS)?;
+                let mut inside = Vec::new();
                 for (entry, attached) in page.attachments {
                     inside.extend(names_below(view, tree, folder, entry)?.map(|names| (names, attached)));
                 }
@@ -240,7 +246,8 @@ impl Mirror {
     /// Stores the note by which a member, a user or a team, will find the entry in the target. A deleted member gets no
     /// note.
     async fn write_share_note(&self, member: UserId, folder: EntryId) -> Result<()> {
-        let (metadata, by) = (&self.to.drive.metadata, self.to.user());
+        let metadata = &self.to.drive.metadata;
+        let by = self.to.user();
         let user = metadata.read_system(move |view| account::query::user(view, member)).await?;
         let noted = if user.is_some() {
             metadata.commit(member.owner_key(), OwnerChange::NoteShared { by, folder })

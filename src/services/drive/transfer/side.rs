@@ -39,7 +39,8 @@ impl TransferSide {
     /// Opens a user's tree. Returns `None` if the user or the drive was deleted.
     pub async fn open(drive: &DriveService, user: Option<UserRecord>, run: TransferRun) -> Result<Option<Self>> {
         let Some(user) = user else { return Ok(None) };
-        let (is_enabled, actor) = (user.enabled, actor_of(user));
+        let is_enabled = user.enabled;
+        let actor = actor_of(user);
         let found = drive.read_existing(&actor, |view, tree| {
             Ok(tree::query::tree(view, tree.0.owner, tree.0.bucket)?.map(|record| (tree, record.created_ms)))
         });
@@ -78,7 +79,9 @@ impl TransferSide {
     }
 
     async fn change(&self, change: TreeChange) -> Result<Outcome> {
-        let (bucket, author, quota_bytes) = (self.tree.0.bucket, self.actor.author(), self.actor.principal.quota_bytes);
+        let bucket = self.tree.0.bucket;
+        let author = self.actor.author();
+        let quota_bytes = self.actor.principal.quota_bytes;
         self.drive.metadata.commit(self.tree.0.owner, OwnerChange::Tree { bucket, author, quota_bytes, change }).await
     }
 
@@ -116,7 +119,8 @@ impl TransferSide {
 
     /// Forwards to this drive those of its links whose tokens still resolve to the deleted drive of `gone`.
     pub async fn inherit_links(&self, gone: UserId) -> Result<()> {
-        let (metadata, mut after) = (&self.drive.metadata, None);
+        let metadata = &self.drive.metadata;
+        let mut after = None;
         loop {
             let page = self.read(move |view, tree| tree::query::links(view, tree, after, PAGE as usize)).await?;
             let Some(last) = page.last() else { return Ok(()) };
@@ -140,10 +144,12 @@ impl TransferSide {
 
     /// Returns the links to a folder and to what is in it, each with the names that lead to its entry.
     pub async fn links(&self, folder: EntryId) -> Result<Vec<(Vec<String>, LinkRecord)>> {
-        let (mut links, mut after) = (Vec::new(), None);
+        let mut links = Vec::new();
+        let mut after = None;
         loop {
             let page = self.read(move |view, tree| {
-                let (mut inside, mut last) = (Vec::new(), None);
+                let mut inside = Vec::new();
+                let mut last = None;
                 for link in tree::query::links(view, tree, after, PAGE as usize)? {
                     last = Some(link.link);
                     inside.extend(names_below(view, tree, folder, link.entry)?.map(|names| (names, link)));

@@ -49,7 +49,8 @@ impl Contents {
 
     /// Checks that every content that must exist does, under any name, and that no other one exists.
     pub fn check(&self, tree: &Replica) {
-        let (known, there) = (self.known(), tree.files_below("").into_values().collect::<BTreeSet<_>>());
+        let known = self.known();
+        let there = tree.files_below("").into_values().collect::<BTreeSet<_>>();
         let lost: Vec<_> =
             known.acknowledged.difference(&known.dropped).filter(|hash| !there.contains(*hash)).collect();
         assert!(lost.is_empty(), "acknowledged, but missing: {lost:#?}\nof {tree:#?}");
@@ -80,7 +81,8 @@ impl Person {
     }
 
     async fn step(&mut self) {
-        let (one, other) = (self.place(), self.place());
+        let one = self.place();
+        let other = self.place();
         match self.random.random_range(0..100) {
             0..50 => self.store(&one).await,
             50..55 => self.store_in_pieces(&one).await,
@@ -160,7 +162,8 @@ impl Person {
 
     /// Records an upload. `replaced` is the hash of the previous content.
     fn sent(&self, body: &Bytes, done: Done, replaced: Option<String>) {
-        let (hash, mut known) = (content_hash(body), self.contents.known());
+        let hash = content_hash(body);
+        let mut known = self.contents.known();
         known.sent.insert(hash.clone());
         if let Done::Yes(_) = done {
             known.acknowledged.insert(hash);

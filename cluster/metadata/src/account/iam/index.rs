@@ -132,7 +132,8 @@ fn complete_index(view: &dyn MetadataView, account: UserId) -> Result<Option<Iam
 
 /// Returns all pairs of a term and a stored name, in the order of the names.
 fn terms_of_identities(view: &dyn MetadataView, account: UserId) -> Result<Vec<(String, String)>> {
-    let (mut all, mut read) = (Vec::new(), Ok(()));
+    let mut all = Vec::new();
+    let mut read = Ok(());
     view.scan(SystemSpace.iam_users(account).bounds(), &mut |_, value| {
         read = IamUserRecord::from_bytes(value)
             .map(|identity| all.extend(terms(&identity).into_iter().map(|term| (term, identity.name.clone()))));
@@ -206,7 +207,8 @@ pub(super) fn store(draft: &mut Draft<'_>, account: UserId, name: &str, next: Op
     let place = SystemSpace.iam_user(account, name);
     if let Some(index) = complete_index(draft.view(), account)? {
         let before: Option<IamUserRecord> = draft.get(&place)?;
-        let (old, new) = (before.as_ref().map(terms).unwrap_or_default(), next.map(terms).unwrap_or_default());
+        let old = before.as_ref().map(terms).unwrap_or_default();
+        let new = next.map(terms).unwrap_or_default();
         for term in old.iter().filter(|term| !new.contains(term)) {
             draft.delete(SystemSpace.iam_term(account, term, name));
         }
@@ -244,7 +246,8 @@ fn mark_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<bool> {
 }
 
 pub(super) fn remove_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<()> {
-    let (row, place) = (row_of_key(limited), SystemSpace.iam_index(limited.key.user));
+    let row = row_of_key(limited);
+    let place = SystemSpace.iam_index(limited.key.user);
     if !draft.exists(&row)? {
         return Ok(());
     }

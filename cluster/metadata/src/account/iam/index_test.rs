@@ -167,7 +167,8 @@ fn an_older_account_with_very_many_keys_is_indexed_renamed_and_deleted_in_steps(
 fn a_group_of_large_members_is_renamed_in_steps() {
     let mut group = account_at(Level(3));
     let member = |number: usize| {
-        let (name, document) = (format!("m{number}"), " ".repeat(20_000));
+        let name = format!("m{number}");
+        let document = " ".repeat(20_000);
         let policy = IamChange::PutPolicy(IamPolicy { name: "p".to_owned(), document });
         [create(), policy, IamChange::Link { to: "group/all".to_owned() }].map(|change| identity_change(&name, change))
     };
@@ -183,7 +184,8 @@ fn pages_have_each_identity_of_their_kind_once() {
     change(&mut group, "ada", IamChange::PutPolicy(IamPolicy { name: "p".to_owned(), document: "{}".to_owned() }));
     for (kind, expected) in [("", &USERS[..]), (GROUP, &["all"][..]), (ROLE, &["new", "old"][..])] {
         for limit in 1..=6 {
-            let (mut list, mut names) = (ListIdentities { kind, limit, ..ListIdentities::default() }, Vec::new());
+            let mut list = ListIdentities { kind, limit, ..ListIdentities::default() };
+            let mut names = Vec::new();
             loop {
                 let page = list_identities(&group.records, ANN, &list).unwrap();
                 assert!((1..=limit).contains(&page.identities.len()));

@@ -51,7 +51,10 @@ impl IdentityPage {
 /// Lists the identities of one kind, by name.
 pub fn list_identities(view: &dyn MetadataView, account: UserId, list: &ListIdentities) -> Result<IdentityPage> {
     let after = SystemSpace.iam_user(account, &format!("{}{}", list.kind, list.after));
-    let (mut page, mut last, mut rows, mut read) = (IdentityPage::default(), None, 0, Ok(()));
+    let mut page = IdentityPage::default();
+    let mut last = None;
+    let mut rows = 0;
+    let mut read = Ok(());
     for range in ranges_of(account, list.kind) {
         view.scan(range.after(after.clone()).bounds(), &mut |_, value| {
             if page.is_full(list.limit) || rows == ROWS_MAX {
@@ -82,7 +85,10 @@ fn ranges_of(account: UserId, kind: &str) -> Vec<KeyRange> {
     if !kind.is_empty() {
         return vec![of(kind)];
     }
-    let (all, groups, policies, roles) = (of(kind), of(GROUP), of(MANAGED_POLICY), of(ROLE));
+    let all = of(kind);
+    let groups = of(GROUP);
+    let policies = of(MANAGED_POLICY);
+    let roles = of(ROLE);
     let ends = [(all.from, groups.from), (groups.to, policies.from), (policies.to, roles.from), (roles.to, all.to)];
     ends.into_iter().map(|(from, to)| KeyRange { from, to }).collect()
 }

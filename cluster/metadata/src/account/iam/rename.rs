@@ -56,7 +56,8 @@ fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -
 
 /// Points one batch of members to the new name. Returns true if none is left.
 fn move_members(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -> Result<bool> {
-    let (mut moved, mut bytes) = (0, 0);
+    let mut moved = 0;
+    let mut bytes = 0;
     for linked in find(draft.view(), account, Term::LinkedTo(former), "", draft.batch_size())? {
         if bytes >= MEMBER_BYTES_MAX {
             return Ok(false);

@@ -72,7 +72,8 @@ fn groups_become_teams_before_they_have_members() {
 
 #[test]
 fn only_unused_teams_of_groups_give_way_to_a_restore() {
-    let (ops, in_use) = (UserId(2), || Outcome::Refused(Refusal::ClusterInUse));
+    let ops = UserId(2);
+    let in_use = || Outcome::Refused(Refusal::ClusterInUse);
     let of_group = |name: &str| SystemChange::ChangeTeam(TeamChange::CreateForGroups { groups: vec![named(name)] });
     let cases = [
         (of_group("sales"), Outcome::Done),

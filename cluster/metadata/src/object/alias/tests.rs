@@ -121,7 +121,8 @@ fn only_a_replica_takes_an_alias_and_only_a_free_one() {
         group.commit(OwnerChange::PutReplica(put));
     }
     for (clock, number) in [(1, 1), (2, 2), (2, 3), (3, 2)] {
-        let (key, version) = ("k".to_owned(), VersionId::new(clock, 0));
+        let key = "k".to_owned();
+        let version = VersionId::new(clock, 0);
         group.commit(OwnerChange::SetReplicaAlias { bucket: BUCKET, key, version, alias: alias(number) });
     }
     assert_eq!([1, 2, 3].map(|number| find(&group, "k", number)), [None, Some((2, false)), None]);

@@ -70,7 +70,8 @@ fn a_change_of_users_raises_the_revision_and_nothing_else_does() {
     };
     let user = UserId(2);
     let key = access_key("K", user);
-    let (access_key, phc) = (key.access_key.clone(), "x".to_owned());
+    let access_key = key.access_key.clone();
+    let phc = "x".to_owned();
     let password = SetPassword { user, hash: PasswordHash { phc }, ends_app_passwords: false, expected: None };
     for change in [
         SystemChange::CreateUser { name: "ann".to_owned(), admin: false, quota_bytes: None },

@@ -65,7 +65,9 @@ impl BucketDraft<'_, '_> {
             VersionKind::Object(object) if tags.is_none() => object.bytes,
             VersionKind::Object(_) | VersionKind::DeleteMarker => 0,
         };
-        let (key, version, since_ms) = (key.to_owned(), record.version, self.draft.time_ms);
+        let key = key.to_owned();
+        let version = record.version;
+        let since_ms = self.draft.time_ms;
         let row = OutboxRecord { key, version, tags, bytes, since_ms };
         for destination in destinations {
             self.draft.put(self.space.outbox_row(*destination, clock), &row);

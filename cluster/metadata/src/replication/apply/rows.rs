@@ -72,7 +72,8 @@ impl BucketDraft<'_, '_> {
     }
 
     fn old_absences(&self) -> Result<Vec<Vec<u8>>> {
-        let (mut old, before_ms) = (Vec::new(), self.forgotten_before());
+        let mut old = Vec::new();
+        let before_ms = self.forgotten_before();
         // Sorted by version, and so nearly by time: all records after a young one are young.
         self.draft.view().scan(self.space.absent_versions().bounds(), &mut |place, value| {
             let is_old = AbsentVersionRecord::from_bytes(value).is_ok_and(|record| record.since_ms < before_ms);

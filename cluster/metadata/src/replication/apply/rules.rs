@@ -29,7 +29,8 @@ pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -
     }
     let before = bucket.rules.take().unwrap_or_default();
     let mut record = ReplicationRecord { role: set.role.clone(), rules: set.rules.clone(), ..before.clone() };
-    let (view, space) = (bucket.draft.view(), bucket.space);
+    let view = bucket.draft.view();
+    let space = bucket.space;
     let lacking: Vec<_> = query::outbox_counts(view, space)?.into_iter().map(|(id, _)| id).collect();
     let mut filled = Vec::new();
     for known in &record.destinations {
@@ -63,7 +64,8 @@ fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(Destin
             continue;
         }
         *last_destination += 1;
-        let (id, destination) = (DestinationId(*last_destination), rule.destination.clone());
+        let id = DestinationId(*last_destination);
+        let destination = rule.destination.clone();
         destinations.push(RuleDestination { id, rule: rule.id.clone(), destination });
     }
     destinations.retain(|known| has_rule(known) || is_needed(known.id));
@@ -241,7 +243,8 @@ mod tests {
     #[test]
     fn of_two_rules_with_one_destination_the_greater_priority_decides() {
         let with_markers = |rule: ReplicationRule, sent| ReplicationRule { delete_markers: Some(sent), ..rule };
-        let (all, logs) = (rule("there", 1, "", &[]), rule("there", 2, "logs/", &[]));
+        let all = rule("there", 1, "", &[]);
+        let logs = rule("there", 2, "logs/", &[]);
         let record = record(vec![with_markers(logs, false), with_markers(all, true)]);
         assert_eq!(markers(&record, "x"), [2]);
         assert_eq!(markers(&record, "logs/x"), [] as [u32; 0]);
@@ -344,7 +347,8 @@ mod tests {
         let (mut group, bucket) = with_bucket();
         let existing = |rule: ReplicationRule| ReplicationRule { existing_objects: Some(true), ..rule };
         let off = |rule: ReplicationRule| ReplicationRule { enabled: false, ..rule };
-        let (a, b) = (|| existing(rule("a", 1, "", &[])), || existing(rule("b", 2, "", &[])));
+        let a = || existing(rule("a", 1, "", &[]));
+        let b = || existing(rule("b", 2, "", &[]));
         assert_eq!(filled_by(&mut group, bucket, vec![a(), off(b()), rule("c", 3, "", &[])]), [1]);
         assert_eq!(filled_by(&mut group, bucket, vec![a(), off(b())]), [] as [u32; 0], "not newly asked for");
         assert_eq!(filled_by(&mut group, bucket, vec![a(), b()]), [2]);

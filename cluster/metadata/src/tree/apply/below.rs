@@ -16,7 +16,8 @@ pub(crate) fn check(tree: &TreeDraft<'_, '_>, below: &Below) -> Decision<()> {
 }
 
 pub(crate) fn kept_revision_copy(kept: &KeptRevision) -> TreeChange {
-    let (from, rename) = (At::Entry(kept.entry), kept.rename.clone());
+    let from = At::Entry(kept.entry);
+    let rename = kept.rename.clone();
     TreeChange::Copy { from, rev: Some(kept.rev), to: vec![rename.name(1)], rename: Some(rename) }
 }
 

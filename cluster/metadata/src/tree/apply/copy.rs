@@ -181,7 +181,8 @@ fn check_target(
     if to.len() > DEPTH_MAX {
         return Err(Refusal::PathTooDeep.into());
     }
-    let (mut route, mut is_there) = (Route::root(), true);
+    let mut route = Route::root();
+    let mut is_there = true;
     for name in parents {
         let Some(found) = tree.child(&route, name)? else {
             is_there = false;
@@ -196,7 +197,8 @@ fn check_target(
         && let Some(standing) = tree.child(&route, name)?
         && free_name(tree, &route, rename)?.is_none()
     {
-        let (entry, is_folder) = (standing.record.id, standing.record.is_folder());
+        let entry = standing.record.id;
+        let is_folder = standing.record.is_folder();
         return Err(Refusal::EntryExists { entry, is_folder }.into());
     }
     Ok(())

@@ -78,7 +78,8 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         if bucket.record.versioning != Versioning::Revisions {
             return Err(Refusal::WrongBucketKind.into());
         }
-        let (space, record) = (TreeSpace(bucket.space), bucket.tree()?);
+        let space = TreeSpace(bucket.space);
+        let record = bucket.tree()?;
         Ok(Self {
             detects_saves: bucket.draft.level >= Level(3),
             bucket,
@@ -264,7 +265,8 @@ impl TotalsChange {
     }
 
     pub(crate) fn added_to(&self, totals: Totals) -> Result<Totals> {
-        let (before, after) = (&self.before, &self.after);
+        let before = &self.before;
+        let after = &self.after;
         Ok(Totals {
             files: adjusted_total("files", totals.files, before.files, after.files)?,
             folders: adjusted_total("folders", totals.folders, before.folders, after.folders)?,

@@ -21,7 +21,8 @@ pub(crate) fn trim(tree: &mut TreeDraft<'_, '_>, before_ms: u64, limit: u32) -> 
     let in_steps = tree.bucket.draft.level >= Level(3);
     let rows_max = if in_steps { TRIMMED_MAX as usize } else { usize::MAX };
     let oldest = query::vacated_places(tree.bucket.draft.view(), tree.space, limit, rows_max)?;
-    let (mut more, mut seq) = (oldest.places.len() == limit || oldest.is_cut, oldest.read_through);
+    let mut more = oldest.places.len() == limit || oldest.is_cut;
+    let mut seq = oldest.read_through;
     for (parent, key, vacated) in oldest.places {
         if vacated.time_ms >= before_ms {
             (more, seq) = (false, vacated.seq - 1);
@@ -77,7 +78,8 @@ impl TreeDraft<'_, '_> {
 
     /// Records in the feed that the entry has left its place. Returns the seq of the row.
     pub(crate) fn vacate(&mut self, found: &LocatedEntry) -> Result<u64> {
-        let (parent, folded) = (found.route.folder(), &found.name.key);
+        let parent = found.route.folder();
+        let folded = &found.name.key;
         let place = self.space.vacated(parent, folded);
         if let Some(before) = self.bucket.draft.get::<VacatedRecord>(&place)? {
             self.bucket.draft.delete(self.space.change(before.seq));

@@ -29,7 +29,8 @@ pub(crate) fn trash_or_delete(tree: &mut TreeDraft<'_, '_>, found: LocatedEntry)
     if tree.bucket.draft.level < Level(3) || !skips_trash(tree, &found)? {
         return move_to_trash(tree, found);
     }
-    let (path, entry) = (found.path(), found.record.clone());
+    let path = found.path();
+    let entry = found.record.clone();
     delete_permanently(tree, found)?;
     Ok(Outcome::EntryChanged(EntryChanged { path, entry, unchanged: false, trashed: None }))
 }
@@ -43,7 +44,8 @@ pub(crate) fn delete_permanently(tree: &mut TreeDraft<'_, '_>, found: LocatedEnt
 }
 
 fn skips_trash(tree: &TreeDraft<'_, '_>, found: &LocatedEntry) -> Result<bool> {
-    let (totals, record) = (found.record.totals(), &found.record);
+    let totals = found.record.totals();
+    let record = &found.record;
     if totals.files > NEARBY as u64 || totals.folders > 1 || totals.revisions > u64::from(ROWS_MAX / 2) {
         return Ok(false);
     }

@@ -58,7 +58,8 @@ pub(crate) fn authorize_change(
     holder: UserId,
     change: &TreeChange,
 ) -> Decision<AuthorizedTreeChange> {
-    let (view, user) = (tree.bucket.draft.view(), tree.author.user);
+    let view = tree.bucket.draft.view();
+    let user = tree.author.user;
     // A member may always leave, whatever the role, and also while the folder is in the trash.
     if *change == (TreeChange::RemoveMember { folder, user }) {
         return Ok(AuthorizedTreeChange { change: change.clone(), folder: None });
@@ -140,7 +141,8 @@ impl SharedScope<'_, '_, '_> {
     /// Returns the change of a shared file with its path from the root. The file can only get revisions, because a
     /// renamed copy would lie among entries that are not shared.
     fn file_change(&self, change: TreeChange) -> Decision<TreeChange> {
-        let (shared, path) = (self.folder, self.folder.rooted(&[]));
+        let shared = self.folder;
+        let path = self.folder.rooted(&[]);
         match change {
             TreeChange::PutFile(put) if shared.is_file_at(&put.path) => {
                 Ok(TreeChange::PutFile(PutFile { path, rename: None, ..put }))

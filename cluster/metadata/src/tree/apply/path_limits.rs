@@ -72,7 +72,8 @@ impl TreeDraft<'_, '_> {
             names: if path.names > former.names { PATH_MAX.names } else { u64::MAX },
             bytes: if path.bytes > former.bytes { PATH_MAX.bytes } else { u64::MAX },
         };
-        let (view, space) = (self.bucket.draft.view(), self.space);
+        let view = self.bucket.draft.view();
+        let space = self.space;
         let bounds = measure(view, space, entry, limit.less(path)?, &mut self.measurable)?;
         let is_finished = bounds.last().is_none_or(|(_, bound)| bound.unmeasured_from.is_none());
         let rows = bounds.into_iter().map(|(folder, bound)| (space.path_bound(folder), bound.to_bytes_at(level)));
@@ -173,7 +174,8 @@ fn measure(
     limit: PathSize,
     entries_left: &mut usize,
 ) -> Decision<Vec<(EntryId, PathBoundRecord)>> {
-    let (mut bounds, mut open) = (Vec::new(), Vec::new());
+    let mut bounds = Vec::new();
+    let mut open = Vec::new();
     let (bound, under_way) = known_paths(view, space, top)?;
     if !bound.fits(limit) {
         open.push(Measuring::begin(view, space, top.id, limit, under_way));

@@ -101,7 +101,8 @@ fn rewind_entry(
 }
 
 fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
-    let (view, level) = (tree.bucket.draft.view(), tree.bucket.draft.level);
+    let view = tree.bucket.draft.view();
+    let level = tree.bucket.draft.level;
     Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level, recalled: &tree.recalled }
 }
 
@@ -238,7 +239,8 @@ fn extract_from_trash(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Resu
         }
         PlaceRecord::Live { parent, name } => (parent, name),
     };
-    let (mut at, mut between) = (parent, Vec::new());
+    let mut at = parent;
+    let mut between = Vec::new();
     let item = loop {
         match tree.bucket.draft.get(&tree.space.place(at))? {
             Some(PlaceRecord::Live { parent, name }) if between.len() <= ROUTE_MAX => {

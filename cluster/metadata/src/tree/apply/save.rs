@@ -121,7 +121,8 @@ pub(crate) fn find_displaced_file(
     let moves_since =
         query::former_places(view, tree.space, last.entry)?.iter().filter(|(seq, _)| *seq > last.seq).count();
     let is_backup_name = |folder: EntryId, backup: &str| {
-        let (is_odd, is_other) = (is_random(backup, &name.name), has_other_extension(backup, &name.name));
+        let is_odd = is_random(backup, &name.name);
+        let is_other = has_other_extension(backup, &name.name);
         let is_unusual = if has_draft { is_odd || is_other } else { is_odd && is_other };
         is_backup_of(backup, &name.name) || is_unusual && folder == route.folder()
     };

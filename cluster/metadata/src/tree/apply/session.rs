@@ -188,7 +188,8 @@ impl TreeDraft<'_, '_> {
     }
 
     pub(crate) fn session_parts(&self, session: &SessionRecord) -> Result<Vec<PartRecord>> {
-        let (owner, bucket) = (self.space.0.owner, self.space.0.bucket);
+        let owner = self.space.0.owner;
+        let bucket = self.space.0.bucket;
         upload::query::parts(self.bucket.draft.view(), owner, bucket, session.session, 0, usize::from(PARTS_MAX))
     }
 

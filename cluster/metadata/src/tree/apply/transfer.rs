@@ -67,7 +67,8 @@ fn empty_copy(tree: &mut TreeDraft<'_, '_>, run: TransferRun) -> CopyRecord {
 /// Returns a new empty folder. Its seq is older than the change that will link the copy, as the seq of everything that
 /// arrives with a folder must be.
 fn empty_folder(tree: &mut TreeDraft<'_, '_>) -> EntryRecord {
-    let (id, seq) = (tree.next_entry(), tree.record.seq);
+    let id = tree.next_entry();
+    let seq = tree.record.seq;
     let folder = FolderRecord { subtree_seq: seq, ..FolderRecord::default() };
     EntryRecord { changed_seq: seq, ..new_folder(tree, id, folder) }
 }

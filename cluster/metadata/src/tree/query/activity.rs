@@ -65,7 +65,9 @@ pub fn activity(
 ) -> Result<(Vec<ActivityEvent>, Option<u64>)> {
     let view = &Metered::new(view);
     let asked = FeedScope { view, space, folder: wanted.folder, recursive: true };
-    let (mut found, mut last, mut seen) = (Vec::new(), None, 0_usize);
+    let mut found = Vec::new();
+    let mut last = None;
+    let mut seen = 0_usize;
     // Usually every row counts, and one more tells whether there is another page.
     let mut batch = wanted.limit.min(BATCH_MAX) + 1;
     let rows_max = if wanted.files_only { wanted.limit.saturating_mul(ROWS_PER_FILE_MAX) } else { ROWS_MAX };

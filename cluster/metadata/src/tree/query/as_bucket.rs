@@ -157,7 +157,8 @@ pub fn list_versions(view: &dyn MetadataView, space: TreeSpace, list: &ListVersi
             }
         }
     }
-    let (mut page, mut bytes_left) = (VersionPage::default(), PAGE_PATH_BYTES);
+    let mut page = VersionPage::default();
+    let mut bytes_left = PAGE_PATH_BYTES;
     while let Some((key, entry)) = keys.peek()? {
         let room = list.limit - page.versions.len() - page.common_prefixes.len();
         let room = room.min(bytes_left.div_ceil(key.len().max(1)));

@@ -66,7 +66,8 @@ pub fn changes(
     let first = if after.within.is_some() { after.seq } else { after.seq.saturating_add(1) };
     let mut feed = Cursor::new(view, space.changes().starting_at(space.change(first)));
     let mut page = ChangesPage { events: Vec::new(), next: after.clone(), has_more: false };
-    let (mut rows, mut path_bytes) = (0, 0);
+    let mut rows = 0;
+    let mut path_bytes = 0;
     while let Some((seq, row)) = take_row(&mut feed)? {
         if page.events.len() >= limit || rows == ROWS_MAX || path_bytes >= PAGE_PATH_BYTES || view.is_over_budget() {
             page.has_more = true;
@@ -208,7 +209,8 @@ pub fn vacated_places(view: &dyn MetadataView, space: TreeSpace, limit: usize, r
     let floor = record::<TreeRecord>(view, &space.tree())?.map_or(0, |tree| tree.feed_floor);
     let read_through = record::<FeedTrimRecord>(view, &space.feed_trim())?.unwrap_or_default().seq.max(floor);
     let mut feed = Cursor::new(view, space.changes().after(space.change(read_through)));
-    let (mut page, mut rows) = (VacatedPage { places: Vec::new(), read_through, is_cut: false }, 0);
+    let mut page = VacatedPage { places: Vec::new(), read_through, is_cut: false };
+    let mut rows = 0;
     while page.places.len() < limit
         && let Some((seq, row)) = take_row(&mut feed)?
     {

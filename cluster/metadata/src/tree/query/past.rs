@@ -228,7 +228,9 @@ impl Past<'_> {
     /// Like `revision_at_time`, among the revisions before `before_rev`. If clocks went back and their times are out of
     /// order, it returns one from before the time whose successor is from after it.
     fn bisect_revisions(&self, entry: EntryId, before_rev: u64) -> Result<Option<RevisionRecord>> {
-        let (mut low, mut high, mut then) = (0, before_rev, None);
+        let mut low = 0;
+        let mut high = before_rev;
+        let mut then = None;
         while low < high {
             let middle = low + (high - low) / 2;
             match revisions(self.view, self.space, entry, Some(middle + 1), 1)?.pop() {

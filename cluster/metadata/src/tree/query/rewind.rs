@@ -87,7 +87,8 @@ pub fn preview(view: &dyn MetadataView, space: TreeSpace, rewind: &Rewind) -> Re
     let recalled = &Cell::new(0);
     let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms, level: Level::NEWEST, recalled };
     let page = rewind_page(&past, since, cursor, rewind.limit as usize)?;
-    let (mut counts, mut leaving) = (RewindCounts { lost: page.lost, ..RewindCounts::default() }, 0);
+    let mut counts = RewindCounts { lost: page.lost, ..RewindCounts::default() };
+    let mut leaving = 0;
     for (done, RewindEntry { id: entry, cursor, lost_before }) in page.entries.into_iter().enumerate() {
         if done > 0 && past.is_over_budget() {
             let lost = counts.lost - page.lost + lost_before;

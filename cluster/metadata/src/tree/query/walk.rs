@@ -69,7 +69,9 @@ pub fn walk_where(
 ) -> Result<WalkPage> {
     let (mut levels, mut path) = begin(view, space, walk)?;
     let mut page = WalkPage::default();
-    let (mut seen, mut left_out, mut page_bytes) = (0, 0, 0);
+    let mut seen = 0;
+    let mut left_out = 0;
+    let mut page_bytes = 0;
     while let Some(level) = levels.last_mut() {
         let Some((name, record)) = entry_at(&mut level.cursor)? else {
             levels.pop();
@@ -114,7 +116,8 @@ impl<'v> Level<'v> {
 /// path of the last one.
 fn begin<'v>(view: &'v dyn MetadataView, space: TreeSpace, walk: &Walk) -> Result<(Vec<Level<'v>>, String)> {
     let cursor = Cursor::new(view, space.entries_with(walk.folder, &walk.prefix));
-    let (mut levels, mut path) = (vec![Level { folder: walk.folder, path_bytes: 0, cursor }], String::new());
+    let mut levels = vec![Level { folder: walk.folder, path_bytes: 0, cursor }];
+    let mut path = String::new();
     for name in walk.after.iter().flat_map(|after| after.split_inclusive('/')) {
         let Some(level) = levels.last_mut() else { break };
         let key = space.entry_named(level.folder, name);

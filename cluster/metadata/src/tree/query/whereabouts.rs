@@ -137,7 +137,9 @@ pub fn occupant(view: &dyn MetadataView, space: TreeSpace, parent: EntryId, key:
 pub fn news(view: &dyn MetadataView, space: TreeSpace, after: u64, limit: usize) -> Result<(Vec<News>, Option<u64>)> {
     let range = space.changes().starting_at(space.change(after.saturating_add(1)));
     let rows = page::<ChangeRecord>(view, &range, limit)?;
-    let (mut news, mut last, is_cut) = (Vec::new(), None, rows.len() == limit);
+    let mut news = Vec::new();
+    let mut last = None;
+    let is_cut = rows.len() == limit;
     for (key, row) in rows {
         let TreeKey::Change { seq } = key else {
             return Err(Error::new(ErrorKind::Corrupt, format!("unexpected key in the feed: {key:?}")));

@@ -33,7 +33,8 @@ pub struct AttachmentPage {
 
 /// Returns a page of the attachments of the whole tree. The first page begins at the empty key.
 pub fn attachments(view: &dyn MetadataView, space: TreeSpace, from: &[u8], limit: usize) -> Result<AttachmentPage> {
-    let (first, last) = (EntryId::NONE, EntryId(u64::MAX));
+    let first = EntryId::NONE;
+    let last = EntryId(u64::MAX);
     // In the order of their keys.
     let tables = [
         KeyRange { from: space.members_of(first).from, to: space.members_of(last).to },

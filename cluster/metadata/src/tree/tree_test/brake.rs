@@ -42,7 +42,8 @@ impl Bed {
 fn a_device_that_deletes_most_of_a_tree_is_held_until_it_is_released() {
     let mut bed = Bed::new();
     bed.files("a", 9);
-    let (seq, time_ms) = (query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq, bed.group.time_ms);
+    let seq = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq;
+    let time_ms = bed.group.time_ms;
     let told: Vec<_> = (0..9).map(|number| bed.delete("laptop", &format!("a/{number}"))).collect();
     let deleted = ["deleted"; 6].to_vec();
     assert_eq!(told, [deleted, vec!["is held now", "held", "held"]].concat());

@@ -14,7 +14,8 @@ fn shared_bed() -> (Bed, EntryId) {
     bed.group.level = Level::NEWEST;
     bed.put("in/a.txt", WriteMode::Add, false, 1);
     bed.put("out.txt", WriteMode::Add, false, 2);
-    let (folder, file) = (bed.entry("in"), bed.entry("in/a.txt"));
+    let folder = bed.entry("in");
+    let file = bed.entry("in/a.txt");
     for user in (7..=11).map(UserId) {
         bed.change(TreeChange::SetMember { folder, user, role: MemberRole::Viewer });
     }
@@ -30,7 +31,8 @@ fn edit(number: u64, text: &str) -> CommentChange {
 }
 
 fn by(bed: &mut Bed, user: UserId, file: EntryId, change: CommentChange) -> Result<u64, Refusal> {
-    let (author, change) = (Author { user, device: String::new() }, TreeChange::Comment { file, change });
+    let author = Author { user, device: String::new() };
+    let change = TreeChange::Comment { file, change };
     let folder = bed.entry("in");
     let outcome = match user {
         UserId::ROOT => bed.change(change),
@@ -64,7 +66,8 @@ fn rename(bed: &mut Bed, from: &str, to: &str) {
 #[test]
 fn authors_change_their_own_and_the_owner_deletes_any() {
     let (mut bed, file) = shared_bed();
-    let (folder, outside) = (bed.entry("in"), bed.entry("out.txt"));
+    let folder = bed.entry("in");
+    let outside = bed.entry("out.txt");
     let delete = |number| CommentChange::DeleteComment { number };
     let noted = |users: Vec<UserId>| CommentChange::NoteNotified { number: 1, users };
     for (user, entry, change, expected) in [
@@ -117,7 +120,8 @@ fn an_author_stores_limited_bytes_in_a_tree() {
     let other = bed.entry("in/b.txt");
     let full = Err(Refusal::CommentsTooLarge { mebibytes: AUTHOR_MEBIBYTES_MAX });
     // Only the services check the length of a text.
-    let (nearly_all, more) = ("a".repeat((AUTHOR_MEBIBYTES_MAX << 20) as usize - 1_000), "b".repeat(1_000));
+    let nearly_all = "a".repeat((AUTHOR_MEBIBYTES_MAX << 20) as usize - 1_000);
+    let more = "b".repeat(1_000);
     assert_eq!(by(&mut bed, VIEWER, file, post(1, &nearly_all)), Ok(1));
     assert_eq!(by(&mut bed, VIEWER, other, post(1, "short")), Ok(1));
     assert_eq!(by(&mut bed, VIEWER, other, post(2, &more)), full);
@@ -158,7 +162,8 @@ fn they_follow_their_file_until_it_is_purged_in_steps() {
 fn they_skip_no_trash_pass_to_no_later_file_and_go_with_the_last_revision() {
     let (mut bed, file) = shared_bed();
     bed.put("in/.DS_Store", WriteMode::Add, false, 1);
-    let (helper, outside) = (bed.entry("in/.DS_Store"), bed.entry("out.txt"));
+    let helper = bed.entry("in/.DS_Store");
+    let outside = bed.entry("out.txt");
     for entry in [file, helper, outside] {
         by(&mut bed, UserId::ROOT, entry, post(1, "a")).unwrap();
     }

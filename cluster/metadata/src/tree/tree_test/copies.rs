@@ -25,7 +25,8 @@ pub(crate) struct Copying {
 
 impl Bed {
     pub(crate) fn begin(&mut self, from: &str, to: &str, rename: bool) -> Result<Copying, Refusal> {
-        let (original, moment) = (self.entry(from), self.group.records.clone());
+        let original = self.entry(from);
+        let moment = self.group.records.clone();
         let other = rename.then(|| other_name(to));
         match self.change(TreeChange::BeginCopy { from: original, to: path(to), rename: other }) {
             Outcome::CopyBegun { copy } => Ok(Copying {
@@ -187,7 +188,9 @@ fn a_copy_shows_one_moment_whatever_is_done_between_its_steps() {
 #[test]
 fn nothing_reaches_a_copy_before_it_is_linked() {
     let mut bed = bed_with(&["d/a/1", "d/2"]);
-    let (live, seq, bytes) = (bed.live(), bed.seq(), bed.bytes());
+    let live = bed.live();
+    let seq = bed.seq();
+    let bytes = bed.bytes();
     let last = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().last_entry;
     let mut copying = bed.begin("d", "e", false).unwrap();
     assert_eq!(bed.reserved(), bytes, "all its bytes are reserved");
@@ -249,7 +252,8 @@ fn its_name_is_settled_when_it_is_linked() {
 #[test]
 fn what_is_gone_for_good_is_left_out() {
     let mut bed = bed_with(&["d/1", "d/2/a", "d/3"]);
-    let (three, rev) = (bed.entry("d/3"), bed.find("d/3").unwrap().record.file().unwrap().head.rev);
+    let three = bed.entry("d/3");
+    let rev = bed.find("d/3").unwrap().record.file().unwrap().head.rev;
     let mut copying = bed.begin("d", "copy", false).unwrap();
     bed.put("d/3", WriteMode::Overwrite, false, 2);
     bed.change(TreeChange::RemoveRevision { entry: three, rev });

@@ -182,7 +182,8 @@ fn create(at: &str) -> TreeChange {
 #[test]
 fn ids_of_elsewhere_are_nothing_to_an_editor() {
     let (mut bed, folder) = bed(MemberRole::Editor);
-    let (outside, parent) = (bed.entry("out/b.txt"), bed.entry("out"));
+    let outside = bed.entry("out/b.txt");
+    let parent = bed.entry("out");
     for entry in [outside, parent, EntryId::ROOT] {
         let at = || At::Entry(entry);
         let changes = [
@@ -211,7 +212,8 @@ fn ids_of_elsewhere_are_nothing_to_an_editor() {
 fn nothing_comes_to_stand_beside_the_folder() {
     let (mut bed, folder) = bed(MemberRole::Editor);
     let before = bed.live();
-    let (to, rename) = (TreePath::new(), Some(other_name("in")));
+    let to = TreePath::new();
+    let rename = Some(other_name("in"));
     let changes = [
         TreeChange::Move { from: At::Path(path("a.txt")), to: to.clone(), rename: rename.clone() },
         TreeChange::Copy { from: At::Path(path("a.txt")), rev: None, to: to.clone(), rename: rename.clone() },
@@ -361,7 +363,8 @@ fn nobody_fills_the_list_of_somebody_else() {
 fn who_comes_through_a_team_has_its_role_and_cannot_end_its_share() {
     let mut bed = Bed::new();
     bed.change(TreeChange::CreateFolder { path: path("in"), rename: None });
-    let (folder, team) = (bed.entry("in"), UserId(8));
+    let folder = bed.entry("in");
+    let team = UserId(8);
     let through_team = |change| {
         let author = Author { user: MEMBER, device: "test".to_owned() };
         OwnerChange::TreeThroughTeam { team, folder, bucket: TREE, author, quota_bytes: None, change }

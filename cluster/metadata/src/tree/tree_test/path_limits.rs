@@ -40,7 +40,8 @@ impl Bed {
 fn moves_copies_and_restores_stop_at_the_limit_on_names() {
     let mut bed = newest();
     bed.put(&format!("{}/file", chain("a", 59)), WriteMode::Add, false, 1);
-    let (fits, too_deep) = (chain("b", 41), chain("c", 42));
+    let fits = chain("b", 41);
+    let too_deep = chain("c", 42);
     let copy = |to: &str| TreeChange::Copy { from: At::Path(path("a")), rev: None, to: path(to), rename: None };
     assert_eq!(bed.try_move("a", &too_deep), Some(Refusal::PathTooDeep));
     assert_eq!(bed.refusal_of(copy(&too_deep)), Some(Refusal::PathTooDeep));
@@ -69,7 +70,8 @@ fn new_entries_stop_at_the_limits_wherever_their_path_begins() {
         let folder = bed.entry(&parents);
         for (below, expected) in [(fits, None), (exceeds, Some(expected))] {
             let change = TreeChange::CreateFolder { path: path(&below), rename: None };
-            let (below, author) = (Below { folder, seen: None, kept: None }, author.clone());
+            let below = Below { folder, seen: None, kept: None };
+            let author = author.clone();
             let create = OwnerChange::TreeBelow { below, bucket: TREE, author, quota_bytes: None, change };
             assert_eq!(refusal(&bed.group.commit(create)), expected.as_ref());
         }
@@ -161,7 +163,8 @@ fn a_tree_of_a_thousand_levels_is_listed_searched_and_purged() {
         assert_eq!(bed.try_move(&(number - 1).to_string(), &format!("{number}/{folders}/m")), None);
     }
     bed.group.level = Level::NEWEST;
-    let (view, all) = (&bed.group.records, walk_of(EntryId::ROOT, 2_000));
+    let view = &bed.group.records;
+    let all = walk_of(EntryId::ROOT, 2_000);
     let page = query::walk(view, space(), &all).unwrap();
     let path_bytes: usize = page.entries.iter().map(|walked| walked.path.len()).sum();
     assert!(page.next.is_some() && path_bytes < 2 * PAGE_PATH_BYTES, "{path_bytes}");
@@ -202,7 +205,8 @@ proptest! {
         bed.group.level = Level::NEWEST;
         for (number, (from, into, name_bytes)) in moves.into_iter().enumerate() {
             let all = query::walk(&bed.group.records, space(), &walk_of(EntryId::ROOT, 1_000)).unwrap().entries;
-            let (from, into) = (&from.get(&all).path, &into.get(&all).path);
+            let from = &from.get(&all).path;
+            let into = &into.get(&all).path;
             let to = format!("{into}/m{number}{}", "m".repeat(name_bytes));
             let inside = format!("{from}/");
             let below = all.iter().filter_map(|walked| walked.path.strip_prefix(&inside));

@@ -6,7 +6,8 @@ use crate::tree::tree_test::*;
 impl Bed {
     /// Returns the paths on each page.
     fn recent(&self, limit: usize) -> Vec<String> {
-        let (mut pages, mut next) = (Vec::new(), Some(u64::MAX));
+        let mut pages = Vec::new();
+        let mut next = Some(u64::MAX);
         while let Some(before) = next {
             let wanted = Activity { folder: EntryId::ROOT, before, files_only: true, limit };
             let (found, after) = query::activity(&self.group.records, space(), wanted).unwrap();

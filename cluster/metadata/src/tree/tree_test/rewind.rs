@@ -11,7 +11,8 @@ const PASSES_MAX: usize = 4;
 impl Bed {
     /// Runs all steps of one pass.
     fn rewind_once(&mut self, folder: EntryId, to_ms: u64, limit: u32) -> RewindCounts {
-        let (mut counts, mut cursor) = (RewindCounts::default(), None);
+        let mut counts = RewindCounts::default();
+        let mut cursor = None;
         loop {
             let rewind = Rewind { folder, to_ms, cursor, limit };
             match self.change(TreeChange::Rewind(rewind)) {
@@ -45,7 +46,9 @@ impl Bed {
     }
 
     fn preview(&self, folder: EntryId, to_ms: u64) -> RewindCounts {
-        let (mut counts, mut leaving, mut cursor) = (RewindCounts::default(), 0, None);
+        let mut counts = RewindCounts::default();
+        let mut leaving = 0;
+        let mut cursor = None;
         loop {
             let rewind = Rewind { folder, to_ms, cursor, limit: 3 };
             let step = query::preview(&self.group.records, space(), &rewind).unwrap().unwrap();
@@ -141,7 +144,8 @@ fn names_that_were_swapped_and_folders_that_changed_places() {
     for (at, letter) in [("one", 1), ("two", 2), ("a/b/c", 3), ("docs/x.txt", 4), ("docs/y.txt", 5)] {
         bed.put(at, WriteMode::Add, false, letter);
     }
-    let (then, before) = (bed.group.time_ms, bed.shown());
+    let then = bed.group.time_ms;
+    let before = bed.shown();
     bed.move_to("one", "three");
     bed.move_to("two", "one");
     bed.move_to("three", "two");
@@ -161,7 +165,8 @@ fn old_files_come_out_of_a_new_folder_that_was_thrown_away() {
     for at in ["a", "b"] {
         bed.put(at, WriteMode::Add, false, 1);
     }
-    let (then, before) = (bed.group.time_ms, bed.shown());
+    let then = bed.group.time_ms;
+    let before = bed.shown();
     bed.folder("new/below");
     bed.move_to("a", "new/below/a");
     bed.move_to("b", "new/b");
@@ -219,11 +224,13 @@ fn a_copy_is_not_there_while_it_is_made() {
     }
     let mut copying = bed.begin("d", "copy", false).unwrap();
     bed.fill_all(&mut copying);
-    let (then, before) = (bed.group.time_ms, bed.shown());
+    let then = bed.group.time_ms;
+    let before = bed.shown();
     bed.link(&copying).unwrap();
     bed.put("copy/1", WriteMode::Overwrite, false, 2);
     bed.move_to("copy/a", "a");
-    let (after, later) = (bed.group.time_ms, bed.shown());
+    let after = bed.group.time_ms;
+    let later = bed.shown();
     bed.rewind(EntryId::ROOT, then, 500);
     assert_eq!(bed.shown(), before);
     bed.rewind(EntryId::ROOT, after, 500);
@@ -279,7 +286,8 @@ fn a_step_below_folders_that_were_often_moved_ends_early() {
         }
     };
     write(&mut bed, 1);
-    let (to_ms, then) = (bed.group.time_ms, bed.live());
+    let to_ms = bed.group.time_ms;
+    let then = bed.live();
     write(&mut bed, 2);
     let cursor = Some(RewindCursor::begin(RewindStage::Contents, u64::MAX));
     let rewind = Rewind { folder: EntryId::ROOT, to_ms, cursor, limit: 500 };

@@ -22,7 +22,8 @@ impl Desk {
         bed.group.level = Level::NEWEST;
         bed.put("in/a.xlsx", WriteMode::Add, false, 1);
         bed.change(TreeChange::SetMember { folder: bed.entry("in"), user: EDITOR, role: MemberRole::Editor });
-        let (file, client) = (bed.entry("in/a.xlsx"), Mirror::for_folder(EntryId::ROOT));
+        let file = bed.entry("in/a.xlsx");
+        let client = Mirror::for_folder(EntryId::ROOT);
         let mut desk = Self { bed, file, user, quota_bytes: None, client };
         desk.run("link a.xlsx");
         desk
@@ -41,7 +42,10 @@ impl Desk {
     }
 
     fn step(&mut self, words: &[&str]) -> Outcome {
-        let (user, bucket, quota_bytes, folder) = (self.user, TREE, self.quota_bytes, self.bed.entry("in"));
+        let user = self.user;
+        let bucket = TREE;
+        let quota_bytes = self.quota_bytes;
+        let folder = self.bed.entry("in");
         let author = Author { user, device: "test".to_owned() };
         let place = |text: &str| if user == EDITOR { path(text) } else { path(&format!("in/{text}")) };
         let entry = words.get(1).map_or(self.file, |text| self.bed.entry(&format!("in/{text}")));
@@ -49,7 +53,8 @@ impl Desk {
         let change = match *words {
             ["put", at, letter] => {
                 let letter: u8 = letter.parse().unwrap();
-                let (content, mode) = (self.bed.content(u64::from(letter) * 40), WriteMode::Overwrite);
+                let content = self.bed.content(u64::from(letter) * 40);
+                let mode = WriteMode::Overwrite;
                 self.bed.stored(&content);
                 TreeChange::PutFile(PutFile { path: place(at), mode, rename: None, content, file: file(letter) })
             }
@@ -150,10 +155,12 @@ fn a_save_through_any_names_keeps_the_file_private() {
         "put a.xlsx-0b9f3c1e 2; move a.xlsx wpxkzq; move a.xlsx-0b9f3c1e a.xlsx; delete wpxkzq",
         "move a.xlsx x7Qp2k; put a.xlsx 2; delete x7Qp2k",
     ] {
-        let (mut desk, mut file) = (Desk::new(UserId::ROOT), file(5));
+        let mut desk = Desk::new(UserId::ROOT);
+        let mut file = file(5);
         let private = ("private".to_owned(), "true".to_owned());
         file.headers.user_metadata.push(private.clone());
-        let (content, mode) = (desk.bed.content(40), WriteMode::Overwrite);
+        let content = desk.bed.content(40);
+        let mode = WriteMode::Overwrite;
         desk.bed.stored(&content);
         desk.bed.change(TreeChange::PutFile(PutFile { path: path("in/a.xlsx"), mode, rename: None, content, file }));
         desk.run(way);
@@ -177,7 +184,8 @@ fn an_old_file_beside_a_shared_one_goes_to_the_trash() {
     let mut desk = Desk::new(UserId::ROOT);
     desk.bed.put(".onggi-saving-7/a.xlsx.pdf", WriteMode::Add, false, 2);
     desk.run("wait");
-    let (at, brake) = (At::Path(path(".onggi-saving-7/a.xlsx.pdf")), Brake { entries: u64::MAX, percent: 100 });
+    let at = At::Path(path(".onggi-saving-7/a.xlsx.pdf"));
+    let brake = Brake { entries: u64::MAX, percent: 100 };
     desk.bed.change(TreeChange::Delete { at, expected_rev: None, brake });
     assert_eq!(desk.trash(), ["a.xlsx.pdf"]);
 }

@@ -55,7 +55,8 @@ fn new_contents_go_to_the_file_wherever_it_stands() {
     let other = entry(bed.put("a/x.txt", WriteMode::Add, false, 2)).entry;
     let revise = |bed: &mut Bed, letter| {
         let content = bed.content(10);
-        let (mode, file) = (WriteMode::Overwrite, file(letter));
+        let mode = WriteMode::Overwrite;
+        let file = file(letter);
         let put = PutFile { path: TreePath::new(), mode, rename: None, content: content.clone(), file };
         let author = Author { user: UserId::ROOT, device: "test".to_owned() };
         let below = Below { folder: seen, seen: None, kept: None };
@@ -311,7 +312,8 @@ fn a_link_counts_its_downloads_and_ends() {
 fn an_upload_of_s3_becomes_a_revision_and_is_answered_again() {
     let mut bed = Bed::new();
     bed.put("d/f", WriteMode::Add, false, 1);
-    let (upload, key) = (UploadId([8; 16]), "d/f".to_owned());
+    let upload = UploadId([8; 16]);
+    let key = "d/f".to_owned();
     let create = OwnerChange::CreateUpload {
         bucket: TREE,
         upload,

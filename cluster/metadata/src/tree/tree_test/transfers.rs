@@ -29,7 +29,8 @@ fn comment(file: EntryId, token: u8) -> TreeChange {
 
 /// Reads them one by one, so that a page ends in each table.
 fn all_attachments(bed: &Bed) -> Vec<(EntryId, Attachment)> {
-    let (mut all, mut next) = (Vec::new(), Some(Vec::<u8>::new()));
+    let mut all = Vec::new();
+    let mut next = Some(Vec::<u8>::new());
     while let Some(from) = next {
         let page = attachments(&bed.group.records, space(), &from, 1).unwrap();
         all.extend(page.attachments);
@@ -41,7 +42,8 @@ fn all_attachments(bed: &Bed) -> Vec<(EntryId, Attachment)> {
 #[test]
 fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
     let mut bed = bed();
-    let (folder, entry) = (bed.entry("top/given"), bed.entry("top/given/a"));
+    let folder = bed.entry("top/given");
+    let entry = bed.entry("top/given/a");
     let rev = query::revisions(&bed.group.records, space(), entry, None, 1).unwrap()[0].rev;
     let label = TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None };
     let link = LinkRecord { entry, expires_ms: None, ..<LinkRecord as crate::field::Sample>::samples().remove(0) };
@@ -86,7 +88,8 @@ fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
 #[test]
 fn attachments_are_stored_once_and_go_with_a_dropped_copy() {
     let mut bed = bed();
-    let (folder, file) = (bed.entry("top/given"), bed.entry("top/given/a"));
+    let folder = bed.entry("top/given");
+    let file = bed.entry("top/given/a");
     let property = DavProperty { namespace: "n".to_owned(), name: "colour".to_owned(), content: "red".to_owned() };
     let next = DavRecord { step: 1, properties: vec![property], locks: Vec::new() };
     bed.change(TreeChange::SetMember { folder, user: UserId(2), role: MemberRole::Viewer });
@@ -128,7 +131,8 @@ fn a_copy_arrives_whole_with_its_history_and_only_from_the_latest_attempt() {
     let Outcome::CopyBegun { copy } = begun else { panic!("{begun:?}") };
     let made = step(&mut bed, 1, TransferStep::AddFolder { copy, place: place(copy, "sub") });
     let Outcome::EntryChanged(made) = made else { panic!("{made:?}") };
-    let (sub, outside) = (made.entry.id, bed.entry("top"));
+    let sub = made.entry.id;
+    let outside = bed.entry("top");
     let mut add = |number, place| {
         let content = bed.content(original.bytes);
         step(&mut bed, number, TransferStep::AddRevision { copy, place, content, revision: original.clone() })

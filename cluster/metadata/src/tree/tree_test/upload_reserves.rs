@@ -9,7 +9,8 @@ const QUOTA: Option<u64> = Some(1_000);
 const KEY: &str = "d/f";
 
 fn create(upload: u8, bytes: u64) -> TreeChange {
-    let (upload, key) = (UploadId([upload; 16]), KEY.to_owned());
+    let upload = UploadId([upload; 16]);
+    let key = KEY.to_owned();
     TreeChange::CreateUpload(CreateUpload { upload, key, headers: ObjectHeaders::default(), bytes })
 }
 
@@ -17,7 +18,8 @@ fn create(upload: u8, bytes: u64) -> TreeChange {
 fn put_part(bed: &mut Bed, upload: u8, number: u16, bytes: u64) -> Outcome {
     let content = bed.content(bytes);
     let part = NewPart { number, content: content.clone(), md5: [number as u8; 16], checksum: None };
-    let (upload, key) = (UploadId([upload; 16]), KEY.to_owned());
+    let upload = UploadId([upload; 16]);
+    let key = KEY.to_owned();
     let outcome = bed.group.commit(OwnerChange::PutPart { bucket: TREE, key, upload, part, quota_bytes: QUOTA });
     if refusal(&outcome).is_none() {
         bed.stored(&content);
@@ -42,7 +44,8 @@ fn complete(upload: u8, bytes: u64) -> TreeChange {
 }
 
 fn abort(bed: &mut Bed, upload: u8) -> Outcome {
-    let (upload, key) = (UploadId([upload; 16]), KEY.to_owned());
+    let upload = UploadId([upload; 16]);
+    let key = KEY.to_owned();
     bed.group.commit(OwnerChange::AbortUpload { bucket: TREE, key, upload })
 }
 

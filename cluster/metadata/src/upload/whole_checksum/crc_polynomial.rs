@@ -46,7 +46,8 @@ impl CrcPolynomial {
 
     /// Returns x to the power of `exponent`, by squaring.
     fn power_of_x(self, exponent: u128) -> u64 {
-        let (mut power, mut square) = (self.one(), self.one() >> 1);
+        let mut power = self.one();
+        let mut square = self.one() >> 1;
         let mut left = exponent;
         while left > 0 {
             if left & 1 == 1 {
@@ -59,7 +60,8 @@ impl CrcPolynomial {
     }
 
     fn multiply(self, a: u64, b: u64) -> u64 {
-        let (mut product, mut shifted) = (0, b);
+        let mut product = 0;
+        let mut shifted = b;
         for bit in (0..self.width).rev() {
             if a >> bit & 1 == 1 {
                 product ^= shifted;
@@ -98,7 +100,8 @@ mod tests {
 
         #[test]
         fn large_pieces_combine_as_in_the_library(first: u32, second: u32, bytes in 0_u64..5 << 40) {
-            let (first, second) = (u64::from(first), u64::from(second));
+            let first = u64::from(first);
+            let second = u64::from(second);
             let polynomial = CrcPolynomial::CRC32C;
             let ours = polynomial.combine(first, second, polynomial.zeros(bytes));
             assert_eq!(ours, crc_fast::checksum_combine(CrcAlgorithm::Crc32Iscsi, first, second, bytes));

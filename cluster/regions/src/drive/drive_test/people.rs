@@ -79,7 +79,8 @@ impl People {
 impl State {
     /// Makes a random change, which may be refused. Returns a description of it.
     async fn change_at_random(&mut self, files: &Files, side: usize) -> String {
-        let (one, other) = (self.place(), self.place());
+        let one = self.place();
+        let other = self.place();
         match self.dice.random_range(0..100) {
             0..40 => format!("put {one} {:?}", self.put(files, &one).await),
             40..50 => {

@@ -179,7 +179,8 @@ impl Files {
 }
 
 fn all_below(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Vec<Walked>> {
-    let (prefix, limit) = (String::new(), 10_000);
+    let prefix = String::new();
+    let limit = 10_000;
     let all = Walk { folder, prefix, recursive: true, after: None, unchanged_since: None, limit };
     Ok(tree::query::walk(view, space, &all)?.entries)
 }

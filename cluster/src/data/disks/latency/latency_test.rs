@@ -42,20 +42,24 @@ impl Disks {
     }
 
     async fn with_kinds(kinds: &[DiskKind]) -> Self {
-        let (count, mut probe_ms) = (kinds.len() as u64, Vec::new());
-        let (network, mut nodes) = (Network::new(NetworkOptions::default()), Vec::new());
+        let count = kinds.len() as u64;
+        let mut probe_ms = Vec::new();
+        let network = Network::new(NetworkOptions::default());
+        let mut nodes = Vec::new();
         let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let map = ReplicaMap::new(PartitionMap::even(1), Vec::<ReplicaSet>::new(), all.clone());
         let map = map.with_disk_kinds(all.iter().copied().zip(kinds.iter().copied()));
         let (_, replicas) = watch::channel(Arc::new(map));
         for node in all {
-            let (fs, database) = (SimulatedDisk::new(1 << 40, Fuse::never()), MemoryDatabase::default());
+            let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+            let database = MemoryDatabase::default();
             database.set_sync_time(Duration::from_millis(FAST_MS));
             let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
             let options = EngineOptions::new(PathBuf::from("/disk"));
             let engine = StorageEngine::open_simulated(options, environment, database.clone()).await.expect("opens");
             let peers = SlowDisks::new(network.peers(node));
-            let (disk, ms) = (engine.disk().health().clone(), Arc::new(AtomicU64::new(FAST_MS)));
+            let disk = engine.disk().health().clone();
+            let ms = Arc::new(AtomicU64::new(FAST_MS));
             let mut monitor = LatencyMonitor::new(node, disk, peers.clone(), replicas.clone());
             probe_ms.push(ms.clone());
             monitor.write_probe =

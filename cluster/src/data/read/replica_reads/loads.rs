@@ -121,7 +121,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn nodes_that_were_slow_lately_are_not_faster() {
-        let (loads, ms) = (Loads::default(), Duration::from_millis);
+        let loads = Loads::default();
+        let ms = Duration::from_millis;
         let read = |node, time| loads.timed(NodeId(node), sleep(ms(time)));
         let faster = |needed, waited| loads.are_faster(&[NodeId(1), NodeId(2)], needed, ms(waited));
         assert!(faster(2, 50));
@@ -136,7 +137,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_is_busy_while_most_of_its_reads_are_slow() {
-        let (loads, node) = (Loads::default(), NodeId(1));
+        let loads = Loads::default();
+        let node = NodeId(1);
         let mut seen = Vec::new();
         for (count, ms) in [(1, 200), (20, 15), (8, 60), (8, 0)] {
             for _ in 0..count {
@@ -164,7 +166,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_read_is_pending_from_its_start_until_it_is_given_up() {
-        let (loads, node) = (Loads::default(), NodeId(1));
+        let loads = Loads::default();
+        let node = NodeId(1);
         let mut read = loads.timed(node, sleep(Duration::from_secs(1)));
         assert_eq!(loads.pending(node), 0, "a hedge that is not needed");
         assert!(read.as_mut().now_or_never().is_none());

@@ -63,7 +63,8 @@ impl Sources {
     /// Prefetches chunks on one node. `part` is the ID under which that node stores the blob.
     fn prefetch_at(&self, node: NodeId, part: BlobId, chunks: Range<u32>) -> BoxFuture<'static, Result<()>> {
         let here = (node == self.node).then(|| self.chunks.clone());
-        let (remote, loads) = (self.remote.clone(), self.loads.clone());
+        let remote = self.remote.clone();
+        let loads = self.loads.clone();
         let prefetch = async move {
             let Some(store) = here else { return remote.prefetch(node, part, chunks).await };
             store.prefetch(part, chunks).await;

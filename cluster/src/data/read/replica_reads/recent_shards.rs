@@ -75,8 +75,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_chunks_that_were_read_first_are_forgotten() {
-        let (recent, blob) = (RecentShards::default(), BlobId::new(OwnerKey(1), 2, 3));
-        let (first, later) = (ShardSet::new([0, 9]), ShardSet::new([1, 9]));
+        let recent = RecentShards::default();
+        let blob = BlobId::new(OwnerKey(1), 2, 3);
+        let first = ShardSet::new([0, 9]);
+        let later = ShardSet::new([1, 9]);
         (0..=CHUNKS_MAX as u32).for_each(|number| recent.note(blob.chunk(number), first));
         tokio::time::sleep(REMEMBERED_FOR / 2).await;
         recent.note(blob.chunk(1), later);

@@ -129,7 +129,8 @@ async fn with_disks_away_each_shard_is_still_read_once() {
         let body = body(3 * CHUNK_BYTES as usize + 1, 1);
         let content = nodes.node(6).put(&body).await.expect("is stored");
         for shard in 0..5 {
-            let (node, part) = (nodes.node(u64::from(shard) + 1), layout_of(&content).for_shard(Some(shard), 3));
+            let node = nodes.node(u64::from(shard) + 1);
+            let part = layout_of(&content).for_shard(Some(shard), 3);
             until("it has its shard", async || node.stored(part.blob).await.len() as u64 == part.bytes).await;
         }
         away.iter().for_each(|id| nodes.network.stop(NodeId(*id)));
@@ -149,7 +150,8 @@ async fn readers_that_are_short_of_memory_still_read_each_shard_once() {
     let nodes = TestNodes::start(5, 3).await;
     let (content, body) = in_shards(&nodes, CHUNK_BYTES, 4 * CHUNK_BYTES as usize).await;
     nodes.network.stop(NodeId(1));
-    let (reader, before) = (nodes.node(5).data.client(), reads(&nodes));
+    let reader = nodes.node(5).data.client();
+    let before = reads(&nodes);
     let mut streams: Vec<_> = (0..6).map(|_| reader.read(&content, body.len() as u64, 0..body.len() as u64)).collect();
     // They take turns, and so all have pieces ahead at the same time.
     let mut read = vec![Vec::new(); streams.len()];
@@ -167,7 +169,8 @@ async fn a_third_of_a_full_chunk_is_one_read() {
     let nodes = TestNodes::start(5, 3).await;
     let (content, body) = in_shards(&nodes, 4 << 20, (4 << 20) + 100_000).await;
     let read = async |range: Range<usize>| {
-        let (before, wanted) = (reads(&nodes), range.start as u64..range.end as u64);
+        let before = reads(&nodes);
+        let wanted = range.start as u64..range.end as u64;
         let pieces = nodes.node(5).data.client().read(&content, body.len() as u64, wanted);
         assert!(pieces.try_collect::<Vec<_>>().await.expect("reads").concat() == body[range]);
         reads(&nodes) - before
@@ -181,7 +184,8 @@ async fn a_third_of_a_full_chunk_is_one_read() {
 async fn in_shards(nodes: &TestNodes, chunk_bytes: u32, bytes: usize) -> (Content, Bytes) {
     nodes.set_shards(3, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
     let unique = nodes.node(1).engine.chunk_store().status().appends;
-    let (blob, body) = (BlobId::in_volume(OWNER, 1, VolumeId(1), unique), body(bytes, 1));
+    let blob = BlobId::in_volume(OWNER, 1, VolumeId(1), unique);
+    let body = body(bytes, 1);
     for (number, chunk) in (0..).zip(body.chunks(chunk_bytes as usize)) {
         for ((shard, payload), node) in (0..).zip(erasure::encode(&[body.slice_ref(chunk)], 3, 2)).zip(nodes.all()) {
             node.engine.chunk_store().append(blob.shard(shard).chunk(number), payload).await.expect("is stored");
@@ -253,7 +257,8 @@ async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
     let nodes = TestNodes::start(6, 3).await;
     let (content, body) = in_shards(&nodes, CHUNK_BYTES, 8 * CHUNK_BYTES as usize).await;
     let read = async || {
-        let (before, begun) = (reads(&nodes), Instant::now());
+        let before = reads(&nodes);
+        let begun = Instant::now();
         let pieces = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
         assert!(pieces.try_collect::<Vec<_>>().await.expect("reads").concat() == body);
         let time = begun.elapsed();
@@ -273,9 +278,11 @@ async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
 /// Lets the nodes with shards take one read after the other, each for this time.
 fn queue_reads(nodes: &TestNodes, ids: impl IntoIterator<Item = u64>, each: Duration) {
     for id in ids {
-        let (prompt, disk) = (nodes.node(id).data.handlers(Handlers::new()), Arc::new(tokio::sync::Mutex::new(())));
+        let prompt = nodes.node(id).data.handlers(Handlers::new());
+        let disk = Arc::new(tokio::sync::Mutex::new(()));
         let queued = move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let (answer, disk) = (prompt.handle(from, Method::CHUNK_READ, request), disk.clone());
+            let answer = prompt.handle(from, Method::CHUNK_READ, request);
+            let disk = disk.clone();
             Box::pin(async move {
                 let _turn = disk.lock().await;
                 sleep(each).await;
@@ -293,7 +300,8 @@ const BUSY_SHARD_BYTES: u32 = 40_000;
 
 /// Reads the whole body at a node. Returns how many shards were read for it, and how long it took.
 async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Bytes)) -> (u64, Duration) {
-    let (before, begun) = (reads(nodes), Instant::now());
+    let before = reads(nodes);
+    let begun = Instant::now();
     let pieces = nodes.node(id).data.client().read(content, body.len() as u64, 0..body.len() as u64);
     // Pieces that are kept would keep their permits.
     assert!(pieces.map_ok(|piece| piece.to_vec()).try_concat().await.expect("reads") == *body);
@@ -323,11 +331,13 @@ async fn reads_by_shard(nodes: &TestNodes, stored: &(Content, Bytes)) -> [u64; 5
 async fn disks_with_parity_help_busy_ones_and_are_left_alone_otherwise() {
     let nodes = TestNodes::start(6, 3).await;
     let stored = [on_busy_disks(&nodes, 6).await, unread(&nodes).await, unread(&nodes).await];
-    let (before, begun) = (reads(&nodes), Instant::now());
+    let before = reads(&nodes);
+    let begun = Instant::now();
     join_all(stored.iter().map(|stored| timed_read(&nodes, 6, stored))).await;
     let extra = reads(&nodes) - before - 3 * u64::from(BUSY_CHUNKS) * 3;
     assert!(extra <= 3, "{extra} reads were hedged, more than while the queues build up");
-    let (time, without_parity) = (begun.elapsed(), 3 * BUSY * BUSY_CHUNKS);
+    let time = begun.elapsed();
+    let without_parity = 3 * BUSY * BUSY_CHUNKS;
     assert!(time <= without_parity * 3 / 4, "{time:?} of {without_parity:?}");
 
     queue_reads(&nodes, 1..=5, Duration::ZERO);
@@ -338,7 +348,8 @@ async fn disks_with_parity_help_busy_ones_and_are_left_alone_otherwise() {
 #[tokio::test(start_paused = true)]
 async fn a_second_read_takes_the_shards_that_the_first_one_has_cached() {
     let nodes = TestNodes::start(6, 3).await;
-    let (without_parity, with_parity) = (unread(&nodes).await, unread(&nodes).await);
+    let without_parity = unread(&nodes).await;
+    let with_parity = unread(&nodes).await;
     let of_data = reads_by_shard(&nodes, &without_parity).await;
     nodes.network.stop(NodeId(2));
     let first = reads_by_shard(&nodes, &with_parity).await;
@@ -491,11 +502,12 @@ type Prefetched = Arc<parking_lot::Mutex<BTreeSet<ChunkId>>>;
 
 /// Lets a node take so long for each run, and refuse to read what it has not prefetched.
 fn prefetch_first(nodes: &TestNodes, id: u64, each: Duration, prefetched: &Prefetched) {
-    let (prompt, noted, cached) =
-        (nodes.node(id).data.handlers(Handlers::new()), prefetched.clone(), prefetched.clone());
+    let prompt = nodes.node(id).data.handlers(Handlers::new());
+    let noted = prefetched.clone();
+    let cached = prefetched.clone();
     let prefetch = move |_: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-        let ((blob, chunks), noted) =
-            (chunk_message::decode_prefetch_request(&request).expect("decodes"), noted.clone());
+        let (blob, chunks) = chunk_message::decode_prefetch_request(&request).expect("decodes");
+        let noted = noted.clone();
         Box::pin(async move {
             sleep(each).await;
             noted.lock().extend(chunks.map(|number| blob.chunk(number)));
@@ -520,9 +532,11 @@ async fn all_hard_disks_read_runs_and_each_shard_is_read_where_it_was_prefetched
     assert_eq!(calls(&nodes, Method::CHUNK_PREFETCH), 0, "these are no hard disks");
 
     nodes.set_ssd(6);
-    let (stored, prefetched) = (unread(&nodes).await, Prefetched::default());
+    let stored = unread(&nodes).await;
+    let prefetched = Prefetched::default();
     (1..=5).for_each(|id| prefetch_first(&nodes, id, BUSY, &prefetched));
-    let (before, shards) = (calls(&nodes, Method::CHUNK_READ), 3 * u64::from(BUSY_CHUNKS));
+    let before = calls(&nodes, Method::CHUNK_READ);
+    let shards = 3 * u64::from(BUSY_CHUNKS);
     let by_shard = reads_by_shard(&nodes, &stored).await;
     assert!(by_shard.iter().all(|reads| *reads > 0), "{by_shard:?}");
     assert_eq!([calls(&nodes, Method::CHUNK_READ) - before, prefetched.lock().len() as u64], [shards; 2]);

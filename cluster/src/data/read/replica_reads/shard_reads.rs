@@ -62,7 +62,8 @@ impl Sources {
     pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
         let data = || set.voters.iter().take(set.data_shards.into());
         let lacks_data = data().any(|node| !self.is_fast(*node));
-        let (recent, seeks) = (self.recent.get(chunk), self.is_on_hard_disks(&set));
+        let recent = self.recent.get(chunk);
+        let seeks = self.is_on_hard_disks(&set);
         let has_parity_cached = recent.is_some_and(|recent| !(0..set.data_shards).all(|shard| recent.contains(shard)));
         let is_busy = |node: NodeId| self.loads.is_busy(node) || (seeks && self.loads.pending(node) > 0);
         if !lacks_data && !has_parity_cached && !data().any(|node| is_busy(*node)) {
@@ -94,7 +95,8 @@ impl Sources {
     /// Returns the same range of all data shards of a chunk.
     pub(super) async fn read_row(&self, sources: RowSources, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
         let RowSources { set, places, .. } = sources;
-        let (columns, needed) = (Columns { set: set.clone(), chunk, range }, usize::from(set.data_shards));
+        let columns = Columns { set: set.clone(), chunk, range };
+        let needed = usize::from(set.data_shards);
         self.recent.note(chunk, ShardSet::new(places.iter().take(needed).map(|(_, shard)| *shard)));
         let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
         // One more read helps only if a few disks are slow, and not all.

@@ -48,7 +48,8 @@ fn version(content: Content, bytes: u64) -> VersionRecord {
 }
 
 fn part(layout: &BlobLayout) -> PartRecord {
-    let (content, bytes) = (content_of(layout), layout.bytes);
+    let content = content_of(layout);
+    let bytes = layout.bytes;
     PartRecord { number: 1, bytes, md5: [0; 16], modified_ms: 1, content, checksum: None }
 }
 
@@ -62,7 +63,8 @@ fn referenced_layout(owner: OwnerKey, number: u64) -> BlobLayout {
 
 fn walked(view: MemoryView, owners: &[(OwnerKey, OwnerKey)]) -> (usize, Vec<BlobLayout>) {
     let mut walk = Walk::new(view, owners);
-    let (mut pages, mut found) = (0, Vec::new());
+    let mut pages = 0;
+    let mut found = Vec::new();
     while let Some(page) = walk.next_page().expect("reads") {
         pages += 1;
         found.extend(page);

@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn each_group_has_its_turn_and_then_the_interval() {
-        let (schedule, start) = (PassSchedule::new(), Instant::now());
+        let schedule = PassSchedule::new();
+        let start = Instant::now();
         assert_eq!(schedule.take(&GROUPS, start), Some(GroupId(1)));
         assert_eq!(schedule.take(&GROUPS, start), Some(GroupId(2)));
         assert_eq!(schedule.take(&GROUPS, start), None, "both are under way");
@@ -224,7 +225,9 @@ mod tests {
 
     #[test]
     fn a_pass_that_found_something_is_followed_by_another_though_nobody_waits() {
-        let (schedule, start, group) = (PassSchedule::new(), Instant::now(), GroupId(1));
+        let schedule = PassSchedule::new();
+        let start = Instant::now();
+        let group = GroupId(1);
         for _ in 0..3 {
             assert_eq!(schedule.take(&[group], start), Some(group));
             schedule.finish_pass(group, &PassEnd::Brought, start, HOUR);
@@ -236,7 +239,9 @@ mod tests {
 
     #[test]
     fn a_pass_that_is_asked_for_during_another_one_follows_it() {
-        let (schedule, start, group) = (PassSchedule::new(), Instant::now(), GroupId(1));
+        let schedule = PassSchedule::new();
+        let start = Instant::now();
+        let group = GroupId(1);
         assert_eq!(schedule.take(&[group], start), Some(group));
         schedule.request(group);
         assert_eq!(schedule.take(&[group], start), None, "one at a time");
@@ -248,7 +253,9 @@ mod tests {
 
     #[test]
     fn a_backfill_is_complete_when_a_walk_behind_the_wanted_entry_finds_nothing() {
-        let (schedule, start, group) = (PassSchedule::new(), Instant::now(), GroupId(1));
+        let schedule = PassSchedule::new();
+        let start = Instant::now();
+        let group = GroupId(1);
         assert_eq!(schedule.take(&[group], start), Some(group));
         assert!(!schedule.backfill(group, 5, 10).complete, "the log has not arrived");
         assert!(!schedule.backfill(group, 12, 10).complete);
@@ -273,7 +280,9 @@ mod tests {
 
     #[test]
     fn a_group_that_is_gone_is_forgotten() {
-        let (schedule, start, group) = (PassSchedule::new(), Instant::now(), GroupId(1));
+        let schedule = PassSchedule::new();
+        let start = Instant::now();
+        let group = GroupId(1);
         schedule.backfill(group, 10, 10);
         assert_eq!(schedule.take(&[group], start), Some(group));
         schedule.finish_pass(group, &PassEnd::Clean, start, HOUR);

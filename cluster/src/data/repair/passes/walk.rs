@@ -33,7 +33,10 @@ impl<V: MetadataView> Walk<V> {
     /// each reference.
     pub fn next_page(&mut self) -> Result<Option<Vec<BlobLayout>>> {
         let Some(range) = self.ranges.front_mut() else { return Ok(None) };
-        let (mut blobs, mut records, mut last, mut damage) = (Vec::new(), 0, None, Ok(()));
+        let mut blobs = Vec::new();
+        let mut records = 0;
+        let mut last = None;
+        let mut damage = Ok(());
         self.view.scan(range.bounds(), &mut |key, value| {
             match referenced_by(key, value) {
                 Ok(referenced) => blobs.extend(referenced),

@@ -36,7 +36,8 @@ async fn recode(nodes: &TestNodes, record: &VolumeRecord) -> bool {
     nodes.set_volume(record);
     let finished = Arc::new(Mutex::new(0));
     let run = async |node: &NodeId| {
-        let (stop, finished) = (CancellationToken::new(), finished.clone());
+        let stop = CancellationToken::new();
+        let finished = finished.clone();
         let done = stop.clone();
         let finish: FinishRecoding = Arc::new(move |_, _| {
             *finished.lock() += 1;
@@ -141,7 +142,8 @@ async fn a_body_that_cannot_be_read_holds_the_recoding_up_only_if_a_record_refer
 
 #[tokio::test(start_paused = true)]
 async fn a_download_of_a_deleted_object_outlasts_the_switch() {
-    let (nodes, body) = (TestNodes::start(4, 4).await, body(20 * CHUNK, 1));
+    let nodes = TestNodes::start(4, 4).await;
+    let body = body(20 * CHUNK, 1);
     let record = VolumeRecord::settled(VolumeId(1), numbers([1]), 0);
     nodes.set_volume(&record);
     let content = nodes.node(1).put(&body).await.expect("is stored");

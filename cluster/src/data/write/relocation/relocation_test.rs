@@ -130,7 +130,9 @@ async fn a_body_whose_disk_fails_before_its_first_chunk_moves_without_a_copy() {
     for bytes in [10_001, 20 * CHUNK_BYTES as usize + 1000] {
         let nodes = TestNodes::start(3, 3).await;
         add_volume(&nodes, 1, &[2, 3], 0);
-        let (body, key, client) = (body(bytes, 1), DataKey::from_customer_key(&[7; 32]), nodes.node(1).data.client());
+        let body = body(bytes, 1);
+        let key = DataKey::from_customer_key(&[7; 32]);
+        let client = nodes.node(1).data.client();
         let mut writer = client.blob_writer_with(OWNER, key.clone());
         writer.push(body.slice(..2000)).await.expect("is kept");
         assert_eq!(writer.blob.id().volume(), Some(VolumeId(1)));
@@ -179,7 +181,9 @@ async fn an_encrypted_body_moves_from_shards_to_copies_and_only_its_first_id_is_
         let nodes = TestNodes::start(4, 3).await;
         add_volume(&nodes, 1, &[3, 2, 1], 2);
         hang(&nodes, SLOW);
-        let (body, key, client) = (body(bytes, 1), DataKey::from_customer_key(&[7; 32]), nodes.node(1).data.client());
+        let body = body(bytes, 1);
+        let key = DataKey::from_customer_key(&[7; 32]);
+        let client = nodes.node(1).data.client();
         let put = async {
             let mut writer = client.blob_writer_with(OWNER, key.clone());
             for piece in body.chunks(10_007) {
@@ -252,7 +256,8 @@ async fn a_restore_moves_and_frees_no_id_that_its_next_attempt_may_write() {
     let nodes = TestNodes::start(4, 3).await;
     add_volume(&nodes, 1, &[2, 3], 0);
     hang(&nodes, SLOW);
-    let (body, blob) = (body(10_001, 1), BlobId::in_volume(OWNER, 1000, VolumeId(9), 7));
+    let body = body(10_001, 1);
+    let blob = BlobId::in_volume(OWNER, 1000, VolumeId(9), 7);
     let restore = async {
         let mut writer = nodes.node(1).data.client().restoring_writer(blob, 10_001, CHUNK_BYTES).expect("is valid");
         writer.push(body.clone()).await.expect("goes on its way");

@@ -82,7 +82,8 @@ proptest! {
         hosts in proptest::collection::vec((0..3u8, proptest::collection::vec(0..4usize, 1..7)), 1..7),
         failures in 1..3usize,
     ) {
-        let (mut plain, mut mixed) = (Vec::new(), Vec::new());
+        let mut plain = Vec::new();
+        let mut mixed = Vec::new();
         for (zone, disks) in &hosts {
             let host = plain.len() as u64 + 1;
             for disk in disks {
@@ -94,7 +95,8 @@ proptest! {
         }
         let without = settle(&plain, on_node_1(8), 2 * failures + 1);
         let with = settle(&mixed, without.clone(), 2 * failures + 1);
-        let ((voters, hosts, crowd), before) = (spread(&mixed, &with), spread(&plain, &without));
+        let (voters, hosts, crowd) = spread(&mixed, &with);
+        let before = spread(&plain, &without);
         prop_assert_eq!((voters, hosts), (before.0, before.1));
         prop_assert!(crowd <= super::Topology::new(&plain).per_zone_max(voters).max(before.2));
     }

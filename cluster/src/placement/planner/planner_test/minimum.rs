@@ -11,9 +11,11 @@ use crate::placement::planner::{GroupView, NodeView};
 pub fn minimum_moves(nodes: &[NodeView], groups: &[GroupView], replicas: usize) -> u64 {
     let topology = Topology::new(nodes);
     let per_zone_max = topology.per_zone_max(replicas) as i64;
-    let (zones, hosts) = (topology.zone_count(), topology.hosts().len());
+    let zones = topology.zone_count();
+    let hosts = topology.hosts().len();
     // Nodes of the flow: source, sink, groups, each group's zones and hosts, disks.
-    let (source, sink) = (0, 1);
+    let source = 0;
+    let sink = 1;
     let group_at = |group: usize| 2 + group * (1 + zones + hosts);
     let disk_at = |disk: usize| group_at(groups.len()) + disk;
     let mut flow = Flow::new(disk_at(topology.len()));
@@ -68,7 +70,8 @@ impl Flow {
 
     /// Finds the cheapest path again and again (Bellman-Ford with a queue, because costs may be negative).
     fn send_all(&mut self, source: usize, sink: usize) -> (i64, i64) {
-        let (mut sent, mut total) = (0, 0);
+        let mut sent = 0;
+        let mut total = 0;
         loop {
             let mut cost = vec![i64::MAX; self.from.len()];
             let mut by = vec![usize::MAX; self.from.len()];

@@ -10,7 +10,8 @@ use crate::placement::planner::{GroupView, NodeState, NodeView, plan};
 /// keep only their share.
 fn fewest_moves(nodes: &[NodeView], groups: &[GroupView]) -> u64 {
     let topology = Topology::new(nodes);
-    let (mut lacking, mut kept) = (0, 0);
+    let mut lacking = 0;
+    let mut kept = 0;
     for (node, share) in topology.nodes().zip(shares(&topology, groups.len(), REPLICATION)) {
         let held = groups.iter().filter(|group| group.target.contains(&node)).count();
         lacking += share.floor.saturating_sub(held);

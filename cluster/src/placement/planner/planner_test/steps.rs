@@ -127,7 +127,8 @@ proptest! {
             let allowed = (minimum as f64 * 1.05).ceil() as u64;
             prop_assert!(planned.moves.replicas <= allowed, "{} copies, {minimum} would do", planned.moves.replicas);
 
-            let (mut other_nodes, mut other_groups) = (nodes.clone(), groups.clone());
+            let mut other_nodes = nodes.clone();
+            let mut other_groups = groups.clone();
             let turned = turn % nodes.len();
             other_nodes.rotate_left(turned);
             other_groups.reverse();

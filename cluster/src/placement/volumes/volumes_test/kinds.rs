@@ -123,7 +123,8 @@ fn six_of_which_two_become(role: DiskRole) -> (Machines, Vec<SystemChange>) {
     let mut machines = machines.with_role(&[5, 6], role);
     machines.come_to_rest(1);
     assert_eq!(machines.may_fail(), 2);
-    let (all, large) = (machines.sizes_of(1), BTreeMap::new());
+    let all = machines.sizes_of(1);
+    let large = BTreeMap::new();
     let sizes = Sizes { all: &all, large: &large };
     let begun = begin_recodings(&machines.disks, machines.aim(), &machines.volumes, &sizes);
     (machines, begun)
@@ -153,7 +154,8 @@ proptest! {
         hosts in prop_oneof![proptest::collection::vec(1..9u64, 1), proptest::collection::vec(1..3u64, 3..7)],
         kinds in proptest::collection::vec(0..4usize, 12),
     ) {
-        let (mut running, mut fresh) = (Machines::new(&hosts), Machines::new(&hosts));
+        let mut running = Machines::new(&hosts);
+        let mut fresh = Machines::new(&hosts);
         running.come_to_rest(1);
         let without = running.may_fail();
         for (node, kind) in (1..=running.disks.len() as u64).zip(kinds) {

@@ -38,7 +38,8 @@ impl Machines {
                 NextCode { finished: target.clone(), target, ..record.next_code().unwrap().clone() }
             }
             _ => {
-                let (next, recoding) = (record.next_code().unwrap(), record.recoding.as_ref().unwrap());
+                let next = record.next_code().unwrap();
+                let recoding = record.recoding.as_ref().unwrap();
                 let settled = VolumeRecord::settled(*volume, next.target.clone(), next.data_shards);
                 *record = VolumeRecord { recoding: recoding.switched(record.data_shards), ..settled };
                 return;
@@ -63,7 +64,8 @@ impl Machines {
 
 #[test]
 fn a_machine_grows_and_all_its_volumes_follow() {
-    let (mut machines, none) = (Machines::new(&[4]), Bytes::new());
+    let mut machines = Machines::new(&[4]);
+    let none = Bytes::new();
     assert_eq!(machines.recode(&none, &none), [(0, 2), (2, 3)]);
     machines.grow_to(6);
     assert_eq!(codes_of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0, 3], "one parity shard is too little");
@@ -89,7 +91,8 @@ fn copies_become_shards_where_most_bytes_are_in_large_bodies_and_there_is_space(
 
 #[test]
 fn shards_that_crowd_a_smaller_cluster_get_a_narrower_code() {
-    let (mut machines, none) = (Machines::new(&[8]), Bytes::new());
+    let mut machines = Machines::new(&[8]);
+    let none = Bytes::new();
     machines.settle();
     (0..2).for_each(|_| machines.add_host(2));
     assert_eq!(machines.recode(&none, &none), [(0, 3), (2, 3)], "one of three hosts had three of seven shards");
@@ -97,7 +100,8 @@ fn shards_that_crowd_a_smaller_cluster_get_a_narrower_code() {
 
 #[test]
 fn a_lost_node_of_a_target_is_replaced_and_without_another_one_the_recoding_waits() {
-    let (mut machines, none) = (Machines::new(&[4]), Bytes::new());
+    let mut machines = Machines::new(&[4]);
+    let none = Bytes::new();
     machines.settle();
     machines.grow_to(6);
     machines.recode_once(&none, &none);

@@ -53,7 +53,8 @@ impl ShareCall<'_> {
             Method::GET => Ok(json!([self.member_json(&entry, &member)])),
             Method::PUT => self.set_member(&entry, &member.user, member.is_team, member.member.role).await,
             Method::DELETE => {
-                let (shares, at) = (self.api.shares(), At::Entry(entry.record.id));
+                let shares = self.api.shares();
+                let at = At::Entry(entry.record.id);
                 match member.is_team {
                     true => shares.remove_team(&self.actor, at, &member.user).await?,
                     false => shares.remove_member(&self.actor, at, &member.user).await?,
@@ -79,7 +80,8 @@ impl ShareCall<'_> {
             (Some(MemberRole::Editor), MemberRole::Manager) | (None, _) => role,
             (Some(asked), _) => asked,
         };
-        let (shares, at) = (self.api.shares(), At::Entry(entry.record.id));
+        let shares = self.api.shares();
+        let at = At::Entry(entry.record.id);
         let member = match is_team {
             true => shares.set_team(&self.actor, at, user, role).await?,
             false => shares.set_member(&self.actor, at, user, role).await?,
@@ -101,7 +103,8 @@ impl ShareCall<'_> {
 
     /// Returns the members of one entry, or of all that are wanted.
     pub(super) async fn list_members(&self, of: Option<At>, is_wanted: impl Fn(&Entry) -> bool) -> Result<Vec<Value>> {
-        let (drive, mut shown) = (self.api.drive(), Vec::new());
+        let drive = self.api.drive();
+        let mut shown = Vec::new();
         let entries: BTreeSet<EntryId> = match of {
             Some(at) => [drive.entry(&self.actor, at).await?.record.id].into(),
             None => drive.all_members(&self.actor).await?.into_iter().map(|(entry, _)| entry).collect(),
@@ -134,7 +137,8 @@ impl ShareCall<'_> {
             mounts.iter().filter_map(|mount| mount.shared.actor.member.as_ref()?.team).collect();
         let teams = self.api.shares().team_names(teams).await?;
         let shown = |mount: Arc<Mount>| {
-            let (shared, home) = (&mount.shared, EntryHome::Shared(mount.clone()));
+            let shared = &mount.shared;
+            let home = EntryHome::Shared(mount.clone());
             let mut entry = Entry { path: mount.path.clone(), ..shared.top.clone() };
             entry.record.id = EntryId(home.file_id(&shared.top));
             let team = shared.actor.member.as_ref().and_then(|member| teams.get(&member.team?));
@@ -173,7 +177,8 @@ impl ShareCall<'_> {
     /// Returns the possible recipients; clients share only with those. If suggestions are off, it returns the typed
     /// text as a user, and also as a group if a team has that name.
     pub(super) async fn sharees(&self) -> Result<Value> {
-        let (typed, shares) = (self.field("search").unwrap_or("").trim(), self.api.shares());
+        let typed = self.field("search").unwrap_or("").trim();
+        let shares = self.api.shares();
         let (users, teams) = match self.api.suggests_users() {
             _ if typed.is_empty() || self.field("page").is_some_and(|page| page != "1") => (Vec::new(), Vec::new()),
             true => (shares.suggest(self.user, typed).await?, shares.suggest_teams(typed).await?),

@@ -27,7 +27,8 @@ impl ShareCall<'_> {
 
     /// Returns the call in the drive that has a share of this number, or else in the user's own.
     pub(super) async fn follow_number(&self, number: &str) -> Result<Self> {
-        let (mounts, mut found) = (self.mounts().all().await?, Vec::new());
+        let mounts = self.mounts().all().await?;
+        let mut found = Vec::new();
         for mount in mounts {
             if mount.is_managed() {
                 let call = self.in_space(mount).await?;

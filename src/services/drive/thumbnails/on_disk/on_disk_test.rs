@@ -63,7 +63,8 @@ async fn upload(drive: &DriveService, actor: &Actor, path: &str, body: &'static 
 
 #[tokio::test]
 async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
-    let (parent, (cluster, drive, ana)) = (tempfile::tempdir().unwrap(), drive_of_ana().await);
+    let parent = tempfile::tempdir().unwrap();
+    let (cluster, drive, ana) = drive_of_ana().await;
     let before = on_disk(parent.path(), 1 << 20, 0);
     let mut files = Vec::new();
     for (path, body) in [("/a", "old"), ("/a", "removed"), ("/a", "new"), ("/trashed", "t"), ("/purged", "p")] {
@@ -97,8 +98,10 @@ async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
 
 #[tokio::test]
 async fn a_disk_that_hangs_keeps_few_threads_and_no_request() {
-    let (parent, (cluster, drive, ana)) = (tempfile::tempdir().unwrap(), drive_of_ana().await);
-    let (hanging, file) = (on_disk(parent.path(), 1 << 20, 0), upload(&drive, &ana, "/a", "a").await);
+    let parent = tempfile::tempdir().unwrap();
+    let (cluster, drive, ana) = drive_of_ana().await;
+    let hanging = on_disk(parent.path(), 1 << 20, 0);
+    let file = upload(&drive, &ana, "/a", "a").await;
     // Whoever opens a pipe for reading waits until somebody opens it for writing.
     let pipe = hanging.0.path.join(names(&file, ThumbnailSource::Picture, 480).0);
     fs::create_dir(&hanging.0.path).unwrap();

@@ -58,13 +58,15 @@ impl Office {
     }
 
     async fn give(&self, from: usize, to: usize) -> TransferRecord {
-        let (from, to) = (&self.people[from], &self.people[to].principal.name);
+        let from = &self.people[from];
+        let to = &self.people[to].principal.name;
         self.services.transfers.give(&from.principal, from, the_box(), to).await.unwrap().record
     }
 
     /// Runs a transfer until its source is sealed, or until its copy is linked.
     async fn stall(&self, from: usize, to: usize, is_linked: bool) -> TransferRecord {
-        let (service, mut job) = (&self.services.transfers, self.give(from, to).await);
+        let service = &self.services.transfers;
+        let mut job = self.give(from, to).await;
         let mut owners = service.owners(&job).await.unwrap();
         let from = TransferSide::open(&service.drive, owners.remove(&job.from), run_of(&job)).await.unwrap().unwrap();
         let to = TransferSide::open(&service.drive, owners.remove(&job.to), run_of(&job)).await.unwrap().unwrap();
@@ -104,7 +106,8 @@ async fn links_outlive_a_giver_who_is_deleted_before_they_are_forwarded() {
 #[tokio::test]
 async fn a_folder_stays_in_a_space_whose_manager_is_removed_during_the_transfer() {
     let office = Box::pin(Office::start()).await;
-    let (services, whole) = (&office.services, At::Entry(EntryId::ROOT));
+    let services = &office.services;
+    let whole = At::Entry(EntryId::ROOT);
     services.shares.create_space("lab", None).await.unwrap();
     let space = actor_of(services.shares.space_by_name("lab").await.unwrap().unwrap());
     services.drive.create_folder(&space, tree_path("/plans").unwrap(), false).await.unwrap();
@@ -142,7 +145,8 @@ async fn a_folder_is_passed_on_only_after_its_links_are_forwarded() {
 async fn an_entry_of_a_new_drive_is_not_taken_for_the_copy() {
     let office = Box::pin(Office::start()).await;
     let job = Box::pin(office.stall(0, 1, false)).await;
-    let (drive, ben) = (&office.services.drive, &office.people[1]);
+    let drive = &office.services.drive;
+    let ben = &office.people[1];
     let bucket = BucketName::parse(&bucket_names(&ben.principal)[0]).unwrap();
     drive.metadata.drop_bucket(job.to, &bucket).await.unwrap();
     // Drives are told apart by the millisecond of their creation.
