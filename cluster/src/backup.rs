@@ -134,9 +134,10 @@ fn read_first_pack(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, B
         pack.rows.push(StoredRow { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) });
         pack_bytes += row_bytes;
         let dice = Sha256::digest(key).iter().take(8).fold(0, |dice, byte| dice << 8 | u64::from(*byte));
-        match dice % PACK_BYTES_MEAN < row_bytes || pack_bytes >= PACK_BYTES_MAX || failure.is_some() {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        if dice % PACK_BYTES_MEAN < row_bytes || pack_bytes >= PACK_BYTES_MAX || failure.is_some() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
         }
     })?;
     failure.map_or(Ok((pack, inline)), Err)
@@ -164,9 +165,10 @@ impl Backups {
 
     /// Returns the format level of the cluster. Fails if that level does not support backups.
     pub async fn level(&self) -> Result<Level> {
-        match self.metadata.has_reached_level(LEVEL_MIN).await {
-            true => Ok(self.metadata.level()),
-            false => Err(Error::new(ErrorKind::Unavailable, "not all nodes run a release that has backups yet")),
+        if self.metadata.has_reached_level(LEVEL_MIN).await {
+            Ok(self.metadata.level())
+        } else {
+            Err(Error::new(ErrorKind::Unavailable, "not all nodes run a release that has backups yet"))
         }
     }
 

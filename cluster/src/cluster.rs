@@ -275,9 +275,10 @@ impl Cluster {
         let placement = self.placement();
         let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
         let asked = members.map(|record| record.node).map(async |node| {
-            let report = match node == self.inner.node {
-                true => Ok(self.inner.data.fill_report()),
-                false => ask_fill_report(&self.inner.peers, node).await,
+            let report = if node == self.inner.node {
+                Ok(self.inner.data.fill_report())
+            } else {
+                ask_fill_report(&self.inner.peers, node).await
             };
             // A node that does not answer is left out.
             report.ok().map(|report| (node, report))

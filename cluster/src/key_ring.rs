@@ -176,10 +176,7 @@ impl KeyRing {
             }
             key => key?,
         };
-        match key.user.is_none_or(|user| user == owner) {
-            true => Ok(key),
-            false => Err(KeyFault::Missing(key.name)),
-        }
+        if key.user.is_none_or(|user| user == owner) { Ok(key) } else { Err(KeyFault::Missing(key.name)) }
     }
 
     async fn enabled_key(&self, name: &str) -> Result<NamedKeyRecord, KeyFault> {

@@ -187,9 +187,10 @@ impl Losses {
     }
 
     async fn check_level(&self) -> Result<()> {
-        match self.metadata.has_reached_level(LEVEL).await {
-            true => Ok(()),
-            false => Err(Error::new(ErrorKind::Conflict, "not all nodes have run a release that can find lost data")),
+        if self.metadata.has_reached_level(LEVEL).await {
+            Ok(())
+        } else {
+            Err(Error::new(ErrorKind::Conflict, "not all nodes have run a release that can find lost data"))
         }
     }
 }

@@ -91,18 +91,17 @@ async fn read(body: Body) -> Result<Bytes, AdminError> {
 /// Authenticates the request, and checks that its sender is an admin. `body` is `None` for a backup, whose body is not
 /// read here.
 async fn admit(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
-    let principal = match head.headers.contains_key(AUTHORIZATION) {
-        true => authenticate_signature(api, head, body).await?,
-        false if body.is_none() => return Err(AdminError::unauthenticated("requests of backups must be signed")),
-        false => authenticate_session(api, head).await?,
+    let principal = if head.headers.contains_key(AUTHORIZATION) {
+        authenticate_signature(api, head, body).await?
+    } else if body.is_none() {
+        return Err(AdminError::unauthenticated("requests of backups must be signed"));
+    } else {
+        authenticate_session(api, head).await?
     };
     if principal.limits.is_some() {
         return Err(AdminError::denied("a limited access key cannot use the admin API".to_owned()));
     }
-    match principal.admin {
-        true => Ok(principal),
-        false => Err(AdminError::denied(format!("{} is not an admin", principal.name))),
-    }
+    if principal.admin { Ok(principal) } else { Err(AdminError::denied(format!("{} is not an admin", principal.name))) }
 }
 
 /// Authenticates the session of the web console, whose cookie is the only proof of identity without an `Authorization`

@@ -105,9 +105,12 @@ pub(crate) async fn apply_setup(
     body: Bytes,
 ) -> Result<Json<AppliedSetup>, AdminError> {
     let ApplySetup { text, values, dry_run } = wire::parse(&body)?;
-    let refused = |error: anyhow::Error| match is_transient(&error) {
-        true => AdminError::unavailable(&format!("{error:#}")),
-        false => AdminError::invalid(format!("{error:#}")),
+    let refused = |error: anyhow::Error| {
+        if is_transient(&error) {
+            AdminError::unavailable(&format!("{error:#}"))
+        } else {
+            AdminError::invalid(format!("{error:#}"))
+        }
     };
     let document = Document::parse(&text, &mut |source| {
         values.get(source).cloned().ok_or_else(|| anyhow!("the request lacks the value in `values`"))

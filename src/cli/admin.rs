@@ -146,11 +146,10 @@ fn print_ca(connection: &ConnectionArguments) -> anyhow::Result<()> {
         "{} does not exist: start the node once, or set --data-dir to its data directory",
         path.display()
     );
-    match connection.json {
-        true => output::print_json(&serde_json::json!({ "ca": path })),
-        false => {
-            println!("{}", path.display());
-            Ok(())
-        }
+    if connection.json {
+        output::print_json(&serde_json::json!({ "ca": path }))
+    } else {
+        println!("{}", path.display());
+        Ok(())
     }
 }

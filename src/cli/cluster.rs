@@ -69,12 +69,11 @@ pub async fn run(client: &AdminClient, command: ClusterCommand, json: bool) -> R
                 moves = status(client).await?.moves;
             }
             line.end();
-            match json {
-                true => output::print_json(&moves),
-                false => {
-                    println!("{}", progress::left(&moves));
-                    Ok(())
-                }
+            if json {
+                output::print_json(&moves)
+            } else {
+                println!("{}", progress::left(&moves));
+                Ok(())
             }
         }
     }

@@ -38,9 +38,10 @@ pub async fn run(client: &AdminClient, command: GroupCommand, json: bool) -> Res
             let split: GroupSplit =
                 client.post(&format!("/groups/{id}/split"), &SplitGroup { at, at_bucket, by }).await?;
             wait(client, &split).await?;
-            match json {
-                true => output::print_json(&split),
-                false => output::done(false, &format!("group {id} was split; the new group is {}", split.new_group)),
+            if json {
+                output::print_json(&split)
+            } else {
+                output::done(false, &format!("group {id} was split; the new group is {}", split.new_group))
             }
         }
     }

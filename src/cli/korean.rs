@@ -101,9 +101,10 @@ pub fn with_help(command: Command) -> Command {
 /// Like `output::report_usage_error`, in Korean.
 pub fn report_usage_error(error: &clap::Error) -> ExitCode {
     let text = rendered(error);
-    match error.use_stderr() {
-        true => eprint!("{text}"),
-        false => print!("{text}"),
+    if error.use_stderr() {
+        eprint!("{text}")
+    } else {
+        print!("{text}")
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1))
 }

@@ -67,9 +67,10 @@ pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Resu
         }
         NodeCommand::Remove { id, host } => {
             let node = set_state(client, id, "removed", host).await?;
-            let removed = match host {
-                true => format!("host {} was removed; its data directories can be deleted", node.host),
-                false => format!("node {id} was removed; its data directory can be deleted"),
+            let removed = if host {
+                format!("host {} was removed; its data directories can be deleted", node.host)
+            } else {
+                format!("node {id} was removed; its data directory can be deleted")
             };
             output::done(json, &removed)
         }

@@ -171,9 +171,12 @@ impl StoppedDisk {
         if applied.is_empty() {
             return Ok(format!("node {node}: nothing to do\n"));
         }
-        let line = |(group, is_new): &(onggi_cluster::id::GroupId, bool)| match is_new {
-            true => format!("node {node} now continues group {} alone\n", group.0),
-            false => format!("node {node} continues group {} already\n", group.0),
+        let line = |(group, is_new): &(onggi_cluster::id::GroupId, bool)| {
+            if is_new {
+                format!("node {node} now continues group {} alone\n", group.0)
+            } else {
+                format!("node {node} continues group {} already\n", group.0)
+            }
         };
         Ok(applied.iter().map(line).collect())
     }
@@ -185,9 +188,8 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
 }
 
 fn description(plan: &Plan) -> String {
-    let numbers = |nodes: &BTreeSet<u64>| match nodes.is_empty() {
-        true => "-".to_owned(),
-        false => nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(","),
+    let numbers = |nodes: &BTreeSet<u64>| {
+        if nodes.is_empty() { "-".to_owned() } else { nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(",") }
     };
     let row = |takeover: &recovery::Takeover| {
         let end = format!("{} of term {}", takeover.end.index, takeover.end.term);
@@ -196,9 +198,10 @@ fn description(plan: &Plan) -> String {
         vec![group, node, end, numbers(&takeover.lost), numbers(&takeover.others)]
     };
     let rows: Vec<_> = plan.takeovers.iter().map(row).collect();
-    let mut text = match rows.is_empty() {
-        true => "no group needs to be recovered\n".to_owned(),
-        false => output::table(&["GROUP", "CONTINUES ON", "LAST ENTRY", "LOST", "OTHER REPLICAS"], &rows),
+    let mut text = if rows.is_empty() {
+        "no group needs to be recovered\n".to_owned()
+    } else {
+        output::table(&["GROUP", "CONTINUES ON", "LAST ENTRY", "LOST", "OTHER REPLICAS"], &rows)
     };
     for group in &plan.without_replica {
         text +=

@@ -51,12 +51,10 @@ async fn require(client: &AdminClient, whom: Whom, required: bool, json: bool) -
         _ => ("/second-factor".to_owned(), pick("everybody", "모든 사용자").to_owned()),
     };
     let _: RequireFactor = client.patch(&path, &RequireFactor { required }).await?;
-    let sentence = match required {
-        true => say!("{who} must have a second factor", "{who}에게 2단계 인증이 필수입니다"),
-        false => say!(
-            "the demand that {who} has a second factor was taken back",
-            "{who}에 대한 2단계 인증 요구를 해제했습니다"
-        ),
+    let sentence = if required {
+        say!("{who} must have a second factor", "{who}에게 2단계 인증이 필수입니다")
+    } else {
+        say!("the demand that {who} has a second factor was taken back", "{who}에 대한 2단계 인증 요구를 해제했습니다")
     };
     output::done(json, &sentence)
 }

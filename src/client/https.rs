@@ -192,10 +192,8 @@ impl AdminClient {
             "if that disk has failed, name another one of the machine with --data-dir",
             "그 디스크가 고장 났다면 --data-dir로 이 장비의 다른 디스크를 지정하세요",
         );
-        let or_another_disk = |error: anyhow::Error| match has_failed(data_dir) {
-            true => anyhow!("{error:#}; {another_disk}"),
-            false => error,
-        };
+        let or_another_disk =
+            |error: anyhow::Error| if has_failed(data_dir) { anyhow!("{error:#}; {another_disk}") } else { error };
         let credentials = root_credentials::find(data_dir).map_err(or_another_disk)?.ok_or_else(|| {
             anyhow!(say!(
                 "no credentials found: set ONGGI_ROOT_ACCESS_KEY and ONGGI_ROOT_SECRET_KEY to an access key of an \
@@ -261,9 +259,10 @@ impl AdminClient {
             Request::builder().method(method).uri(format!("{}{PATH_PREFIX}{path}", self.endpoint)).body(body)?;
         sign_request(&mut request, &self.credentials, (SIGNING_SERVICE, "onggi"), SignableBody::UnsignedPayload)?;
         let (head, body) = self.http.request(request).await.map_err(|error| self.broken(&error))?.into_parts();
-        match head.status.is_success() {
-            true => Ok(body),
-            false => Err(Refused::from_response(head.status, &self.collect(body).await?).into()),
+        if head.status.is_success() {
+            Ok(body)
+        } else {
+            Err(Refused::from_response(head.status, &self.collect(body).await?).into())
         }
     }
 

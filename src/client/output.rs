@@ -103,12 +103,14 @@ pub struct Incomplete {
 
 /// Reports the error of a command on standard error, as a sentence or as one line of JSON.
 pub fn fail(error: &anyhow::Error, json: bool) -> ExitCode {
-    match json {
-        true => eprintln!("{}", json!({ "error": error_json(error) })),
+    if json {
+        eprintln!("{}", json!({ "error": error_json(error) }))
+    } else if error.chain().any(|cause| cause.is::<ConfigError>()) {
         // A configuration error keeps its line breaks: it has a line for each problem, and contains no text from other
         // users.
-        false if error.chain().any(|cause| cause.is::<ConfigError>()) => eprint!("onggi: {error:#}\n"),
-        false => eprintln!("onggi: {error:#}"),
+        eprint!("onggi: {error:#}\n")
+    } else {
+        eprintln!("onggi: {error:#}")
     }
     ExitCode::FAILURE
 }
@@ -155,12 +157,11 @@ pub fn print_json(value: &impl Serialize) -> Result<()> {
 
 /// Reports the success of a command that has no other result.
 pub fn done(json: bool, sentence: &str) -> Result<()> {
-    match json {
-        true => print_json(&json!({ "done": sentence })),
-        false => {
-            println!("{sentence}");
-            Ok(())
-        }
+    if json {
+        print_json(&json!({ "done": sentence }))
+    } else {
+        println!("{sentence}");
+        Ok(())
     }
 }
 

@@ -388,12 +388,11 @@ pub async fn delete(
             DriveError::conflict("conflict", "this bucket is your drive: delete its files on the page Files").into()
         );
     }
-    match with_objects {
-        true => {
-            authorize::require_unlimited(restricted.as_ref())?;
-            api.services().buckets.force_delete_own(&principal, &name).await?;
-        }
-        false => api.services().buckets.delete(&principal, &name).await?,
+    if with_objects {
+        authorize::require_unlimited(restricted.as_ref())?;
+        api.services().buckets.force_delete_own(&principal, &name).await?;
+    } else {
+        api.services().buckets.delete(&principal, &name).await?
     }
     Ok(Json(Done {}))
 }
@@ -414,9 +413,10 @@ const SETTINGS: [&str; 11] = [
 ];
 
 fn setting_query(setting: &str) -> Result<String> {
-    match SETTINGS.contains(&setting) {
-        true => Ok(format!("?{setting}")),
-        false => Err(DriveError::not_found(format!("the settings are {}", SETTINGS.join(", "))).into()),
+    if SETTINGS.contains(&setting) {
+        Ok(format!("?{setting}"))
+    } else {
+        Err(DriveError::not_found(format!("the settings are {}", SETTINGS.join(", "))).into())
     }
 }
 

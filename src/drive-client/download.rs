@@ -310,8 +310,5 @@ async fn receive_piece(client: &DriveClient, wanted: &DownloadTarget, range: Ran
     let body = client.send(Method::GET, &target, headers, Bytes::new()).await?.into_body();
     let body = Limited::new(body, usize::try_from(PIECE_BYTES)?).collect().await;
     let piece = body.map_err(|error| anyhow!(error).context(TransferError::BrokenOff))?.to_bytes();
-    match piece.len() as u64 == range.end - range.start {
-        true => Ok(piece),
-        false => Err(TransferError::BrokenOff.into()),
-    }
+    if piece.len() as u64 == range.end - range.start { Ok(piece) } else { Err(TransferError::BrokenOff.into()) }
 }

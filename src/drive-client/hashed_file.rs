@@ -74,9 +74,10 @@ impl HashedFile {
         }
         let first = usize::try_from(range.start / BLOCK_BYTES)?;
         let blocks = bytes.chunks(usize::try_from(BLOCK_BYTES)?).map(|block| <[u8; 32]>::from(Sha256::digest(block)));
-        match blocks.eq(self.blocks.iter().copied().skip(first).take(bytes.len().div_ceil(BLOCK_BYTES as usize))) {
-            true => Ok(bytes.into()),
-            false => Err(FileKeepsChanging.into()),
+        if blocks.eq(self.blocks.iter().copied().skip(first).take(bytes.len().div_ceil(BLOCK_BYTES as usize))) {
+            Ok(bytes.into())
+        } else {
+            Err(FileKeepsChanging.into())
         }
     }
 }

@@ -268,9 +268,12 @@ pub async fn resolve_root(client: &DriveClient, folder: &str) -> Result<String> 
     let folders = shared_with_me(client).await?;
     let is_named = |shared: &&SharedFolder| shared.root == folder || shared.label() == folder;
     let (owner, name) = folder.split_once('/').unwrap_or_default();
-    let is_alike = |shared: &&SharedFolder| match shared.space {
-        true => user_name::is_same(&shared.name, folder),
-        false => user_name::is_same(&shared.owner, owner) && folded(&shared.name) == folded(name),
+    let is_alike = |shared: &&SharedFolder| {
+        if shared.space {
+            user_name::is_same(&shared.name, folder)
+        } else {
+            user_name::is_same(&shared.owner, owner) && folded(&shared.name) == folded(name)
+        }
     };
     let mut named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
     if named.is_empty() {

@@ -132,19 +132,19 @@ impl Sync {
                 Ok(outcome) => {
                     counts += outcome.counts;
                     self.print_problems(&engine, &outcome, &[], None);
-                    match outcome.problems.is_empty() {
-                        false if outcome.may_pass && tries < TRIES_MAX => tries += 1,
-                        false => {
-                            self.print_counts(counts)?;
-                            return Err(incomplete(&engine, &outcome).into());
-                        }
-                        true if outcome.is_settled => {
+                    if outcome.problems.is_empty() {
+                        if outcome.is_settled {
                             self.print_counts(counts)?;
                             let is_whole = engine.unsyncable().next().is_none();
                             return if is_whole { Ok(()) } else { Err(incomplete(&engine, &outcome).into()) };
+                        } else if pass >= BUSY_PASSES_MAX && !engine.busy().is_empty() {
+                            break;
                         }
-                        true if pass >= BUSY_PASSES_MAX && !engine.busy().is_empty() => break,
-                        true => {}
+                    } else if outcome.may_pass && tries < TRIES_MAX {
+                        tries += 1;
+                    } else {
+                        self.print_counts(counts)?;
+                        return Err(incomplete(&engine, &outcome).into());
                     }
                 }
                 Err(error) if is_retryable(&error) => eprintln!("{}", retrying(&error)),

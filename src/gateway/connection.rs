@@ -130,10 +130,8 @@ pub async fn serve<S: Service>(
         let _ = SockRef::from(&stream).set_tcp_notsent_lowat(SCARCE_UNSENT_BYTES_MAX);
     }
     let is_announced = options.announced_by.as_ref().is_some_and(|proxies| proxies.is_trusted(peer.ip()));
-    let told = match is_announced {
-        true => timeout(options.bounds.headers, read_proxy_header(&mut stream)).await??,
-        false => None,
-    };
+    let told =
+        if is_announced { timeout(options.bounds.headers, read_proxy_header(&mut stream)).await?? } else { None };
     let mut first = [TLS_HANDSHAKE];
     if options.is_tls_optional {
         timeout(options.bounds.headers, stream.peek(&mut first)).await??;

@@ -118,9 +118,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
         this.set_sending(true);
         // An empty rest of a split could keep the whole piece in memory, and with it the permit of a reader.
         let bytes = if count == this.rest.len() { std::mem::take(&mut this.rest) } else { this.rest.split_to(count) };
-        Poll::Ready(Some(Ok(Frame::data(match this.has_charged_pieces {
-            true => Bytes::from_owner(ChargedPiece { bytes, _slot: this.slot.clone() }),
-            false => bytes,
+        Poll::Ready(Some(Ok(Frame::data(if this.has_charged_pieces {
+            Bytes::from_owner(ChargedPiece { bytes, _slot: this.slot.clone() })
+        } else {
+            bytes
         }))))
     }
 

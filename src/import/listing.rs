@@ -117,9 +117,10 @@ impl<'a> Listing<'a> {
                 Some(plain) if self.entries.back().is_some_and(|last| last.key == *plain) => plain.clone(),
                 _ => key_in(page, "NextKeyMarker")?,
             };
-            let mut markers = match self.has_versions {
-                true => vec![("key-marker", key_marker), ("version-id-marker", text("NextVersionIdMarker"))],
-                false => vec![("continuation-token", text("NextContinuationToken"))],
+            let mut markers = if self.has_versions {
+                vec![("key-marker", key_marker), ("version-id-marker", text("NextVersionIdMarker"))]
+            } else {
+                vec![("continuation-token", text("NextContinuationToken"))]
             };
             markers.retain(|(_, value)| !value.is_empty());
             ensure!(!markers.is_empty(), "a listing does not say where it goes on");

@@ -128,9 +128,10 @@ impl Report {
 impl Counts {
     /// Prints the counts. Fails if anything could not be imported.
     pub fn print(&self, json: bool) -> Result<()> {
-        match json {
-            true => output::print_json(self)?,
-            false => println!("{}", self.summary()),
+        if json {
+            output::print_json(self)?
+        } else {
+            println!("{}", self.summary())
         }
         ensure!(self.failed == 0, "{} could not be imported", self.failed);
         Ok(())

@@ -93,9 +93,10 @@ impl Layout {
             set.folders()?.into_iter().for_each(|(name, is_bucket)| *folders.entry(name).or_default() |= is_bucket);
         }
         for (name, is_bucket) in folders {
-            match is_bucket {
-                true => buckets.push(name),
-                false => warnings.push(format!("the folder {name} is left out: too few disks have it to be a bucket")),
+            if is_bucket {
+                buckets.push(name)
+            } else {
+                warnings.push(format!("the folder {name} is left out: too few disks have it to be a bucket"))
             }
         }
         Ok(Self { is_plain, pools, sets, buckets, warnings })

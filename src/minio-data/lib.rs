@@ -160,11 +160,10 @@ impl MinioData {
     fn versions(&self, bucket: &str, key: &str) -> Result<Vec<Version>> {
         let mut versions = Vec::new();
         for set in &self.layout.sets {
-            let found = match self.layout.is_plain {
-                true => {
-                    set.disks.iter().filter_map(|disk| plain::find(disk.root.path(), bucket, key).transpose()).collect()
-                }
-                false => quorum::find(set, bucket, key),
+            let found = if self.layout.is_plain {
+                set.disks.iter().filter_map(|disk| plain::find(disk.root.path(), bucket, key).transpose()).collect()
+            } else {
+                quorum::find(set, bucket, key)
             };
             versions.extend(found?.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)));
         }

@@ -30,10 +30,11 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
         ensure!(is_inside, "it is a link that leaves MinIO's directory");
     }
     let bytes = if is_folder { 0 } else { file.len() };
-    let notes = match is_folder || bucket == SYSTEM {
-        true => None,
-        false => read_json(&DiskPath::local(root).join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
-            .context("its fs.json cannot be read")?,
+    let notes = if is_folder || bucket == SYSTEM {
+        None
+    } else {
+        read_json(&DiskPath::local(root).join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
+            .context("its fs.json cannot be read")?
     };
     let notes = notes.unwrap_or_default();
     let field = |(name, value): (&String, &Value)| Some((name.to_ascii_lowercase(), value.as_str()?.into()));

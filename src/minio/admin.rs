@@ -296,9 +296,10 @@ fn validate_key_pair(access_key: String, secret: String) -> Result<KeyPair> {
 /// Checks the name of a user, group or policy. It cannot have the slash that separates kinds in stored names.
 fn check_name(name: &str) -> Result<&str> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=.@_-".contains(&byte);
-    match (1..=110).contains(&name.len()) && name.bytes().all(is_allowed) {
-        true => Ok(name),
-        false => Err(MinioError::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-")),
+    if (1..=110).contains(&name.len()) && name.bytes().all(is_allowed) {
+        Ok(name)
+    } else {
+        Err(MinioError::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-"))
     }
 }
 

@@ -117,17 +117,19 @@ impl Extension for Endpoints {
             let path = request.uri().path().to_owned();
             if let Some(list) = self.setup.hosts.as_ref().filter(|_| !is_minio_path(&path)) {
                 let (head, _) = request.into_parts();
-                return match path == hosts::PATH {
-                    true => with_operation_name(
+                return if path == hosts::PATH {
+                    with_operation_name(
                         "hosts",
                         list.answer(&head.headers, &self.setup.root, self.setup.takeover.as_ref(), inside).await,
-                    ),
-                    false => with_operation_name("hosts", hosts::not_formed()),
+                    )
+                } else {
+                    with_operation_name("hosts", hosts::not_formed())
                 };
             }
-            let (name, answered) = match path.starts_with(admin::PATH_PREFIX) {
-                true => ("admin", admin::answer(self, request, inside).await),
-                false => ("metrics", metrics::answer(self, &request.into_parts().0, inside).await),
+            let (name, answered) = if path.starts_with(admin::PATH_PREFIX) {
+                ("admin", admin::answer(self, request, inside).await)
+            } else {
+                ("metrics", metrics::answer(self, &request.into_parts().0, inside).await)
             };
             with_operation_name(name, answered.unwrap_or_else(|fault| fault.into_reply(&path)))
         })

@@ -136,9 +136,10 @@ impl Start {
         let mut environment = Environment::new(&variables)?;
         let mut settings = Settings::default();
         let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
-        let patterns: Vec<&str> = match arguments.directories.is_empty() {
-            true => volumes.split_whitespace().collect(),
-            false => arguments.directories.iter().map(String::as_str).collect(),
+        let patterns: Vec<&str> = if arguments.directories.is_empty() {
+            volumes.split_whitespace().collect()
+        } else {
+            arguments.directories.iter().map(String::as_str).collect()
         };
         let given = arguments.address.clone().or(environment.take("MINIO_ADDRESS"));
         let origin = if given.is_some() { "--address" } else { "MinIO's defaults" };

@@ -161,9 +161,10 @@ impl Takeover {
 
     /// Returns further advice for a start that has a KMS key although the first start had none.
     pub fn late_key_advice(&self) -> String {
-        match self.directories.iter().any(|directory| directory.join(SYSTEM).exists()) {
-            true => format!(". What MinIO has encrypted was not taken over. {IMPORT_REST_ADVICE}. {START_OVER}"),
-            false => String::new(),
+        if self.directories.iter().any(|directory| directory.join(SYSTEM).exists()) {
+            format!(". What MinIO has encrypted was not taken over. {IMPORT_REST_ADVICE}. {START_OVER}")
+        } else {
+            String::new()
         }
     }
 

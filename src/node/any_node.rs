@@ -143,9 +143,10 @@ impl Api for WebPort {
             if Pages::serves_path(request.uri().path()) {
                 return self.pages.answer(request, id).await;
             }
-            let is_allowed = match self.is_private {
-                true => is_import_request(&self.system, &request),
-                false => !self.system.is_importing() || request.method() == Method::GET,
+            let is_allowed = if self.is_private {
+                is_import_request(&self.system, &request)
+            } else {
+                !self.system.is_importing() || request.method() == Method::GET
             };
             let may_ask =
                 is_allowed && request.uri().path().starts_with(PATH_PREFIX) && self.roster.serving().is_some();

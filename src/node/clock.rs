@@ -52,9 +52,10 @@ pub fn warning(status: ClockStatus) -> Option<String> {
             (ahead_ms, format!("that of another node, and no majority says which is wrong. {effect}: {SET_IT}"))
         }
         ClockStatus::Jumped { ahead_ms, wait_ms } if ahead_ms.unsigned_abs() > FAR_OFF_MS => {
-            let effect = match ahead_ms > 0 {
-                true => "Deletions and the end of locks wait",
-                false => "New versions are dated by the last known time",
+            let effect = if ahead_ms > 0 {
+                "Deletions and the end of locks wait"
+            } else {
+                "New versions are dated by the last known time"
             };
             let wait = if wait_ms > 0 {
                 format!(" for {} more of running time", format_duration(wait_ms))

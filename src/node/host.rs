@@ -127,9 +127,10 @@ impl Host {
             host.leave_out(data_dir, why.clone());
         }
         let directories = host.directories.clone();
-        let first: Vec<PathBuf> = match directories.members.is_empty() {
-            true => directories.new.iter().take(1).cloned().collect(),
-            false => directories.members.clone(),
+        let first: Vec<PathBuf> = if directories.members.is_empty() {
+            directories.new.iter().take(1).cloned().collect()
+        } else {
+            directories.members.clone()
         };
         let mut failures = Vec::new();
         let mut opened = Vec::new();

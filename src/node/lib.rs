@@ -415,10 +415,8 @@ impl Node {
     /// Writes to standard output that the process is ready.
     pub fn announce(&self, welcome: bool) {
         let mut output = std::io::stdout();
-        let greeting = match welcome {
-            true => Some(self.welcome.text()),
-            false => self.welcome.first_credentials(output.is_terminal()),
-        };
+        let greeting =
+            if welcome { Some(self.welcome.text()) } else { self.welcome.first_credentials(output.is_terminal()) };
         // The node keeps running if nobody reads its output.
         for text in greeting.into_iter().chain([self.welcome.ready_line()]) {
             let _ = writeln!(output, "{text}").and_then(|()| output.flush());

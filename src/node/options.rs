@@ -223,9 +223,8 @@ impl Bound {
         let advertised = config.peer_advertise.as_ref();
         let peer = advertised.map_or_else(|| self.peer.to_string(), |address| address.0.clone());
         let host = advertised.map_or_else(|| host_of(self.peer), |address| address.host().to_string());
-        let reached = |bound: SocketAddr| match bound.ip().is_unspecified() {
-            true => format!("{host}:{}", bound.port()),
-            false => bound.to_string(),
+        let reached = |bound: SocketAddr| {
+            if bound.ip().is_unspecified() { format!("{host}:{}", bound.port()) } else { bound.to_string() }
         };
         NodeAddresses { peer, web: reached(self.web), s3: reached(self.s3) }
     }

@@ -116,13 +116,12 @@ impl Peering {
     async fn describe(&self, name: Option<String>, urls: Vec<String>) -> onggi_services::Result<NewRegion> {
         let regions = self.known.service.regions().await?;
         let name = name.unwrap_or_else(|| default_region_name(&regions.cluster_name));
-        let urls = match urls.is_empty() {
-            false => urls,
-            true => {
-                // The nodes of a process share an address.
-                let addresses: BTreeSet<&str> = regions.nodes.iter().map(|node| node.web_address.as_str()).collect();
-                addresses.into_iter().take(REGION_URLS_MAX).map(|address| format!("https://{address}")).collect()
-            }
+        let urls = if urls.is_empty() {
+            // The nodes of a process share an address.
+            let addresses: BTreeSet<&str> = regions.nodes.iter().map(|node| node.web_address.as_str()).collect();
+            addresses.into_iter().take(REGION_URLS_MAX).map(|address| format!("https://{address}")).collect()
+        } else {
+            urls
         };
         let authority = self.known.service.credentials().await?.authority;
         Ok(NewRegion { name, cluster: self.known.service.cluster_id(), urls, authority })

@@ -312,13 +312,12 @@ impl S3Api {
         let is_head = request.method() == Method::HEAD;
         let is_of_control = route.operation.is_s3_control();
         let path = request.uri().path().to_owned();
-        let cors = match request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
-            true => {
-                let method = request.method();
-                let headers = request.headers();
-                Box::pin(cors::response_headers(&self.services, &self.options, &route.target, method, headers)).await
-            }
-            false => HeaderMap::new(),
+        let cors = if request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
+            let method = request.method();
+            let headers = request.headers();
+            Box::pin(cors::response_headers(&self.services, &self.options, &route.target, method, headers)).await
+        } else {
+            HeaderMap::new()
         };
         let outcome = match route.operation {
             Operation::Preflight => {
@@ -494,10 +493,7 @@ pub fn refusal(error: S3Error, request: &http::Request<Incoming>, request_id: &s
 fn error_reply(error: S3Error, path: &str, request_id: &str, is_head: bool) -> Reply {
     access::note_error_code(error.code.as_str());
     let error = if error.resource.is_none() { error.resource(path) } else { error };
-    let body = match is_head {
-        true => ReplyBody::empty(),
-        false => ReplyBody::Whole(error.to_xml(request_id, HOST_ID).into()),
-    };
+    let body = if is_head { ReplyBody::empty() } else { ReplyBody::Whole(error.to_xml(request_id, HOST_ID).into()) };
     let mut reply = reply::with_body(error.code.status(), body);
     reply.headers_mut().insert(CONTENT_TYPE, APPLICATION_XML);
     reply.headers_mut().extend(error.headers);

@@ -295,9 +295,10 @@ async fn is_missing_folder(
 
 fn refuse_owner_only_headers(restricted: &RestrictedCaller, headers: &HeaderMap) -> Result<()> {
     let is_of_lock = |name: &str| name.starts_with("x-amz-object-lock-") || name == "x-amz-bypass-governance-retention";
-    match !restricted.is_owner() && headers.keys().any(|name| is_of_lock(name.as_str())) {
-        true => Err(S3Error::access_denied("Only the owner of a bucket may lock its objects")),
-        false => Ok(()),
+    if !restricted.is_owner() && headers.keys().any(|name| is_of_lock(name.as_str())) {
+        Err(S3Error::access_denied("Only the owner of a bucket may lock its objects"))
+    } else {
+        Ok(())
     }
 }
 
@@ -386,9 +387,10 @@ pub fn require(restricted: Option<&RestrictedCaller>, access: &Access) -> Result
 
 /// Fails if a policy explicitly denies the access. Use it for an access that needs no Allow.
 pub fn refuse_denied(restricted: Option<&RestrictedCaller>, access: &Access) -> Result<()> {
-    match restricted.is_some_and(|restricted| restricted.has_deny(access)) {
-        true => Err(ErrorCode::AccessDenied.into()),
-        false => Ok(()),
+    if restricted.is_some_and(|restricted| restricted.has_deny(access)) {
+        Err(ErrorCode::AccessDenied.into())
+    } else {
+        Ok(())
     }
 }
 
@@ -404,11 +406,12 @@ pub fn required_grant(restricted: Option<&RestrictedCaller>, access: &Access) ->
 
 /// Fails if accesses were refused because evaluating the policies would have taken too long.
 pub fn require_budget(restricted: Option<&RestrictedCaller>) -> Result<()> {
-    match restricted.is_some_and(RestrictedCaller::has_spent_budget) {
-        true => Err(S3Error::access_denied(
+    if restricted.is_some_and(RestrictedCaller::has_spent_budget) {
+        Err(S3Error::access_denied(
             "The policies take too long for this request: name fewer keys at once, or use fewer policies and wildcards",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -220,12 +220,11 @@ const FORCE: &str = "x-minio-force-delete";
 
 pub async fn delete_bucket(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?;
-    match is_forced(&request)? {
-        true => {
-            authorize::require_unlimited(request.restricted.as_ref())?;
-            drop_bucket(services, &request.principal, bucket).await?;
-        }
-        false => services.buckets.delete(&request.principal, bucket).await?,
+    if is_forced(&request)? {
+        authorize::require_unlimited(request.restricted.as_ref())?;
+        drop_bucket(services, &request.principal, bucket).await?;
+    } else {
+        services.buckets.delete(&request.principal, bucket).await?
     }
     services.live_events.bucket_changed(BUCKET_REMOVED, &request.principal, bucket.as_str());
     Ok(reply::empty(StatusCode::NO_CONTENT))

@@ -50,9 +50,10 @@ pub fn sender(
     };
     add_header("aws:referer", "referer");
     add_header("aws:useragent", "user-agent");
-    match signature.is_some_and(|signature| signature.is_payload_unsigned) {
-        true => facts.add("s3:x-amz-content-sha256", UNSIGNED_PAYLOAD),
-        false => add_header("s3:x-amz-content-sha256", "x-amz-content-sha256"),
+    if signature.is_some_and(|signature| signature.is_payload_unsigned) {
+        facts.add("s3:x-amz-content-sha256", UNSIGNED_PAYLOAD)
+    } else {
+        add_header("s3:x-amz-content-sha256", "x-amz-content-sha256")
     }
     let now_s = now.unix_seconds();
     facts.add("aws:currenttime", now_s.to_string());

@@ -127,12 +127,13 @@ impl S3Error {
     /// Returns the body of the response. For HEAD requests it is omitted.
     pub fn to_xml(&self, request_id: &str, host_id: &str) -> String {
         let mut xml = XmlWriter::document();
-        match self.is_of_control {
-            true => xml.nest("ErrorResponse", |xml| {
+        if self.is_of_control {
+            xml.nest("ErrorResponse", |xml| {
                 self.write_into(xml, request_id, host_id);
                 xml.text("RequestId", request_id);
-            }),
-            false => self.write_into(&mut xml, request_id, host_id),
+            })
+        } else {
+            self.write_into(&mut xml, request_id, host_id)
         }
         xml.finish()
     }

@@ -35,9 +35,10 @@ pub fn object_headers(headers: &HeaderMap) -> Result<ObjectHeaders> {
 pub fn redirect_location(headers: &HeaderMap) -> Result<Option<String>> {
     let location = text(headers, &WEBSITE_REDIRECT);
     let is_one = |location: &String| ["/", "http://", "https://"].iter().any(|prefix| location.starts_with(prefix));
-    match location.as_ref().is_none_or(is_one) {
-        true => Ok(location),
-        false => Err(S3Error::new(ErrorCode::InvalidRedirectLocation)),
+    if location.as_ref().is_none_or(is_one) {
+        Ok(location)
+    } else {
+        Err(S3Error::new(ErrorCode::InvalidRedirectLocation))
     }
 }
 

@@ -32,8 +32,5 @@ pub fn check_expected(headers: &HeaderMap, name: &str, principal: &Principal) ->
     let is_other = |expected: &HeaderValue| {
         expected != canonical_id(principal.user).as_str() && expected != account_id(principal.user).as_str()
     };
-    match headers.get(name).is_some_and(is_other) {
-        true => Err(ErrorCode::AccessDenied.into()),
-        false => Ok(()),
-    }
+    if headers.get(name).is_some_and(is_other) { Err(ErrorCode::AccessDenied.into()) } else { Ok(()) }
 }

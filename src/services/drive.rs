@@ -110,9 +110,10 @@ impl DriveService {
     async fn check_team(&self, member: &Member) -> Result<()> {
         let Some(team) = member.team else { return Ok(()) };
         let teams = TeamService::new(self.metadata.clone());
-        match Box::pin(teams.has_member(team, member.user)).await? {
-            true => Ok(()),
-            false => Err(Error::Refused(Refusal::NotAMember)),
+        if Box::pin(teams.has_member(team, member.user)).await? {
+            Ok(())
+        } else {
+            Err(Error::Refused(Refusal::NotAMember))
         }
     }
 

@@ -90,12 +90,13 @@ impl MetadataAccess {
 
     /// Fails if some node has an older release. Required for changes that older releases do not know.
     pub async fn require_level(&self, level: Level) -> Result<()> {
-        match self.client.has_reached_level(level).await {
-            true => Ok(()),
-            false => Err(Error::Cluster(onggi_cluster::Error::new(
+        if self.client.has_reached_level(level).await {
+            Ok(())
+        } else {
+            Err(Error::Cluster(onggi_cluster::Error::new(
                 onggi_cluster::ErrorKind::Unavailable,
                 "this requires the new release on all nodes of the cluster",
-            ))),
+            )))
         }
     }
 
@@ -133,12 +134,13 @@ impl MetadataAccess {
     /// Fails if a new body cannot be encrypted, so that it is not stored in plain text.
     pub async fn require_encryption(&self, data: &DataClient) -> Result<()> {
         self.require_level(Level(2)).await?;
-        match data.has_key() {
-            true => Ok(()),
-            false => Err(Error::Cluster(onggi_cluster::Error::new(
+        if data.has_key() {
+            Ok(())
+        } else {
+            Err(Error::Cluster(onggi_cluster::Error::new(
                 onggi_cluster::ErrorKind::Unavailable,
                 "the node does not have the master key of the cluster, which encryption needs",
-            ))),
+            )))
         }
     }
 
@@ -233,9 +235,10 @@ impl MetadataAccess {
         Box::pin(async move {
             let now = Instant::now();
             let sought = name.clone();
-            let key = match is_drive {
-                true => user.owner_key(),
-                false => self.read_system(move |view| bucket::query::key_of_name(view, user, &sought)).await?,
+            let key = if is_drive {
+                user.owner_key()
+            } else {
+                self.read_system(move |view| bucket::query::key_of_name(view, user, &sought)).await?
             };
             self.cache_owner_key(now, name, user, key);
             Ok(key)

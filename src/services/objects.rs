@@ -535,10 +535,7 @@ fn key_to_be_locked(
 /// deleted for years. `apply` makes the final decision on the lock.
 fn check_lock(bucket: &BucketRecord, asked: ObjectLock, is_proven: bool) -> Result<()> {
     let lock = object::lock::for_new_version(bucket, asked, fresh::unix_ms()).map_err(Error::Refused)?;
-    match lock != ObjectLock::NONE && !is_proven {
-        true => Err(Error::LockedWithoutChecksum),
-        false => Ok(()),
-    }
+    if lock != ObjectLock::NONE && !is_proven { Err(Error::LockedWithoutChecksum) } else { Ok(()) }
 }
 
 /// Returns the size of the version that a write of `key` replaces. This is the null version, unless every write creates

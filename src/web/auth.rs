@@ -76,9 +76,10 @@ pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Cal
 fn refuse_other_pages(headers: &HeaderMap) -> Result<()> {
     let said = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
     let is_of_other_page = matches!(said("sec-fetch-site"), Some(b"same-site" | b"cross-site"));
-    match is_of_other_page && said("sec-fetch-dest") != Some(b"document") {
-        true => Err(AccountError::Denied("only the web page itself can use its session").into()),
-        false => Ok(()),
+    if is_of_other_page && said("sec-fetch-dest") != Some(b"document") {
+        Err(AccountError::Denied("only the web page itself can use its session").into())
+    } else {
+        Ok(())
     }
 }
 

@@ -138,9 +138,10 @@ impl ChunkStore {
         let appended = appended.clone();
         spawn_blocking(move || {
             // A failure poisons the disk, and so reaches everybody who waits for these chunks.
-            let _ = match is_sync_due {
-                true => store.sync(&[appended]),
-                false => appended.extent.write_back(appended.end, &store.poison),
+            let _ = if is_sync_due {
+                store.sync(&[appended])
+            } else {
+                appended.extent.write_back(appended.end, &store.poison)
             };
             drop(turn);
         });

@@ -204,9 +204,10 @@ impl Member {
         let Some(disk) = self.disks.first() else { return false };
         let free = rustix::fs::statvfs(disk.path()).unwrap();
         let free_bytes = free.f_bavail * free.f_frsize;
-        match to_the_last_byte {
-            true => fill(&self.ballast(disk)),
-            false => allocate(&self.ballast(disk), free_bytes.saturating_sub(NEARLY_FULL_BYTES)),
+        if to_the_last_byte {
+            fill(&self.ballast(disk))
+        } else {
+            allocate(&self.ballast(disk), free_bytes.saturating_sub(NEARLY_FULL_BYTES))
         }
         true
     }

@@ -143,9 +143,10 @@ async fn upload(client: &Client, bucket: &str, key: &str, marker: &[u8], encrypt
 fn is_on_disk(directory: &Path, marker: &[u8]) -> bool {
     std::fs::read_dir(directory).unwrap().any(|entry| {
         let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => is_on_disk(&path, marker),
-            false => std::fs::read(&path).unwrap().windows(marker.len()).any(|window| window == marker),
+        if path.is_dir() {
+            is_on_disk(&path, marker)
+        } else {
+            std::fs::read(&path).unwrap().windows(marker.len()).any(|window| window == marker)
         }
     })
 }

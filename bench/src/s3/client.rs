@@ -41,10 +41,8 @@ impl Client {
 
     /// Sends a request. Every status counts as an answer. The caller must read the body of a GET.
     pub async fn send(&mut self, request: Request<'_>) -> anyhow::Result<Response<Incoming>> {
-        let payload = match self.sign_payload {
-            true => hex::encode(Sha256::digest(&request.body)),
-            false => UNSIGNED_PAYLOAD.to_string(),
-        };
+        let payload =
+            if self.sign_payload { hex::encode(Sha256::digest(&request.body)) } else { UNSIGNED_PAYLOAD.to_string() };
         let authority = self.endpoint.authority.as_str();
         let signed = Signed {
             method: request.method.as_str(),

@@ -218,10 +218,7 @@ fn has_any(view: &dyn MetadataView, range: &KeyRange) -> Result<bool> {
 
 /// Refuses the command if a restore is under way.
 pub(crate) fn check_not_restoring(draft: &Draft<'_>) -> Decision<()> {
-    match draft.exists(&SystemSpace.restore())? {
-        true => Err(Refusal::Restoring.into()),
-        false => Ok(()),
-    }
+    if draft.exists(&SystemSpace.restore())? { Err(Refusal::Restoring.into()) } else { Ok(()) }
 }
 
 pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> Decision<Outcome> {
@@ -251,9 +248,10 @@ fn free_numbers(draft: &mut Draft<'_>) -> Decision<()> {
     let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::ClusterInUse)?;
     let has_buckets = account::query::owns_bucket_name(draft.view(), UserId::ROOT)?
         || has_any(draft.view(), &SystemSpace.dropped_buckets())?;
-    match has_buckets {
-        true => Err(Refusal::ClusterInUse.into()),
-        false => account::team::free_numbers(draft, cluster.last_user.saturating_sub(UserId::ROOT.0)),
+    if has_buckets {
+        Err(Refusal::ClusterInUse.into())
+    } else {
+        account::team::free_numbers(draft, cluster.last_user.saturating_sub(UserId::ROOT.0))
     }
 }
 

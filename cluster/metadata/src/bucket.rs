@@ -350,9 +350,10 @@ fn change_access(bucket: BucketDraft<'_, '_>, change: impl FnOnce(&mut BucketPol
     let BucketDraft { draft, space, .. } = bucket;
     let mut access: BucketPolicyRecord = draft.get(&space.policy())?.unwrap_or_default();
     change(&mut access);
-    match access == BucketPolicyRecord::default() {
-        true => draft.delete(space.policy()),
-        false => draft.put(space.policy(), &access),
+    if access == BucketPolicyRecord::default() {
+        draft.delete(space.policy())
+    } else {
+        draft.put(space.policy(), &access)
     }
     Ok(Outcome::Done)
 }

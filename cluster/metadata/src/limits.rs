@@ -417,10 +417,7 @@ pub struct TooLong {
 pub fn check_text(field: &'static str, bytes: usize) -> Result<(), TooLong> {
     // A field without a row still gets a limit. A test ensures that there is no such field.
     let (what, bytes_max) = ROWS.get(field).map_or((field, UNLISTED_BYTES), |row| (row.what, row.bytes));
-    match bytes <= bytes_max {
-        true => Ok(()),
-        false => Err(TooLong { field, what, bytes, bytes_max }),
-    }
+    if bytes <= bytes_max { Ok(()) } else { Err(TooLong { field, what, bytes, bytes_max }) }
 }
 
 /// Checks all texts of a change, and returns the first one that is too long.

@@ -104,9 +104,8 @@ pub fn parity_shards(data_shards: u16, holders: &[NodeId]) -> usize {
 /// Returns the nodes that are in `target` and not in `holders` yet, each with its position. With shards, each position
 /// counts by itself, because a node may have one shard and be getting another.
 pub fn newcomers(holders: &[NodeId], target: &[NodeId], has_shards: bool) -> impl Iterator<Item = (usize, NodeId)> {
-    let is_new = move |(place, node): &(usize, NodeId)| match has_shards {
-        true => holders.get(*place) != Some(node),
-        false => !holders.contains(node),
+    let is_new = move |(place, node): &(usize, NodeId)| {
+        if has_shards { holders.get(*place) != Some(node) } else { !holders.contains(node) }
     };
     target.iter().copied().enumerate().filter(is_new)
 }

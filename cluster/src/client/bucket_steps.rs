@@ -112,9 +112,10 @@ impl MetadataClient {
     ) -> Result<Outcome> {
         let location = new.location.clone();
         let object_lock = new.object_lock;
-        let reserve = match spreads {
-            true => SystemChange::ReserveSpreadName { name: name.clone(), owner, location, object_lock },
-            false => SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock },
+        let reserve = if spreads {
+            SystemChange::ReserveSpreadName { name: name.clone(), owner, location, object_lock }
+        } else {
+            SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock }
         };
         match self.commit(Change::System(reserve)).await? {
             Outcome::BucketReserved { .. } => {}
@@ -248,13 +249,11 @@ impl MetadataClient {
 
     /// Fails unless all nodes support dropped buckets, which came with format level 2.
     pub(crate) async fn check_level(&self) -> Result<()> {
-        match self.has_reached_level(Level(2)).await {
-            true => Ok(()),
-            false => {
-                let reason =
-                    "a node still runs an older release: upgrade all nodes to delete buckets that are not empty";
-                Err(Error::new(ErrorKind::Conflict, reason))
-            }
+        if self.has_reached_level(Level(2)).await {
+            Ok(())
+        } else {
+            let reason = "a node still runs an older release: upgrade all nodes to delete buckets that are not empty";
+            Err(Error::new(ErrorKind::Conflict, reason))
         }
     }
 

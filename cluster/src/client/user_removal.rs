@@ -123,9 +123,10 @@ impl MetadataClient {
         let keeps = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
             let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
                 && bucket::query::counters(view, owner, bucket.id)? == Counters::default();
-            match with_files || is_empty_drive {
-                true => bucket::query::keeps_bucket(view, owner, bucket, now_ms, level),
-                false => Ok(Some(Refusal::UserOwnsBuckets)),
+            if with_files || is_empty_drive {
+                bucket::query::keeps_bucket(view, owner, bucket, now_ms, level)
+            } else {
+                Ok(Some(Refusal::UserOwnsBuckets))
             }
         };
         let all = ListBuckets { prefix: String::new(), after: None, limit: usize::MAX };

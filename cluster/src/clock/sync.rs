@@ -138,9 +138,10 @@ impl ClockSync {
         let asked_ms = running_ms();
         let answer = self.peers.call(node, method, Vec::new(), CALL_LIMIT).await.ok()?;
         let took_ms = running_ms() - asked_ms;
-        let answer = match method == Method::CLOCK {
-            true => TimeAnswer::from_bytes(&answer).ok()?,
-            false => TimeAnswer { wall_ms: u64::from_be_bytes(answer[..].try_into().ok()?), agreed_ms: None },
+        let answer = if method == Method::CLOCK {
+            TimeAnswer::from_bytes(&answer).ok()?
+        } else {
+            TimeAnswer { wall_ms: u64::from_be_bytes(answer[..].try_into().ok()?), agreed_ms: None }
         };
         let base = |ms: u64| signed(ms) - (asked_ms + took_ms / 2);
         // Discard a late answer, which a process that was paused can still receive after the timeout.

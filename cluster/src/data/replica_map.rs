@@ -131,9 +131,10 @@ impl ReplicaSet {
 
     /// Fails once the volume is being recoded, because a body that is confirmed now might not get its new shards.
     pub fn check_unsealed(&self) -> Result<()> {
-        match self.recoding.is_sealed {
-            true => Err(Error::new(ErrorKind::Unavailable, format!("{:?} was sealed for recoding", self.holder))),
-            false => Ok(()),
+        if self.recoding.is_sealed {
+            Err(Error::new(ErrorKind::Unavailable, format!("{:?} was sealed for recoding", self.holder)))
+        } else {
+            Ok(())
         }
     }
 

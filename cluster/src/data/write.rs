@@ -134,9 +134,10 @@ impl BlobWriter {
         if !self.may_stay_inline() && self.way.is_none() {
             // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the
             // choice of volume has to wait, because it also depends on the length of the body.
-            match self.destination.data_shards_max() > 0 {
-                true => self.destination.check_space(self.blob.id().owner())?,
-                false => drop(self.begin(0)?),
+            if self.destination.data_shards_max() > 0 {
+                self.destination.check_space(self.blob.id().owner())?;
+            } else {
+                self.begin(0)?;
             }
         }
         let Some(sealer) = &mut self.sealer else { return self.store(bytes).await };
@@ -244,9 +245,10 @@ impl BlobWriter {
     fn begin(&mut self, first: usize) -> Result<&mut WriteTarget> {
         if self.way.is_none() {
             let shards_max = self.options.data_shards_max(first);
-            let (blob, set) = match self.options.is_seek_bound(first) {
-                true => self.destination.place_for_one_seek(self.blob.id(), shards_max)?,
-                false => self.destination.place(self.blob.id(), shards_max)?,
+            let (blob, set) = if self.options.is_seek_bound(first) {
+                self.destination.place_for_one_seek(self.blob.id(), shards_max)?
+            } else {
+                self.destination.place(self.blob.id(), shards_max)?
             };
             let blob = match (self.restored_bytes, set.holder) {
                 (None, _) => blob,
@@ -432,9 +434,10 @@ impl Destination {
         let has_enough = |node: &NodeId| {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
         };
-        let set = match group.voters.iter().any(has_enough) {
-            true => volume_choice::choose(&map, 0, &look, random).ok()??,
-            false => volume_choice::choose_for_small(&map, &group, &look, random)?,
+        let set = if group.voters.iter().any(has_enough) {
+            volume_choice::choose(&map, 0, &look, random).ok()??
+        } else {
+            volume_choice::choose_for_small(&map, &group, &look, random)?
         };
         Some((self.blob_in(&set, blob), set))
     }
@@ -459,10 +462,7 @@ impl Destination {
 
     pub fn check_space(&self, owner: OwnerKey) -> Result<()> {
         self.place(BlobId::new(owner, 0, 0), 0)?;
-        match self.has_space() {
-            true => Ok(()),
-            false => Err(Error::new(ErrorKind::Full, "all disks are full")),
-        }
+        if self.has_space() { Ok(()) } else { Err(Error::new(ErrorKind::Full, "all disks are full")) }
     }
 
     /// Returns whether any disk that is up accepts objects, or has not reported its space yet.

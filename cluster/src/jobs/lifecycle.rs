@@ -225,9 +225,10 @@ impl LifecycleJob {
     /// from the beginning.
     async fn pause(&self, owner: OwnerKey) -> Result<()> {
         tokio::time::sleep(PAGE_PAUSE).await;
-        match self.client.leads(owner) {
-            true => Ok(()),
-            false => Err(Error::new(ErrorKind::NotLeader, "another node leads the group of the bucket's owner")),
+        if self.client.leads(owner) {
+            Ok(())
+        } else {
+            Err(Error::new(ErrorKind::NotLeader, "another node leads the group of the bucket's owner"))
         }
     }
 

@@ -63,9 +63,10 @@ impl Membership {
 
     async fn master_keys_on_record(&self) -> Result<Option<MasterKeysRecord>> {
         let record = self.inner.metadata.read(Route::System, master_keys::on_record).await?;
-        match record.as_ref().is_none_or(|record| self.inner.master_keys.learn(record)) {
-            true => Ok(record),
-            false => Err(Error::new(ErrorKind::Conflict, "this node does not have the master key of the cluster")),
+        if record.as_ref().is_none_or(|record| self.inner.master_keys.learn(record)) {
+            Ok(record)
+        } else {
+            Err(Error::new(ErrorKind::Conflict, "this node does not have the master key of the cluster"))
         }
     }
 }

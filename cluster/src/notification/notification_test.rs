@@ -44,12 +44,11 @@ impl NotificationLink for Receivers {
             *times += 1;
             return ready(Err(answer.clone())).boxed();
         }
-        let told = match self.refused_keys.lock().contains(&event.record.key) {
-            true => Err(DeliveryError::Refused("it does not like this one".to_owned())),
-            false => {
-                self.taken.lock().push(format!("{} {}", target.name, event.record.key));
-                Ok(())
-            }
+        let told = if self.refused_keys.lock().contains(&event.record.key) {
+            Err(DeliveryError::Refused("it does not like this one".to_owned()))
+        } else {
+            self.taken.lock().push(format!("{} {}", target.name, event.record.key));
+            Ok(())
         };
         async { told }.boxed()
     }

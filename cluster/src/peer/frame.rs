@@ -162,9 +162,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.buffer.reserve(missing.max(READ_BYTES_MIN));
             let in_frame = !self.buffer.is_empty();
             let read = self.io.read_buf(&mut self.buffer);
-            let bytes = match in_frame {
-                true => timeout_at(*self.begun.get_or_insert_with(Instant::now) + self.stall, read).await??,
-                false => read.await?,
+            let bytes = if in_frame {
+                timeout_at(*self.begun.get_or_insert_with(Instant::now) + self.stall, read).await??
+            } else {
+                read.await?
             };
             if bytes == 0 {
                 return if in_frame { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(None) };

@@ -105,9 +105,10 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
     // spread over both hosts, each failure would stop half of the store, and the third host would move everything
     // again. So the second host waits for the third.
     let waits_for_hosts = size == 1 && replication >= 3;
-    match waits_for_hosts {
-        true => targets.extend(place(&topology, &known, &free)),
-        false => targets.extend(balanced(&topology, &free, size)),
+    if waits_for_hosts {
+        targets.extend(place(&topology, &known, &free))
+    } else {
+        targets.extend(balanced(&topology, &free, size))
     }
     targets.extend(on_every_host(&topology, &known, &on_all, replication));
     let leaders = leaders::choose(groups, &targets, &topology);

@@ -61,9 +61,10 @@ pub fn failures_to_keep(recorded: usize, nodes: &[NodeView], fast_disks_given: u
 
 /// Returns how many more hard disks would let two fail, if there are enough disks only with the SSDs.
 pub fn hard_disks_missing(nodes: &[NodeView], home: HostId) -> usize {
-    match failure_domains(nodes, home) >= DOMAINS_FOR_TWO {
-        true => DOMAINS_FOR_TWO.saturating_sub(domains_without_ssds(nodes, home)),
-        false => 0,
+    if failure_domains(nodes, home) >= DOMAINS_FOR_TWO {
+        DOMAINS_FOR_TWO.saturating_sub(domains_without_ssds(nodes, home))
+    } else {
+        0
     }
 }
 
@@ -72,9 +73,10 @@ pub fn hard_disks_missing(nodes: &[NodeView], home: HostId) -> usize {
 pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
     let holding = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
     let holding = holding.filter(|node| !node.role.is_metadata_only);
-    match member_hosts(nodes) >= HOSTS_MIN {
-        true => holding.map(|node| node.host).collect::<BTreeSet<_>>().len(),
-        false => holding.filter(|node| node.host == home).count(),
+    if member_hosts(nodes) >= HOSTS_MIN {
+        holding.map(|node| node.host).collect::<BTreeSet<_>>().len()
+    } else {
+        holding.filter(|node| node.host == home).count()
     }
 }
 

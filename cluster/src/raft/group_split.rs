@@ -176,10 +176,12 @@ impl Disk {
         if self.has_state(keys)? {
             return Ok(keys.owner_range(&self.view)?);
         }
-        Ok(match self.can_restore(keys)? {
-            true => keys.founded(),
-            false if is_open => keys.mapped(),
-            false => None,
+        Ok(if self.can_restore(keys)? {
+            keys.founded()
+        } else if is_open {
+            keys.mapped()
+        } else {
+            None
         })
     }
 }

@@ -247,12 +247,13 @@ impl Group {
     /// `NotLeader` on a follower without a local quorum, which must ask the leader for its `read_index`, call
     /// `wait_applied`, and then take a `local_view`.
     pub async fn linearizable_view(&self) -> Result<StoreView> {
-        let index = match self.gate.is_sole_voter() {
-            true => self.gate.sent_commit(),
-            false => match self.local_read_index() {
+        let index = if self.gate.is_sole_voter() {
+            self.gate.sent_commit()
+        } else {
+            match self.local_read_index() {
                 Some(index) => Some(index),
                 None => Some(self.read_index().await?),
-            },
+            }
         };
         if let Some(index) = index {
             self.wait_applied(index, self.options.commit_limit).await?;

@@ -40,10 +40,7 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
         client.read_all(&left, LOSS_NOTICED_WITHIN).await;
         client.write_for_all(&left, LOSS_NOTICED_WITHIN).await;
         for node in dead {
-            match round + 1 == ROUNDS {
-                true => replace(world, node).await,
-                false => world.revive_disk(node),
-            }
+            if round + 1 == ROUNDS { replace(world, node).await } else { world.revive_disk(node) }
         }
     }
     // The admission of a replacement may have failed, and an operator would try again.

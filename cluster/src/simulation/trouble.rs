@@ -286,9 +286,10 @@ pub async fn shrink(world: World) {
         let mut is_left = false;
         for node in draining.map(|record| record.node) {
             let removed = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
-            match world.update(through, node, removed).await {
-                true => world.decommission(node),
-                false => is_left = true,
+            if world.update(through, node, removed).await {
+                world.decommission(node)
+            } else {
+                is_left = true;
             }
         }
         // A node of weight 0 would keep others from leaving.

@@ -51,9 +51,10 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
         wait_for_lost_volumes(&api, |record| record.node == node || (whole_host && record.host == host)).await?;
     }
     let update = NodeUpdate { zone, weight, state, ..NodeUpdate::default() };
-    match whole_host {
-        true => service.update_host(host, update).await?,
-        false => service.update_node(node, update).await?,
+    if whole_host {
+        service.update_host(host, update).await?
+    } else {
+        service.update_node(node, update).await?
     }
     let progress = api.progress().await?;
     let nodes = nodes(&service.layout().await?, &progress, |node| api.system.is_up(node));

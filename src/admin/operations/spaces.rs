@@ -98,9 +98,10 @@ pub async fn add(
         SpaceRole::Editor => MemberRole::Editor,
         SpaceRole::Manager => MemberRole::Manager,
     };
-    let added = match asked.team {
-        true => api.services.shares.set_team(&owner, SPACE_ROOT, &asked.name, role).await,
-        false => api.services.shares.set_member(&owner, SPACE_ROOT, &asked.name, role).await,
+    let added = if asked.team {
+        api.services.shares.set_team(&owner, SPACE_ROOT, &asked.name, role).await
+    } else {
+        api.services.shares.set_member(&owner, SPACE_ROOT, &asked.name, role).await
     };
     let member = member_message(added.map_err(share_error)?);
     let space = owner.principal.name;

@@ -96,9 +96,10 @@ pub async fn hand_over(
 
 /// Prevents admins from deleting the account that they are signed in with.
 fn check_not_self(principal: &Principal, name: &str) -> Result<()> {
-    match principal.name == name {
-        true => Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files")),
-        false => Ok(()),
+    if principal.name == name {
+        Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files"))
+    } else {
+        Ok(())
     }
 }
 

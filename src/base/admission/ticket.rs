@@ -446,9 +446,6 @@ impl RequestSlot {
     /// Counts the next piece of a body of `bytes`. Returns the size of the piece, and how long it must wait.
     pub fn pace(&self, bytes: usize) -> (usize, Duration) {
         let rates = &self.0.admission.shares.rates;
-        match rates.is_in_use() {
-            true => rates.pace(&self.0.state.lock().subjects, bytes),
-            false => (bytes, Duration::ZERO),
-        }
+        if rates.is_in_use() { rates.pace(&self.0.state.lock().subjects, bytes) } else { (bytes, Duration::ZERO) }
     }
 }

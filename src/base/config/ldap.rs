@@ -133,9 +133,10 @@ impl Setting for LdapUrl {
         let url = text.trim_end_matches('/').to_ascii_lowercase();
         let address = url.strip_prefix("ldaps://").or(url.strip_prefix("ldap://")).unwrap_or("");
         let is_known = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
-        match !address.is_empty() && !address.starts_with(':') && address.bytes().all(is_known) {
-            true => Ok(Self(url)),
-            false => Err("expected a URL like `ldaps://dc1.example` or `ldap://dc1.example:389`".into()),
+        if !address.is_empty() && !address.starts_with(':') && address.bytes().all(is_known) {
+            Ok(Self(url))
+        } else {
+            Err("expected a URL like `ldaps://dc1.example` or `ldap://dc1.example:389`".into())
         }
     }
 

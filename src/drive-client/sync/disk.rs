@@ -192,9 +192,10 @@ impl Disk {
             let found = entry.metadata()?;
             if name.starts_with(GONE) {
                 let mut files = synced.values().filter_map(Synced::file);
-                match files.any(|(_, file)| is_same_but_renamed(&found, &file.stamp)) {
-                    true => std::fs::remove_file(entry.path())?,
-                    false => self.keep_as_conflicted_copy(&entry.path(), "recovered")?,
+                if files.any(|(_, file)| is_same_but_renamed(&found, &file.stamp)) {
+                    std::fs::remove_file(entry.path())?
+                } else {
+                    self.keep_as_conflicted_copy(&entry.path(), "recovered")?
                 }
             } else if [UP, DOWN].iter().any(|kind| name.starts_with(kind)) {
                 let age = found.modified()?.elapsed().unwrap_or_default();

@@ -145,9 +145,10 @@ impl Watch {
         spent: Duration,
         at_most: Option<Duration>,
     ) -> bool {
-        let interval = match self.is_complete {
-            true => SCAN_INTERVAL,
-            false => (spent * UNWATCHED_PAUSE_FACTOR).clamp(UNWATCHED_PAUSE_MIN, UNWATCHED_PAUSE_MAX),
+        let interval = if self.is_complete {
+            SCAN_INTERVAL
+        } else {
+            (spent * UNWATCHED_PAUSE_FACTOR).clamp(UNWATCHED_PAUSE_MIN, UNWATCHED_PAUSE_MAX)
         };
         tokio::select! {
             () = self.changed.notified() => {

@@ -328,9 +328,10 @@ impl<'a> DavRequest<'a> {
         let parent = path[..path.len().saturating_sub(1)].to_vec();
         // The folder for temporary files is created together with the first such file.
         let is_top = parent.len() <= usize::from(self.is_in_mount(MountKind::Drafts));
-        match is_top || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
-            true => Ok(()),
-            false => Err(DriveError::conflict("parent_gone", "the folder does not exist")),
+        if is_top || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
+            Ok(())
+        } else {
+            Err(DriveError::conflict("parent_gone", "the folder does not exist"))
         }
     }
 
@@ -374,9 +375,10 @@ impl<'a> DavRequest<'a> {
 
     /// Checks If-Unmodified-Since. `modified_ms` is the modification time that clients see.
     fn check_unmodified(&self, modified_ms: u64) -> Result<()> {
-        match self.unmodified_since().is_none_or(|since| modified_ms / 1000 <= since) {
-            true => Ok(()),
-            false => Err(precondition_failed("it was changed after the date in If-Unmodified-Since")),
+        if self.unmodified_since().is_none_or(|since| modified_ms / 1000 <= since) {
+            Ok(())
+        } else {
+            Err(precondition_failed("it was changed after the date in If-Unmodified-Since"))
         }
     }
 
@@ -384,9 +386,10 @@ impl<'a> DavRequest<'a> {
     fn check_preconditions(&self, standing: Option<&Entry>) -> Result<()> {
         standing.map_or(Ok(()), |entry| self.check_unmodified(properties::modified_ms(entry)))?;
         let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::matches_etag(entry, tags));
-        match self.header("if-match").is_none_or(names_it) && !self.header("if-none-match").is_some_and(names_it) {
-            true => Ok(()),
-            false => Err(precondition_failed("the file is not the one that the request expects")),
+        if self.header("if-match").is_none_or(names_it) && !self.header("if-none-match").is_some_and(names_it) {
+            Ok(())
+        } else {
+            Err(precondition_failed("the file is not the one that the request expects"))
         }
     }
 }

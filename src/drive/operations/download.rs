@@ -128,9 +128,10 @@ pub async fn file_response_with_etag(
     headers: &HeaderMap,
     ours: String,
 ) -> std::result::Result<Response, Error> {
-    let mut response = match is_not_modified(file, headers, &ours) {
-        true => StatusCode::NOT_MODIFIED.into_response(),
-        false => send_range(drive, file, headers, &ours).await?,
+    let mut response = if is_not_modified(file, headers, &ours) {
+        StatusCode::NOT_MODIFIED.into_response()
+    } else {
+        send_range(drive, file, headers, &ours).await?
     };
     let into = response.headers_mut();
     insert(into, ETAG, ours);

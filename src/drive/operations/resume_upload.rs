@@ -148,11 +148,12 @@ pub async fn append(
 fn check_alignment(session: &Session, range: &RangeInclusive<u64>) -> Result<()> {
     let is_cut = |at: u64| at.is_multiple_of(BLOCK_BYTES) || Some(at) == session.record.bytes;
     let is_within = session.record.bytes.is_some_and(|bytes| *range.end() < bytes);
-    match is_cut(*range.start()) && is_within && is_cut(range.end() + 1) {
-        true => Ok(()),
-        false => Err(DriveError::invalid(format!(
+    if is_cut(*range.start()) && is_within && is_cut(range.end() + 1) {
+        Ok(())
+    } else {
+        Err(DriveError::invalid(format!(
             "pieces of a `parallel` upload must begin and end at multiples of {BLOCK_BYTES} bytes, or at its end"
-        ))),
+        )))
     }
 }
 

@@ -71,9 +71,10 @@ pub async fn rewind(
         }
         None => RewindPosition::default(),
     };
-    let done = match asked.preview {
-        true => api.drive().preview_rewind(&actor, folder, to_ms, from).await?,
-        false => api.drive().rewind(&actor, folder, to_ms, from).await?,
+    let done = if asked.preview {
+        api.drive().preview_rewind(&actor, folder, to_ms, from).await?
+    } else {
+        api.drive().rewind(&actor, folder, to_ms, from).await?
     };
     let counts = done.counts;
     Ok(Json(Rewound {

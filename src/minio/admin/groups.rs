@@ -52,9 +52,10 @@ impl Call<'_> {
         for member in members.unwrap_or_default() {
             users.push(self.user(&member).await?);
         }
-        let group = match is_remove {
-            true => self.group(&group).await?,
-            false => self.ensure(format!("{GROUP}{}", check_name(&group)?), IamKind::Group, Vec::new()).await?,
+        let group = if is_remove {
+            self.group(&group).await?
+        } else {
+            self.ensure(format!("{GROUP}{}", check_name(&group)?), IamKind::Group, Vec::new()).await?
         };
         for user in users.iter().filter(|user| user.links.contains(&group.name) == is_remove) {
             let name = group.name.clone();

@@ -108,9 +108,10 @@ impl ServiceAccountTerms {
 
     fn text(&self) -> String {
         // The description `ROOT_KEY` without a separator is reserved for the key with which root signs in.
-        match self.description.is_empty() && self.name != ROOT_KEY {
-            true => self.name.clone(),
-            false => [&self.name, SEPARATOR, &self.description].concat(),
+        if self.description.is_empty() && self.name != ROOT_KEY {
+            self.name.clone()
+        } else {
+            [&self.name, SEPARATOR, &self.description].concat()
         }
     }
 

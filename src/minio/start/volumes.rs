@@ -93,10 +93,10 @@ impl Host {
 
     fn is_reached_at(&self, listening: IpAddr) -> bool {
         let addresses = (self.bare_name(), self.port).to_socket_addrs();
-        addresses.into_iter().flatten().any(|address| match listening.is_unspecified() {
-            true => is_local(address),
-            false => address.ip() == listening,
-        })
+        addresses
+            .into_iter()
+            .flatten()
+            .any(|address| if listening.is_unspecified() { is_local(address) } else { address.ip() == listening })
     }
 }
 

@@ -59,9 +59,10 @@ pub fn answer(directories: &[PathBuf], path: &Path, wish: FileRequest) -> FileRe
 fn resolve(directories: &[PathBuf], directory: &Path, path: &Path) -> io::Result<PathBuf> {
     let real = path.canonicalize()?;
     let is_own = |directory: &PathBuf| directory.join(OWN_FOLDER).canonicalize().is_ok_and(|own| real.starts_with(own));
-    match real.starts_with(directory.canonicalize()?) && !directories.iter().any(is_own) {
-        true => Ok(real),
-        false => Err(io::Error::other("it leads out of MinIO's files")),
+    if real.starts_with(directory.canonicalize()?) && !directories.iter().any(is_own) {
+        Ok(real)
+    } else {
+        Err(io::Error::other("it leads out of MinIO's files"))
     }
 }
 

@@ -166,9 +166,8 @@ impl Removal {
         let format: Value = format.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         // In the plain-file layout, each file was an object, unless it was added or changed later.
         let is_plain = format["format"] == "fs";
-        let is_minios = |path: &Path, file: &Metadata| match is_plain {
-            true => !is_newer(file, record),
-            false => is_metadata(path) || is_part(path),
+        let is_minios = |path: &Path, file: &Metadata| {
+            if is_plain { !is_newer(file, record) } else { is_metadata(path) || is_part(path) }
         };
         for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
             self.tree(&directory.join(bucket), &is_minios).with_context(|| format!("bucket {bucket}"))?;
@@ -196,9 +195,10 @@ impl Removal {
         let mut old_metadata = None;
         for entry in fs::read_dir(path)? {
             let inner = entry?.path();
-            match inner.ends_with("xl.json") {
-                true => old_metadata = Some(inner),
-                false => self.tree(&inner, is_minios)?,
+            if inner.ends_with("xl.json") {
+                old_metadata = Some(inner);
+            } else {
+                self.tree(&inner, is_minios)?
             }
         }
         old_metadata.map_or(Ok(()), |file| self.tree(&file, is_minios))?;

@@ -219,9 +219,10 @@ pub fn signed_header_names(list: &str, code: ErrorCode) -> Result<Vec<String>> {
     // Clients sort the names, which proves that they differ without hashing them.
     let all_differ =
         names.is_sorted_by(|one, next| one < next) || names.iter().collect::<HashSet<&String>>().len() == names.len();
-    match all_differ {
-        true => Ok(names),
-        false => Err(S3Error::with_message(code, "SignedHeaders names a header more than once.")),
+    if all_differ {
+        Ok(names)
+    } else {
+        Err(S3Error::with_message(code, "SignedHeaders names a header more than once."))
     }
 }
 

@@ -90,10 +90,7 @@ fn parse_document(document: &[u8], owner: UserId) -> Result<Vec<Grant>> {
     let named = root.child("Owner").and_then(|owner| owner.text("ID")).ok_or_else(malformed)?;
     let list = root.child("AccessControlList").ok_or_else(malformed)?;
     let grants = list.children("Grant").map(parse_grant).collect::<Result<_>>()?;
-    match parse_user(named)? == owner {
-        true => Ok(grants),
-        false => Err(ErrorCode::AccessDenied.into()),
-    }
+    if parse_user(named)? == owner { Ok(grants) } else { Err(ErrorCode::AccessDenied.into()) }
 }
 
 fn parse_grant(grant: &Element) -> Result<Grant> {
@@ -196,10 +193,7 @@ async fn check_users(services: &Services, asked: &RequestedAcl) -> Result<()> {
     let mut users: Vec<UserId> = users.collect();
     users.sort_unstable();
     users.dedup();
-    match services.policies.all_users_exist(users).await? {
-        true => Ok(()),
-        false => Err(unknown_user("")),
-    }
+    if services.policies.all_users_exist(users).await? { Ok(()) } else { Err(unknown_user("")) }
 }
 
 /// Adds the ACL's condition keys: the name of a canned ACL, or each grantee under the key of its permission.
@@ -285,10 +279,7 @@ async fn for_new_object(
 /// Checks that a restricted caller who writes an object may grant others access to it.
 fn require_may_grant(restricted: &RestrictedCaller, write: &Access, acl: Option<&Acl>) -> Result<()> {
     let opens = acl.is_some_and(|acl| acl.grants_to_others_than(&[acl.owner, restricted.access.owner()]));
-    match opens && !restricted.may_set_acl_on_write(write) {
-        true => Err(ErrorCode::AccessDenied.into()),
-        false => Ok(()),
-    }
+    if opens && !restricted.may_set_acl_on_write(write) { Err(ErrorCode::AccessDenied.into()) } else { Ok(()) }
 }
 
 fn acl_facts(asked: &RequestedAcl) -> Facts {
@@ -309,21 +300,20 @@ async fn requested_acl(
 ) -> Result<RequestedAcl> {
     let headers = request.headers.clone();
     let document = request.body.into_document(&headers, DocumentChecksum::IfSent).await?;
-    let from_document = match document.is_empty() {
-        true => None,
-        false => {
-            // An unknown canned ACL is reported before errors in the document.
-            parse_canned(&headers)?;
-            let grants = match parse_document(&document, owner) {
-                Err(error) if error.code == ErrorCode::NotImplemented => return Err(error),
-                grants => grants,
-            };
-            // A bucket without ACLs only accepts the private ACL, which changes nothing.
-            if !access.has_acls() && grants.as_deref().ok() != Some(&Acl::private(owner).grants[..]) {
-                return Err(ErrorCode::AccessControlListNotSupported.into());
-            }
-            Some(RequestedAcl::Grants(grants?))
+    let from_document = if document.is_empty() {
+        None
+    } else {
+        // An unknown canned ACL is reported before errors in the document.
+        parse_canned(&headers)?;
+        let grants = match parse_document(&document, owner) {
+            Err(error) if error.code == ErrorCode::NotImplemented => return Err(error),
+            grants => grants,
+        };
+        // A bucket without ACLs only accepts the private ACL, which changes nothing.
+        if !access.has_acls() && grants.as_deref().ok() != Some(&Acl::private(owner).grants[..]) {
+            return Err(ErrorCode::AccessControlListNotSupported.into());
         }
+        Some(RequestedAcl::Grants(grants?))
     };
     if from_document.is_some() && (text(&headers, CANNED).is_some() || has_grants(&headers)) {
         return Err(ErrorCode::UnexpectedContent.into());

@@ -92,9 +92,10 @@ pub async fn require_same_as_upload(services: &Services, request: &Request) -> R
         (Encryption::None | Encryption::Customer(_), _) => true,
         _ => false,
     };
-    match agrees {
-        true => Ok(()),
-        false => Err(S3Error::invalid_request("The encryption headers differ from those that began the upload.")),
+    if agrees {
+        Ok(())
+    } else {
+        Err(S3Error::invalid_request("The encryption headers differ from those that began the upload."))
     }
 }
 
@@ -272,9 +273,10 @@ pub async fn get_bucket_encryption(services: &Services, request: Request) -> Res
     if encryption.default_key == DefaultKey::None && services.objects.encrypts_all() {
         encryption.default_key = DefaultKey::Cluster;
     }
-    match encryption == BucketEncryption::default() {
-        true => Err(ErrorCode::ServerSideEncryptionConfigurationNotFoundError.into()),
-        false => Ok(reply::xml(configuration(&encryption))),
+    if encryption == BucketEncryption::default() {
+        Err(ErrorCode::ServerSideEncryptionConfigurationNotFoundError.into())
+    } else {
+        Ok(reply::xml(configuration(&encryption)))
     }
 }
 

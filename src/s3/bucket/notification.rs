@@ -79,10 +79,12 @@ fn parse_rule(rule: &Element) -> Result<NotificationRule> {
 /// Parses an event. Events of Amazon S3 that never occur here are not implemented.
 fn parse_event(event: &Element) -> Result<String> {
     let name = event.text.trim();
-    match event_names().any(|event| pattern_matches_event(name, event)) {
-        true => Ok(name.to_owned()),
-        false if name.starts_with("s3:") => Err(S3Error::not_implemented(&format!("The event {name}"))),
-        false => Err(S3Error::invalid_argument("A specified event is not supported for notifications.", "Event", name)),
+    if event_names().any(|event| pattern_matches_event(name, event)) {
+        Ok(name.to_owned())
+    } else if name.starts_with("s3:") {
+        Err(S3Error::not_implemented(&format!("The event {name}")))
+    } else {
+        Err(S3Error::invalid_argument("A specified event is not supported for notifications.", "Event", name))
     }
 }
 

@@ -157,15 +157,16 @@ fn parse_filter(rule: &Element) -> Result<RuleFilter> {
 /// Refuses the elements of the second schema version in a rule of the first, and requires them in a rule of the second.
 fn check_schema_version(rule: &Element, is_first_form: bool) -> Result<()> {
     let has = |name: &&str| rule.child(name).is_some();
-    let wrong = match is_first_form {
-        true => ["DeleteMarkerReplication", "Priority", "SourceSelectionCriteria"]
+    let wrong = if is_first_form {
+        ["DeleteMarkerReplication", "Priority", "SourceSelectionCriteria"]
             .into_iter()
             .find(has)
-            .map(|name| format!("{name} cannot be used")),
-        false => ["DeleteMarkerReplication", "Priority"]
+            .map(|name| format!("{name} cannot be used"))
+    } else {
+        ["DeleteMarkerReplication", "Priority"]
             .into_iter()
             .find(|name| !has(name))
-            .map(|name| format!("{name} must be specified")),
+            .map(|name| format!("{name} must be specified"))
     };
     let Some(wrong) = wrong else { return Ok(()) };
     Err(S3Error::invalid_request(format!(
@@ -194,9 +195,10 @@ fn parse_bucket_arn(arn: &str) -> Result<Destination> {
 }
 
 fn parse_account(account: &str) -> Result<String> {
-    match account.len() == ACCOUNT_DIGITS && account.bytes().all(|byte| byte.is_ascii_digit()) {
-        true => Ok(account.to_owned()),
-        false => Err(S3Error::invalid_argument("An account must have 12 digits.", "Account", account)),
+    if account.len() == ACCOUNT_DIGITS && account.bytes().all(|byte| byte.is_ascii_digit()) {
+        Ok(account.to_owned())
+    } else {
+        Err(S3Error::invalid_argument("An account must have 12 digits.", "Account", account))
     }
 }
 
@@ -247,12 +249,11 @@ pub fn to_xml(configuration: &ReplicationRules) -> String {
 
 fn write_rule(xml: &mut XmlWriter, rule: &ReplicationRule) {
     xml.text("ID", &rule.id);
-    match rule.filter.is_first_form {
-        true => xml.text("Prefix", &rule.filter.prefix),
-        false => {
-            xml.number("Priority", rule.priority);
-            xml.nest("Filter", |xml| write_filter(xml, &rule.filter));
-        }
+    if rule.filter.is_first_form {
+        xml.text("Prefix", &rule.filter.prefix)
+    } else {
+        xml.number("Priority", rule.priority);
+        xml.nest("Filter", |xml| write_filter(xml, &rule.filter));
     }
     write_status(xml, rule.enabled);
     if rule.replica_modifications.is_some() {
@@ -364,9 +365,10 @@ async fn check_named_keys(
 async fn check_destination(services: &Services, sender: RequestSender, rule: &ReplicationRule) -> Result<()> {
     // The services report an invalid bucket name.
     let Ok(name) = BucketName::parse(&rule.destination.bucket) else { return Ok(()) };
-    let admission = match rule.destination.region.is_empty() {
-        true => services.policies.admit(sender, &name).await?,
-        false => sender.admit_as_self(name.as_str())?,
+    let admission = if rule.destination.region.is_empty() {
+        services.policies.admit(sender, &name).await?
+    } else {
+        sender.admit_as_self(name.as_str())?
     };
     let restricted = admission.restricted.filter(RestrictedCaller::is_owner);
     check_rights(restricted.as_ref(), rule, DESTINATION_RIGHTS)?;

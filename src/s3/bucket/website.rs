@@ -81,9 +81,10 @@ impl RedirectTarget {
             return Err(S3Error::invalid_request(message));
         }
         let is_of_host = |character: char| character.is_ascii_alphanumeric() || ".-:[]_".contains(character);
-        match host.as_ref().is_none_or(|host| host.chars().all(is_of_host)) {
-            true => Ok(Self { protocol, host }),
-            false => Err(S3Error::invalid_request("The host name of a redirect is not valid.")),
+        if host.as_ref().is_none_or(|host| host.chars().all(is_of_host)) {
+            Ok(Self { protocol, host })
+        } else {
+            Err(S3Error::invalid_request("The host name of a redirect is not valid."))
         }
     }
 

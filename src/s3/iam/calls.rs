@@ -419,10 +419,7 @@ impl Call {
     /// account.
     async fn owner_of_key(&self, services: &Services, caller: &Principal) -> Result<String> {
         let entry = services.identity.access_key(self.required("AccessKeyId")?).await?;
-        match entry.key.user == caller.user {
-            true => Ok(user_of(&entry, caller).to_owned()),
-            false => Err(no_such_key()),
-        }
+        if entry.key.user == caller.user { Ok(user_of(&entry, caller).to_owned()) } else { Err(no_such_key()) }
     }
 
     fn required(&self, parameter: &str) -> Result<&str> {
@@ -434,11 +431,12 @@ impl Call {
     fn name(&self, parameter: &str, length_max: usize) -> Result<&str> {
         let name = self.required(parameter)?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
-        match name.len() <= length_max && name.bytes().all(is_allowed) {
-            true => Ok(name),
-            false => Err(IamFault::invalid(format!(
+        if name.len() <= length_max && name.bytes().all(is_allowed) {
+            Ok(name)
+        } else {
+            Err(IamFault::invalid(format!(
                 "{parameter} must have at most {length_max} letters, digits and characters of +=,.@_-"
-            ))),
+            )))
         }
     }
 
@@ -463,9 +461,10 @@ impl Call {
         let is_valid = |key: &String| {
             !key.is_empty() && keys.iter().filter(|other| other.to_lowercase() == key.to_lowercase()).count() == 1
         };
-        match keys.len() == values.len() && keys.len() <= BUCKET_TAGS && keys.iter().all(is_valid) {
-            true => Ok(keys.into_iter().zip(values).collect()),
-            false => Err(IamFault::invalid("There can be 50 tags, and each needs a key of its own and a value")),
+        if keys.len() == values.len() && keys.len() <= BUCKET_TAGS && keys.iter().all(is_valid) {
+            Ok(keys.into_iter().zip(values).collect())
+        } else {
+            Err(IamFault::invalid("There can be 50 tags, and each needs a key of its own and a value"))
         }
     }
 

@@ -56,9 +56,10 @@ pub fn from_request(request: &Request) -> Result<Option<Origin>> {
             authorize::version_access([Action::DeleteObjectVersion; 2], &request.object()?.key, VersionSelector::Null);
         authorize::require(request.restricted.as_ref(), &deletion)?;
     }
-    match origin.modified_ms.max(origin.version.clock() >> 16) / 1000 > unix_seconds(SystemTime::now()) + AHEAD_S_MAX {
-        true => Err(invalid("The version was written in the future.")),
-        false => Ok(Some(origin)),
+    if origin.modified_ms.max(origin.version.clock() >> 16) / 1000 > unix_seconds(SystemTime::now()) + AHEAD_S_MAX {
+        Err(invalid("The version was written in the future."))
+    } else {
+        Ok(Some(origin))
     }
 }
 
@@ -71,9 +72,10 @@ pub fn write_alias(alias: Option<VersionAlias>, headers: &mut HeaderMap) {
 
 /// Fails if the request has the origin header. Use it for senders that may not import.
 pub fn refuse(headers: &HeaderMap) -> Result<Option<Origin>> {
-    match headers.contains_key(HEADER) {
-        true => Err(S3Error::access_denied("Only the owner of a bucket may import, with an unlimited access key")),
-        false => Ok(None),
+    if headers.contains_key(HEADER) {
+        Err(S3Error::access_denied("Only the owner of a bucket may import, with an unlimited access key"))
+    } else {
+        Ok(None)
     }
 }
 

@@ -56,24 +56,23 @@ pub async fn post_object(
     let (form, file) = post_form::read(request.headers, BodyDataStream::new(request.body)).await?;
     let now = services.accounts.latest_time();
     let (principal, signature, file_bytes) =
-        match form.claims_identity() || claims_identity(request.headers, request.query) {
-            false => (None, None, 0..=u64::MAX),
-            true => {
-                let mut principal = None;
-                let found = &mut principal;
-                let token = form.get("x-amz-security-token");
-                let proven = authenticator
-                    .authenticate_form(&form, request.bucket, now, |access_key| {
-                        look_up_secret(services, access_key, token, found)
-                    })
-                    .await?;
-                let principal = principal.ok_or(ErrorCode::AccessDenied)?;
-                services.identity.recheck_before_commit(&principal);
-                let made = form.get("x-amz-signature").and(form.get("x-amz-date"));
-                let signature =
-                    Signature { place: "POST", made_s: made.and_then(parse_iso_8601_basic), is_payload_unsigned: true };
-                (Some(principal), Some(signature), proven.file_bytes)
-            }
+        if form.claims_identity() || claims_identity(request.headers, request.query) {
+            let mut principal = None;
+            let found = &mut principal;
+            let token = form.get("x-amz-security-token");
+            let proven = authenticator
+                .authenticate_form(&form, request.bucket, now, |access_key| {
+                    look_up_secret(services, access_key, token, found)
+                })
+                .await?;
+            let principal = principal.ok_or(ErrorCode::AccessDenied)?;
+            services.identity.recheck_before_commit(&principal);
+            let made = form.get("x-amz-signature").and(form.get("x-amz-date"));
+            let signature =
+                Signature { place: "POST", made_s: made.and_then(parse_iso_8601_basic), is_payload_unsigned: true };
+            (Some(principal), Some(signature), proven.file_bytes)
+        } else {
+            (None, None, 0..=u64::MAX)
         };
     let sender = condition_keys::sender(principal, request.origin, signature, request.headers, now);
 

@@ -104,11 +104,10 @@ impl PolicyService {
     /// Returns the policy document as a client sees it. It is empty if there is none.
     pub async fn document(&self, principal: &Principal, bucket: &BucketName) -> Result<String> {
         let stored = self.access(principal, bucket).await?.document;
-        match PinnedPolicy::from_stored(&stored).has_pins() {
-            true => {
-                self.metadata.read_system(move |view| PinnedPolicy::from_stored(&stored).to_client_document(view)).await
-            }
-            false => Ok(stored),
+        if PinnedPolicy::from_stored(&stored).has_pins() {
+            self.metadata.read_system(move |view| PinnedPolicy::from_stored(&stored).to_client_document(view)).await
+        } else {
+            Ok(stored)
         }
     }
 
@@ -452,9 +451,10 @@ impl RestrictedCaller {
     pub fn verdict(&self, ask: &Access) -> Verdict {
         // Only a key with all rights may change a policy that denies it.
         let is_denied = self.sender.is_limited() && self.access.denies(self.requester(), ask);
-        match !is_denied && self.key_allows_here(ask) {
-            true => self.access.decide(self.requester(), ask),
-            false => Verdict::Refused,
+        if !is_denied && self.key_allows_here(ask) {
+            self.access.decide(self.requester(), ask)
+        } else {
+            Verdict::Refused
         }
     }
 
@@ -538,9 +538,10 @@ impl RestrictedCaller {
 // (`access`) or by a share link (`shares`), acts in the owner's name.
 
 pub fn authorize(principal: &Principal, bucket_owner: UserId) -> Result<()> {
-    match principal.user == bucket_owner && principal.needs.is_none() && principal.limits.is_none() {
-        true => Ok(()),
-        false => Err(Error::AccessDenied),
+    if principal.user == bucket_owner && principal.needs.is_none() && principal.limits.is_none() {
+        Ok(())
+    } else {
+        Err(Error::AccessDenied)
     }
 }
 

@@ -142,9 +142,10 @@ impl AccessKeyScope {
         };
         let prefix = format!("{}*", literal(&self.prefix));
         let arn = |name: &str| format!("arn:aws:s3:::{name}");
-        let names: Vec<String> = match self.buckets.is_empty() {
-            true => vec![arn("*")],
-            false => self.buckets.iter().map(|bucket| arn(bucket.as_str())).collect(),
+        let names: Vec<String> = if self.buckets.is_empty() {
+            vec![arn("*")]
+        } else {
+            self.buckets.iter().map(|bucket| arn(bucket.as_str())).collect()
         };
         let objects: Vec<String> = names.iter().map(|name| format!("{name}/{prefix}")).collect();
         let allow = |actions: &[&str], resources: &[String]| -> Value {

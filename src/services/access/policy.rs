@@ -357,9 +357,10 @@ impl Policy {
 }
 
 fn check_size(document: &str) -> Result<(), PolicyFault> {
-    match document.len() > DOCUMENT_BYTES_MAX {
-        true => Err(PolicyFault::malformed("Policies are limited to 20 KB")),
-        false => Ok(()),
+    if document.len() > DOCUMENT_BYTES_MAX {
+        Err(PolicyFault::malformed("Policies are limited to 20 KB"))
+    } else {
+        Ok(())
     }
 }
 
@@ -388,9 +389,8 @@ impl Statement {
         // An unknown value never grants access. A deferred condition does not refuse it.
         let is_deny = self.effect == Effect::Deny;
         let must_be_sure = is_deny == self.resources.is_except;
-        let is_met = |condition: &Condition| match condition.is_deferred(ask) {
-            true => !is_deny,
-            false => condition.holds(asker, ask).unwrap_or(is_deny),
+        let is_met = |condition: &Condition| {
+            if condition.is_deferred(ask) { !is_deny } else { condition.holds(asker, ask).unwrap_or(is_deny) }
         };
         self.actions.contains(&ask.action)
             && self.resources.matches_by(|resource| resource.covers(asker, ask, must_be_sure))
@@ -452,9 +452,12 @@ impl Resource {
             _ => return false,
         };
         let folds = key.is_some() && bucket.ends_with(DRIVE_SUFFIX);
-        self.pattern().is_some_and(|pattern| match pattern.variables().any(|key| key.is_deferred(ask)) {
-            true => must_be_sure,
-            false => pattern.compare(how, &name, folds, asker, ask).unwrap_or(!must_be_sure),
+        self.pattern().is_some_and(|pattern| {
+            if pattern.variables().any(|key| key.is_deferred(ask)) {
+                must_be_sure
+            } else {
+                pattern.compare(how, &name, folds, asker, ask).unwrap_or(!must_be_sure)
+            }
         })
     }
 }

@@ -44,9 +44,10 @@ fn key() -> ObjectKey {
 
 /// `object` is the ACL of the requested object.
 fn may(access: &BucketAccess, user: Option<UserId>, action: Action, object: Option<&Acl>) -> bool {
-    let target = match format!("{action:?}").contains("Object") {
-        true => AccessTarget::Object(key()),
-        false => AccessTarget::Bucket { prefix: None, delimiter: None },
+    let target = if format!("{action:?}").contains("Object") {
+        AccessTarget::Object(key())
+    } else {
+        AccessTarget::Bucket { prefix: None, delimiter: None }
     };
     match access.decide(Requester::for_user(user), &Access::new(action, target)) {
         Verdict::Allowed => true,

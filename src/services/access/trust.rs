@@ -168,9 +168,10 @@ impl Trust {
             TrustedPrincipal::Account(_) | TrustedPrincipal::Bearer(_) | TrustedPrincipal::Service => false,
         };
         let asker = Requester { account_name: None, ..asker };
-        match allowing.iter().any(suffices) {
-            true => limits.allow_given_resource_policy(asker, ask),
-            false => !allowing.is_empty() && limits.allow(asker, ask),
+        if allowing.iter().any(suffices) {
+            limits.allow_given_resource_policy(asker, ask)
+        } else {
+            !allowing.is_empty() && limits.allow(asker, ask)
         }
     }
 

@@ -151,9 +151,10 @@ fn check_token(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<Pr
         (TokenKind::Access, GrantKind::SignIn { .. }) => {
             let access = grant.access.iter().find(|access| hashes_equal(&access.token, &hash));
             // A token that is not in the list was displaced by a newer one or never existed. A refresh shows which.
-            match access.is_some_and(|access| now.is_within(access.expires_ms, ACCESS_TOKEN_LIFE)) {
-                true => Ok(ProofKind::AccessToken),
-                false => Err(AccountError::ExpiredToken),
+            if access.is_some_and(|access| now.is_within(access.expires_ms, ACCESS_TOKEN_LIFE)) {
+                Ok(ProofKind::AccessToken)
+            } else {
+                Err(AccountError::ExpiredToken)
             }
         }
         (TokenKind::AppPassword, GrantKind::AppPassword) if hashes_equal(&grant.token, &hash) => {

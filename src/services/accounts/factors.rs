@@ -173,9 +173,10 @@ impl AccountService {
     /// Fails while a restore of accounts is unfinished. A restore writes passwords before factors, and may be
     /// interrupted in between.
     async fn require_accounts_restored(&self) -> Result<()> {
-        match self.metadata.read_system(backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
-            true => Err(AccountError::Denied("nobody can sign in until the restore of the backup is finished")),
-            false => Ok(()),
+        if self.metadata.read_system(backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
+            Err(AccountError::Denied("nobody can sign in until the restore of the backup is finished"))
+        } else {
+            Ok(())
         }
     }
 

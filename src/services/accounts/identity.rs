@@ -108,9 +108,8 @@ impl IdentityService {
     }
 
     async fn look_up_drive_key(&self, user: UserId) -> Result<Credentials> {
-        let found = self.metadata.read_system(move |view| match account::space::is_space(view, user)? {
-            true => Ok(None),
-            false => account::query::user(view, user),
+        let found = self.metadata.read_system(move |view| {
+            if account::space::is_space(view, user)? { Ok(None) } else { account::query::user(view, user) }
         });
         let user = found.await?.ok_or(Error::UnknownAccessKey)?;
         if !user.enabled {

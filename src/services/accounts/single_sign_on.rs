@@ -231,9 +231,10 @@ impl SingleSignOn {
         let (claims, _) =
             self.main_provider()?.verify(Token::parse(token)?, &[self.client().id], fresh::unix_ms()).await?;
         // The provider sent the token directly to this client, so additional audiences do no harm.
-        match claims.text("azp").is_none_or(|client| client == self.client().id) {
-            true => Ok(Some(claims)),
-            false => Err(SignOnError::Invalid(ISSUED_TO_OTHER_CLIENT)),
+        if claims.text("azp").is_none_or(|client| client == self.client().id) {
+            Ok(Some(claims))
+        } else {
+            Err(SignOnError::Invalid(ISSUED_TO_OTHER_CLIENT))
         }
     }
 
@@ -275,9 +276,10 @@ impl SingleSignOn {
         // Keycloak writes the path of a group.
         let is_same = |named: &str, group: &str| named.trim_start_matches('/') == group.trim_start_matches('/');
         let is_in = |named: &[String]| named.iter().any(|named| groups.iter().any(|group| is_same(named, group)));
-        match is_in(&config.allowed_groups) || config.allowed_groups.iter().any(|group| group == "*") {
-            true => Word::In { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) },
-            false => Word::Out,
+        if is_in(&config.allowed_groups) || config.allowed_groups.iter().any(|group| group == "*") {
+            Word::In { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) }
+        } else {
+            Word::Out
         }
     }
 
@@ -566,11 +568,13 @@ impl SingleSignOn {
                 let claims = self.main_provider()?.user_info(issued.access.as_ref(), subject).await?;
                 let claims = claims.unwrap_or(Claims(serde_json::Value::Null));
                 let needs_groups = self.options.config.allowed_groups != ["*"] || self.identity.user(user).await?.admin;
-                match self.lacks_groups(&claims) {
+                if !self.lacks_groups(&claims) {
+                    (self.verdict_for_claims(&claims), claims)
+                } else if !needs_groups {
                     // The groups may be only in the ID token.
-                    true if !needs_groups => (Word::In { admin: None }, claims),
-                    true => return Err(SignOnError::Invalid("the refresh brought neither an ID token nor groups")),
-                    false => (self.verdict_for_claims(&claims), claims),
+                    (Word::In { admin: None }, claims)
+                } else {
+                    return Err(SignOnError::Invalid("the refresh brought neither an ID token nor groups"));
                 }
             }
         };

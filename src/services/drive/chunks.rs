@@ -250,9 +250,10 @@ impl DriveService {
             self.close_session(actor, &now).await?;
             now = self.session(actor, read.record.session).await?;
         }
-        match now.record.parts == read.record.parts {
-            true => Ok(()),
-            false => Err(Error::Refused(Refusal::IncorrectOffset { expected: now.record.received })),
+        if now.record.parts == read.record.parts {
+            Ok(())
+        } else {
+            Err(Error::Refused(Refusal::IncorrectOffset { expected: now.record.received }))
         }
     }
 

@@ -65,9 +65,12 @@ impl CommentService {
     /// Returns the comments with numbers above `after`, oldest first.
     pub async fn list(&self, actor: &Actor, at: At, after: u64, limit: usize) -> Result<CommentPage> {
         let file = self.file_id(actor, at).await?;
-        let read = self.drive.read_within(actor, move |view, reach| match reach.contains(view, file)? {
-            true => comments::comments(view, reach.tree, file, after, limit + 1).map(Some),
-            false => Ok(None),
+        let read = self.drive.read_within(actor, move |view, reach| {
+            if reach.contains(view, file)? {
+                comments::comments(view, reach.tree, file, after, limit + 1).map(Some)
+            } else {
+                Ok(None)
+            }
         });
         let mut records = read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let has_more = records.len() > limit;

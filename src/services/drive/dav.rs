@@ -140,9 +140,10 @@ impl DriveService {
     async fn check_editor_of(&self, actor: &Actor, entry: EntryId) -> Result<()> {
         let may =
             move |view: &dyn MetadataView, reach: &TreeScope| Ok(reach.can_edit() && reach.contains(view, entry)?);
-        match actor.member.is_none() || self.read_within(actor, may).await? {
-            true => Ok(()),
-            false => Err(Error::Refused(Refusal::RoleForbids)),
+        if actor.member.is_none() || self.read_within(actor, may).await? {
+            Ok(())
+        } else {
+            Err(Error::Refused(Refusal::RoleForbids))
         }
     }
 

@@ -166,9 +166,10 @@ impl DriveBucket<'_> {
             return Ok(NOTHING_DELETED);
         };
         let is_marker = at.trashed.is_some_and(|item| item.seq == rev);
-        let change = match is_marker {
-            true => TreeChange::Untrash { trashed: rev, to: None, rename: None },
-            false => TreeChange::RemoveRevision { entry, rev },
+        let change = if is_marker {
+            TreeChange::Untrash { trashed: rev, to: None, rename: None }
+        } else {
+            TreeChange::RemoveRevision { entry, rev }
         };
         match self.change_entry(change).await {
             Ok(_) => Ok(ObjectDeleted { version: Some(version), is_null: false, delete_marker: is_marker }),

@@ -55,10 +55,7 @@ impl DriveService {
             return self.put_file(actor, target(path, head.rev, !is_alone), claims, pieces).await;
         }
         // A member of a single shared file cannot create a file beside it, so the copy goes to their own drive.
-        let actor = match is_alone {
-            true => &Actor::new(user.clone(), actor.device.clone()),
-            false => actor,
-        };
+        let actor = if is_alone { &Actor::new(user.clone(), actor.device.clone()) } else { actor };
         let (path, rev) = self.find_seen_copy(actor, &path, was_seen).await?.unwrap_or((path, NO_REVISION));
         self.put_file(actor, target(path, rev, true), claims, pieces).await
     }

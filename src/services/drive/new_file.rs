@@ -139,9 +139,12 @@ impl DriveService {
     pub async fn check_space(&self, actor: &Actor, bytes: Option<u64>) -> Result<()> {
         let owner = actor.principal.owner_key();
         let incoming = self.metadata.incoming_body(&actor.principal, None, bytes).await;
-        let fits = self.read_within(actor, move |view, reach| match reach.can_edit() {
-            true => incoming.check_early(view, owner, None, || Ok(0)),
-            false => Ok(Err(Refusal::RoleForbids)),
+        let fits = self.read_within(actor, move |view, reach| {
+            if reach.can_edit() {
+                incoming.check_early(view, owner, None, || Ok(0))
+            } else {
+                Ok(Err(Refusal::RoleForbids))
+            }
         });
         fits.await?.map_err(Error::Refused)
     }

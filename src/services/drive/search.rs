@@ -82,9 +82,12 @@ impl DriveService {
             let is_named = is_named.clone();
             // Paths are built only for matches, because building them for all entries would be quadratic in the depth.
             let page = self
-                .read_within(actor, move |view, reach| match reach.contains(view, walk.folder)? {
-                    true => tree::query::walk_where(view, reach.tree, &walk, &*is_named),
-                    false => Ok(WalkPage::default()),
+                .read_within(actor, move |view, reach| {
+                    if reach.contains(view, walk.folder)? {
+                        tree::query::walk_where(view, reach.tree, &walk, &*is_named)
+                    } else {
+                        Ok(WalkPage::default())
+                    }
                 })
                 .await?;
             for walked in page.entries {

@@ -117,9 +117,12 @@ impl DriveService {
 
     pub async fn session(&self, actor: &Actor, session: UploadId) -> Result<Session> {
         let record = self
-            .read_within(actor, move |view, reach| match reach.can_edit() {
-                true => tree::query::session(view, reach.tree, session).map(Ok),
-                false => Ok(Err(Refusal::RoleForbids)),
+            .read_within(actor, move |view, reach| {
+                if reach.can_edit() {
+                    tree::query::session(view, reach.tree, session).map(Ok)
+                } else {
+                    Ok(Err(Refusal::RoleForbids))
+                }
             })
             .await?
             .map_err(Error::Refused)?

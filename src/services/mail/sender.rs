@@ -202,9 +202,10 @@ fn read_addressed_mail(
 ) -> onggi_cluster::Result<Option<Addressed>> {
     let Some(mail) = query::queued_mail(view, to, kind)? else { return Ok(None) };
     let Some(recipient) = query::recipient(view, to)? else { return Ok(Some((mail, None))) };
-    let address = match kind.is_link() {
-        true => query::mail_link(view, &recipient, kind)?.map(|link| link.address),
-        false => recipient.address_for(kind).map(str::to_owned),
+    let address = if kind.is_link() {
+        query::mail_link(view, &recipient, kind)?.map(|link| link.address)
+    } else {
+        recipient.address_for(kind).map(str::to_owned)
     };
     Ok(Some((mail, address.map(|address| (recipient, address)))))
 }

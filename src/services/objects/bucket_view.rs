@@ -113,9 +113,10 @@ pub(crate) fn list_objects(
     bucket: &BucketRecord,
     list: &ListObjects,
 ) -> onggi_cluster::Result<ObjectPage> {
-    match is_drive(bucket) {
-        true => as_bucket::list_objects(view, tree_of(owner, bucket), list),
-        false => object::query::list_objects(view, owner, bucket.id, list),
+    if is_drive(bucket) {
+        as_bucket::list_objects(view, tree_of(owner, bucket), list)
+    } else {
+        object::query::list_objects(view, owner, bucket.id, list)
     }
 }
 
@@ -125,8 +126,9 @@ pub(crate) fn list_versions(
     bucket: &BucketRecord,
     list: &ListVersions,
 ) -> onggi_cluster::Result<VersionPage> {
-    match is_drive(bucket) {
-        true => as_bucket::list_versions(view, tree_of(owner, bucket), list),
-        false => object::query::list_versions(view, owner, bucket.id, list),
+    if is_drive(bucket) {
+        as_bucket::list_versions(view, tree_of(owner, bucket), list)
+    } else {
+        object::query::list_versions(view, owner, bucket.id, list)
     }
 }

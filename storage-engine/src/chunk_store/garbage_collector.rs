@@ -195,9 +195,10 @@ impl GarbageCollector {
             let waste = record.waste_bytes();
             let live = record.live_bytes;
             let is_mostly_dead = waste > 0 && waste * 100 >= (waste + live) * options.garbage_percent_min;
-            let is_cheap = match record.sealed {
-                true => is_mostly_dead || live * SPARSE_DIVISOR <= record.frames_bytes(),
-                false => is_mostly_dead && record.frames_bytes() >= options.preallocation_bytes,
+            let is_cheap = if record.sealed {
+                is_mostly_dead || live * SPARSE_DIVISOR <= record.frames_bytes()
+            } else {
+                is_mostly_dead && record.frames_bytes() >= options.preallocation_bytes
             };
             // An extent whose end could not be read at the start is neither open nor sealed.
             (record.sealed || open.contains(id))
@@ -270,9 +271,10 @@ impl GarbageCollector {
         self.store.sync(&copies)?;
         let bytes = self.store.counters.garbage_moved_bytes.get() - moved_before;
         let step = GarbageStep::Moved { bytes, pace: work.pace };
-        match ended {
-            true => self.finish_compaction(&work)?,
-            false => self.work = Some(work),
+        if ended {
+            self.finish_compaction(&work)?
+        } else {
+            self.work = Some(work);
         }
         Ok(step)
     }

@@ -204,9 +204,10 @@ impl Health {
         self.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
         let full = full || lacks_inodes;
         if self.said_full.swap(full, Ordering::Relaxed) != full {
-            match full {
-                true => tracing::warn!(free_bytes = free, free_inodes, "disk is full: no more objects are taken"),
-                false => tracing::info!(free_bytes = free, "disk has free space again"),
+            if full {
+                tracing::warn!(free_bytes = free, free_inodes, "disk is full: no more objects are taken")
+            } else {
+                tracing::info!(free_bytes = free, "disk has free space again")
             }
         }
         Ok(())

@@ -58,9 +58,10 @@ impl Poison {
         self.inner.is_fault_of_disk.fetch_or(!is_curable, Ordering::SeqCst);
         self.inner.has_error.fetch_or(!is_curable && cause.fault() != Some(DiskFault::Hang), Ordering::SeqCst);
         if self.inner.cause.set(cause.clone()).is_ok() {
-            match is_curable {
-                true => tracing::warn!(error = %cause, "the disk takes no writes until it is opened again"),
-                false => tracing::error!(error = %cause, "a disk failed and takes no more writes"),
+            if is_curable {
+                tracing::warn!(error = %cause, "the disk takes no writes until it is opened again")
+            } else {
+                tracing::error!(error = %cause, "a disk failed and takes no more writes")
             }
             self.inner.has_cause.cancel();
         }

@@ -194,9 +194,10 @@ fn a_scan_soon_steps_over_no_deleted_records() {
     let write = |is_delete: bool| {
         let mut batch = bench.rocks.batch();
         for number in 0..5000_u64 {
-            match is_delete {
-                true => batch.delete(ColumnFamily::Metadata, &number.to_be_bytes()),
-                false => batch.put(ColumnFamily::Metadata, &number.to_be_bytes(), b"record"),
+            if is_delete {
+                batch.delete(ColumnFamily::Metadata, &number.to_be_bytes())
+            } else {
+                batch.put(ColumnFamily::Metadata, &number.to_be_bytes(), b"record")
             }
         }
         batch.put(ColumnFamily::Metadata, b"last", b"record");

@@ -60,9 +60,10 @@ fn check_manifest(directory: &Path) -> Result<()> {
     let is_name = |name: &&str| name.strip_prefix("MANIFEST-").is_some_and(|number| number.parse::<u64>().is_ok());
     let name = name.filter(is_name).ok_or_else(|| Error::corrupt("CURRENT names no manifest"))?;
     let manifest = read(name)?;
-    match !manifest.is_empty() && manifest.chunks(BLOCK_BYTES).all(is_intact) {
-        true => Ok(()),
-        false => Err(Error::corrupt(format!("a record of {name} does not match its checksum"))),
+    if !manifest.is_empty() && manifest.chunks(BLOCK_BYTES).all(is_intact) {
+        Ok(())
+    } else {
+        Err(Error::corrupt(format!("a record of {name} does not match its checksum")))
     }
 }
 

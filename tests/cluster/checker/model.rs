@@ -59,9 +59,8 @@ impl KeyState {
     }
 
     fn listed(&self) -> Reply {
-        let listed = |version: &Version| match version.is_marker {
-            true => Listed::Marker(Some(version.value)),
-            false => Listed::Value(version.value),
+        let listed = |version: &Version| {
+            if version.is_marker { Listed::Marker(Some(version.value)) } else { Listed::Value(version.value) }
         };
         Reply::Versions(self.versions.iter().map(listed).collect())
     }

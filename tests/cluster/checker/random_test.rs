@@ -131,9 +131,8 @@ impl Run {
                 if is_there { Reply::Holds(*of) } else { Reply::Absent }
             }
             Action::ReadVersions => {
-                let listed = |(value, is_marker): &(Value, bool)| match is_marker {
-                    true => Listed::Marker(Some(*value)),
-                    false => Listed::Value(*value),
+                let listed = |(value, is_marker): &(Value, bool)| {
+                    if *is_marker { Listed::Marker(Some(*value)) } else { Listed::Value(*value) }
                 };
                 Reply::Versions(versions.iter().map(listed).collect())
             }

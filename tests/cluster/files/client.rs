@@ -174,9 +174,10 @@ impl Client {
         let started = Instant::now();
         loop {
             let end = (at + random.random_range(200_000..1_500_000)).min(body.len());
-            let range = match at == body.len() {
-                true => format!("bytes */{at}"),
-                false => format!("bytes {at}-{}/{}", end - 1, body.len()),
+            let range = if at == body.len() {
+                format!("bytes */{at}")
+            } else {
+                format!("bytes {at}-{}/{}", end - 1, body.len())
             };
             let headers = vec![("content-range", range)];
             let piece = ApiRequest { method: Method::PUT, path: session.clone(), headers, body: body.slice(at..end) };

@@ -38,10 +38,7 @@ impl Ledger {
 
     pub fn note(&mut self, change: Change, is_acknowledged: bool) {
         self.known.retain(|path, _| !change.before.contains_key(path));
-        match is_acknowledged {
-            true => self.known.extend(change.after),
-            false => self.doubts.push(change),
-        }
+        if is_acknowledged { self.known.extend(change.after) } else { self.doubts.push(change) }
     }
 
     /// Checks that the files that exist are those that were acknowledged, and that each unanswered change happened

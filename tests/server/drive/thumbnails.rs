@@ -51,9 +51,12 @@ fn seen(answer: &Answer) -> String {
 }
 
 fn is_on_disk(folder: &Path, bytes: &[u8]) -> bool {
-    std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).any(|path| match path.is_dir() {
-        true => is_on_disk(&path, bytes),
-        false => std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|part| part == bytes),
+    std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
+        if path.is_dir() {
+            is_on_disk(&path, bytes)
+        } else {
+            std::fs::read(path).unwrap_or_default().windows(bytes.len()).any(|part| part == bytes)
+        }
     })
 }
 

@@ -26,9 +26,10 @@ fn run(machine: &Machine, arguments: &[&str]) -> Done {
     let output = machine.command().args(arguments).output().unwrap();
     let error = error_of(&output);
     let last = error.lines().last().unwrap_or_default();
-    let error = match output.status.success() {
-        true => Value::Null,
-        false => serde_json::from_str::<Value>(last).unwrap_or_else(|_| panic!("no JSON: {error}"))["error"].take(),
+    let error = if output.status.success() {
+        Value::Null
+    } else {
+        serde_json::from_str::<Value>(last).unwrap_or_else(|_| panic!("no JSON: {error}"))["error"].take()
     };
     Done { result: serde_json::from_slice(&output.stdout).unwrap_or_default(), error }
 }

@@ -177,9 +177,12 @@ enum Tag {
 
 fn tag(variant: &syn::Variant) -> Result<Tag> {
     let tag = attribute(&variant.attrs, "tag").ok_or_else(|| Error::new_spanned(variant, "`#[tag(…)]` is missing"))?;
-    tag.parse_args_with(|input: ParseStream<'_>| match input.peek(LitInt) {
-        true => Ok(Tag::Number(input.parse::<LitInt>()?.base10_parse()?)),
-        false => value(input, "of").map(Tag::Of),
+    tag.parse_args_with(|input: ParseStream<'_>| {
+        if input.peek(LitInt) {
+            Ok(Tag::Number(input.parse::<LitInt>()?.base10_parse()?))
+        } else {
+            value(input, "of").map(Tag::Of)
+        }
     })
 }
 

@@ -167,9 +167,10 @@ pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Resul
     let mut plan = Plan::default();
     let mut free = TEAMS_OF_USER_MAX;
     for (team, member) in teams_of(view, user)? {
-        match found.remove(&team).is_none() && member.is_from_group {
-            true => plan.leave.push(team),
-            false => free = free.saturating_sub(1),
+        if found.remove(&team).is_none() && member.is_from_group {
+            plan.leave.push(team)
+        } else {
+            free = free.saturating_sub(1);
         }
     }
     plan.join.extend(found.into_iter().filter(|(_, members)| *members < MEMBERS_MAX).map(|(team, _)| team).take(free));
@@ -268,10 +269,7 @@ pub(super) fn leave_all(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
 }
 
 fn check_user(draft: &Draft<'_>, user: UserId) -> Decision<()> {
-    match super::space::is_person(draft.view(), user)? {
-        true => Ok(()),
-        false => Err(Refusal::NoSuchUser.into()),
-    }
+    if super::space::is_person(draft.view(), user)? { Ok(()) } else { Err(Refusal::NoSuchUser.into()) }
 }
 
 fn existing(draft: &Draft<'_>, id: UserId) -> Decision<TeamRecord> {

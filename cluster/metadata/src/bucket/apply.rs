@@ -76,9 +76,10 @@ pub(crate) fn create_spread(
         // The bucket gets the next number.
         draft.put(place, &OwnerRecord { last_bucket: space.bucket.0 - 1, ..OwnerRecord::default() });
     }
-    match object_lock {
-        true => create_locked(draft, owner, name, location),
-        false => create(draft, owner, name, location, Versioning::Never),
+    if object_lock {
+        create_locked(draft, owner, name, location)
+    } else {
+        create(draft, owner, name, location, Versioning::Never)
     }
 }
 

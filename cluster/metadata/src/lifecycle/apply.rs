@@ -18,9 +18,10 @@ use crate::outcome::{ObjectDeleted, Outcome, Refusal};
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetLifecycle) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
     record.has_lifecycle = !set.lifecycle.rules.is_empty();
-    match record.has_lifecycle {
-        true => draft.put(space.lifecycle(), &set.lifecycle),
-        false => draft.delete(space.lifecycle()),
+    if record.has_lifecycle {
+        draft.put(space.lifecycle(), &set.lifecycle)
+    } else {
+        draft.delete(space.lifecycle())
     }
     draft.put(space.bucket(), &record);
     Ok(Outcome::Done)

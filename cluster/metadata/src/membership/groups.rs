@@ -70,9 +70,10 @@ pub(crate) fn begin_split(draft: &mut Draft<'_>, parent: GroupId, boundary: Owne
     if let Some(standing) = splits.iter().find(|split| split.is_under_way()) {
         let is_the_same = standing.parent == parent && standing.boundary == boundary;
         let child = standing.child;
-        return match is_the_same {
-            true => Ok(Outcome::SplitBegun { child }),
-            false => Err(Refusal::SplitUnderWay { child }.into()),
+        return if is_the_same {
+            Ok(Outcome::SplitBegun { child })
+        } else {
+            Err(Refusal::SplitUnderWay { child }.into())
         };
     }
     let map: PartitionMap = draft.get(&SystemSpace.partition_map())?.ok_or(Refusal::StalePartitionMap)?;

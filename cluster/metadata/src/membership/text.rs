@@ -49,16 +49,17 @@ pub fn check_reachability(new: &str, members: &[NodeRecord]) -> Result<(), Strin
         return Ok(());
     };
     let advice = "to HOST:PORT as the other machines reach it. The token is still valid";
-    Err(match is_loopback(new) {
-        true => format!(
+    Err(if is_loopback(new) {
+        format!(
             "this node announces the address {new}, which other machines cannot reach: \
              set its `cluster.peer_advertise` {advice}"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "node {} is on record at {}, which the new node cannot reach: \
              restart node {} with its `cluster.peer_advertise` set {advice}",
             other.node.0, other.peer_address, other.node.0
-        ),
+        )
     })
 }
 

@@ -21,9 +21,10 @@ const WAITING_MAX: u64 = 100_000;
 pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotifications) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
     record.has_notifications = !set.notifications.rules.is_empty();
-    match record.has_notifications {
-        true => draft.put(space.notifications(), &set.notifications),
-        false => draft.delete(space.notifications()),
+    if record.has_notifications {
+        draft.put(space.notifications(), &set.notifications)
+    } else {
+        draft.delete(space.notifications())
     }
     draft.put(space.bucket(), &record);
     Ok(Outcome::Done)
@@ -46,9 +47,10 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEven
         }
     }
     counts.problem.clone_from(&settle.problem);
-    match counts == EventCounts::default() {
-        true => draft.delete(place),
-        false => draft.put(place, &counts),
+    if counts == EventCounts::default() {
+        draft.delete(place)
+    } else {
+        draft.put(place, &counts)
     }
     Ok(Outcome::Done)
 }

@@ -79,9 +79,10 @@ pub(crate) fn rename_once(
     let place = space.rename(token);
     let asked = rename.digest();
     if let Some(done) = draft.get::<RenameRecord>(&place)? {
-        return match done.asked == asked {
-            true => Ok(Outcome::ObjectWritten(done.written)),
-            false => Err(Refusal::TokenReused.into()),
+        return if done.asked == asked {
+            Ok(Outcome::ObjectWritten(done.written))
+        } else {
+            Err(Refusal::TokenReused.into())
         };
     }
     let outcome = rename_object(draft, owner, bucket, rename)?;

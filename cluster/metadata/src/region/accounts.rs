@@ -159,9 +159,10 @@ pub(super) fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decis
     for key in &known.keys {
         remove_key(draft, known.user, key)?;
     }
-    match account::query::owns_bucket_name(draft.view(), known.user)? {
-        true => account::apply::update_user(draft, known.user, Some(false), None),
-        false => account::apply::delete_user(draft, known.user),
+    if account::query::owns_bucket_name(draft.view(), known.user)? {
+        account::apply::update_user(draft, known.user, Some(false), None)
+    } else {
+        account::apply::delete_user(draft, known.user)
     }
 }
 

@@ -92,8 +92,9 @@ pub fn parts(view: &dyn MetadataView, owner: OwnerKey, content: &Content) -> Res
         return Ok(Vec::new());
     };
     let parts = upload::query::parts(view, owner, bucket, upload, 0, PARTS_MAX)?;
-    match parts.is_empty() {
-        true => Err(Error::new(ErrorKind::Corrupt, format!("the parts of upload {upload} are missing"))),
-        false => Ok(parts),
+    if parts.is_empty() {
+        Err(Error::new(ErrorKind::Corrupt, format!("the parts of upload {upload} are missing")))
+    } else {
+        Ok(parts)
     }
 }

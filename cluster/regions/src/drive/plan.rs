@@ -197,9 +197,10 @@ impl ReconcileState {
         let place = (here.parent, &here.name);
         if self.place_at_home(Side::There, there) != Some(place) {
             let stayed_here = twin.is_some_and(|twin| (twin.parent, &twin.name) == place);
-            let (side, moved, entry) = match stayed_here && !required.is_at_home {
-                true => (Side::There, there, here),
-                false => (Side::Here, here, there),
+            let (side, moved, entry) = if stayed_here && !required.is_at_home {
+                (Side::There, there, here)
+            } else {
+                (Side::Here, here, there)
             };
             let on = side.other();
             let Some(to) = self.place_on(on, side, moved) else {

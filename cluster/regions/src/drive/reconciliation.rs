@@ -87,15 +87,14 @@ impl Reconciliation<'_> {
             } else if record.is_set_back {
                 // Until everything was compared, the recorded twins do not show what has changed, and the feeds would
                 // be misinterpreted.
-                match state.comparisons.is_empty() {
-                    true => {
-                        self.record_progress(
-                            &state,
-                            ProgressUpdate { is_set_back: Some(false), ..ProgressUpdate::default() },
-                        )
-                        .await?
-                    }
-                    false => self.compare_folders(&state).await?,
+                if state.comparisons.is_empty() {
+                    self.record_progress(
+                        &state,
+                        ProgressUpdate { is_set_back: Some(false), ..ProgressUpdate::default() },
+                    )
+                    .await?
+                } else {
+                    self.compare_folders(&state).await?
                 }
             } else if heard.here.news_end > record.here || heard.there.news_end > record.there {
                 self.process_changes(&state, &heard).await?;

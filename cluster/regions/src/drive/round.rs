@@ -68,10 +68,11 @@ impl Round {
             return round;
         }
         for (pair, _) in removals {
-            match is_quiet {
+            if is_quiet {
                 // Folders are deleted once the other entries are settled or have failed.
-                true => round.requeue(pair),
-                false => round.mark_unsettled(pair, &UnsettledRecord::Last),
+                round.requeue(pair)
+            } else {
+                round.mark_unsettled(pair, &UnsettledRecord::Last)
             }
         }
         round

@@ -131,15 +131,12 @@ impl Transfer<'_> {
 
     async fn prepare_file(&self, on: Side, at: Place, over: Option<ReplacedFile>, from: LiveEntry) -> Result<Prepared> {
         let LiveItem::File { bytes, file, .. } = from.item.clone() else { return Ok(Prepared::Outdated) };
-        let sent = match bytes <= SMALL_BYTES_MAX {
-            true => {
-                let payload = self.read_whole(on, &from, bytes).await;
-                payload.map(|payload| Some(DriveChange::PutFile { at, over, file, payload }))
-            }
-            false => {
-                let upload = self.send_pieces(on, &from, bytes, file.etag).await;
-                upload.map(|upload| upload.map(|upload| DriveChange::FinishFile { at, over, file, bytes, upload }))
-            }
+        let sent = if bytes <= SMALL_BYTES_MAX {
+            let payload = self.read_whole(on, &from, bytes).await;
+            payload.map(|payload| Some(DriveChange::PutFile { at, over, file, payload }))
+        } else {
+            let upload = self.send_pieces(on, &from, bytes, file.etag).await;
+            upload.map(|upload| upload.map(|upload| DriveChange::FinishFile { at, over, file, bytes, upload }))
         };
         match sent {
             Ok(Some(change)) => Ok(Prepared::Change(change)),

@@ -532,8 +532,11 @@ async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in
 /// Returns whether a file below the directory contains these bytes.
 fn holds(directory: &std::path::Path, secret: &[u8]) -> bool {
     let entries = std::fs::read_dir(directory).unwrap();
-    entries.map(|entry| entry.unwrap().path()).any(|path| match path.is_dir() {
-        true => holds(&path, secret),
-        false => std::fs::read(&path).unwrap().windows(secret.len()).any(|window| window == secret),
+    entries.map(|entry| entry.unwrap().path()).any(|path| {
+        if path.is_dir() {
+            holds(&path, secret)
+        } else {
+            std::fs::read(&path).unwrap().windows(secret.len()).any(|window| window == secret)
+        }
     })
 }

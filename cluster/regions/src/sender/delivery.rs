@@ -83,9 +83,10 @@ impl Delivery<'_> {
             sources.iter().filter_map(|(clock, source)| Some((*clock, alias_of(source)?))).collect();
         let is_here = self.destination.region.is_empty();
         let (found, sources) = if is_here { (Vec::new(), sources) } else { self.find(sources).await };
-        let (calls, at_once) = match is_here {
-            true => (self.copies(sources).await, COPIES_AT_ONCE_MAX),
-            false => (self.calls(sources), CALLS_AT_ONCE_MAX),
+        let (calls, at_once) = if is_here {
+            (self.copies(sources).await, COPIES_AT_ONCE_MAX)
+        } else {
+            (self.calls(sources), CALLS_AT_ONCE_MAX)
         };
         let outcomes: Vec<DeliveryResults> = run_concurrently(calls, at_once, |results| is_refused(results)).await;
         let found = found.into_iter().map(|clock| (clock, DeliveryResult::Delivered));

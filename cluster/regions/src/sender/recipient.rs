@@ -130,9 +130,10 @@ impl Recipient<'_> {
                 replication::query::outbox(view, BucketSpace::new(owner, bucket), destination, after, PAGE)?
             {
                 page.last = Some(clock);
-                match are_bytes_sent && row.tags.is_none() && row.bytes > SMALL_BYTES_MAX {
-                    true => page.large.push(clock),
-                    false => page.small.push((clock, Source::read(view, owner, bucket, &row)?)),
+                if are_bytes_sent && row.tags.is_none() && row.bytes > SMALL_BYTES_MAX {
+                    page.large.push(clock)
+                } else {
+                    page.small.push((clock, Source::read(view, owner, bucket, &row)?))
                 }
             }
             Ok(page)

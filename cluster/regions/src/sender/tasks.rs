@@ -54,10 +54,12 @@ impl SenderTasks {
     /// Starts a task. Returns `false` if it is already running.
     pub fn begin(&self, task: SenderTask, steps: impl Future<Output = ()> + Send + 'static) -> bool {
         let stop = self.stop.child_token();
-        let is_new = self.with(|running| match running.contains_key(&task) {
-            true => false,
-            false => running.insert(task, stop.clone()).is_none(),
-        });
+        let is_new =
+            self.with(
+                |running| {
+                    if running.contains_key(&task) { false } else { running.insert(task, stop.clone()).is_none() }
+                },
+            );
         if is_new {
             let end = TaskGuard { tasks: self.clone(), task };
             self.tasks.spawn(async move {

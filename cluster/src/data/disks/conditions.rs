@@ -123,9 +123,10 @@ impl Conditions {
 
     pub(crate) fn has_large_database(&self, node: NodeId) -> bool {
         let state = self.state.lock();
-        match node == self.parts.node {
-            true => state.has_large_database,
-            false => state.others.get(&node).is_some_and(|other| other.has_large_database),
+        if node == self.parts.node {
+            state.has_large_database
+        } else {
+            state.others.get(&node).is_some_and(|other| other.has_large_database)
         }
     }
 
@@ -140,9 +141,10 @@ impl Conditions {
     /// Notes that `node` may lack a body that was acknowledged, or is about to be.
     pub(crate) fn note_missed_write(&self, node: NodeId) {
         let mut state = self.state.lock();
-        match node == self.parts.node {
-            true => state.doubts += 1,
-            false => *state.to_tell.entry(node).or_default() += 1,
+        if node == self.parts.node {
+            state.doubts += 1;
+        } else {
+            *state.to_tell.entry(node).or_default() += 1;
         }
     }
 
@@ -172,9 +174,10 @@ impl Conditions {
             has_failed: disk.poison().cause().is_some(),
             is_complete: !repairs.has_needed_jobs() && compared == Some(self.missed_write_count()),
             damaged_volumes: damaged.into_iter().collect(),
-            failed_groups: match disk.poison().damage().is_some() || disk.admit(WritePurpose::Replicating).is_err() {
-                true => map.groups().chain([GroupId::SYSTEM]).collect(),
-                false => states.failed(),
+            failed_groups: if disk.poison().damage().is_some() || disk.admit(WritePurpose::Replicating).is_err() {
+                map.groups().chain([GroupId::SYSTEM]).collect()
+            } else {
+                states.failed()
             },
             device: *device,
             has_large_database: self.has_large_database(self.parts.node),

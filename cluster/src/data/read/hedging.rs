@@ -96,9 +96,10 @@ mod tests {
         let start = Instant::now();
         let Answers { found, faults } = hedged_read(attempts.collect(), needed, PATIENCE, may_hurry).await;
         assert!(found.iter().all(|(node, found)| node.0 == *found));
-        let found = match found.len() == needed {
-            true => Ok(found.into_iter().map(|(_, found)| found).collect()),
-            false => Err(faults.into_iter().map(|fault| fault.node.0).collect()),
+        let found = if found.len() == needed {
+            Ok(found.into_iter().map(|(_, found)| found).collect())
+        } else {
+            Err(faults.into_iter().map(|fault| fault.node.0).collect())
         };
         (start.elapsed().as_millis() as u64, found)
     }

@@ -193,9 +193,10 @@ impl Recoder {
     }
 
     fn check_may_continue(&self, stop: &CancellationToken) -> Result<()> {
-        match stop.is_cancelled() || self.is_rebuilding() {
-            true => Err(Error::new(ErrorKind::Unavailable, "this node is stopping, or rebuilds another disk")),
-            false => Ok(()),
+        if stop.is_cancelled() || self.is_rebuilding() {
+            Err(Error::new(ErrorKind::Unavailable, "this node is stopping, or rebuilds another disk"))
+        } else {
+            Ok(())
         }
     }
 
@@ -238,9 +239,10 @@ impl Recoder {
             let range = if is_data { start.min(padded)..padded.min(start + shard_bytes) } else { 0..padded };
             let chunk = missing.blob.chunk(number);
             let wanted_bytes = range.len();
-            let read = match range.is_empty() {
-                true => Bytes::new(),
-                false => self.reads.chunk_in(job.old.clone(), chunk, old_part_bytes, range).await?,
+            let read = if range.is_empty() {
+                Bytes::new()
+            } else {
+                self.reads.chunk_in(job.old.clone(), chunk, old_part_bytes, range).await?
             };
             if read.len() != wanted_bytes {
                 return Err(Error::new(ErrorKind::Corrupt, format!("{chunk:?} is shorter than it was listed")));

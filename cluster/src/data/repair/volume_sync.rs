@@ -130,9 +130,12 @@ impl VolumeSync {
     fn volumes(&self, all: bool) -> BTreeMap<VolumeId, Arc<ReplicaSet>> {
         let map = self.parts.replicas.borrow();
         let node = self.parts.node;
-        let wanted = |set: &ReplicaSet| match all {
-            true => set.contains(node) && !set.is_sole_member(node),
-            false => set.learners().any(|learner| learner.node == node),
+        let wanted = |set: &ReplicaSet| {
+            if all {
+                set.contains(node) && !set.is_sole_member(node)
+            } else {
+                set.learners().any(|learner| learner.node == node)
+            }
         };
         map.volumes().filter(|(_, set)| wanted(set)).map(|(volume, set)| (volume, set.clone())).collect()
     }

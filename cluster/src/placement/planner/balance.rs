@@ -61,13 +61,15 @@ pub fn reclaim(layout: &mut Layout<'_>) {
         layout.move_group(group, from, home);
         let too_many = layout.count(home) > layout.share(home).ceil;
         let too_few = layout.count(from) < layout.share(from).floor;
-        let giving = match too_many {
-            true => vec![home],
-            false => emptiest_first(layout, |layout, disk| layout.count(disk) > layout.share(disk).floor),
+        let giving = if too_many {
+            vec![home]
+        } else {
+            emptiest_first(layout, |layout, disk| layout.count(disk) > layout.share(disk).floor)
         };
-        let taking = match too_few {
-            true => vec![from],
-            false => emptiest_first(layout, |layout, disk| layout.count(disk) < layout.share(disk).ceil),
+        let taking = if too_few {
+            vec![from]
+        } else {
+            emptiest_first(layout, |layout, disk| layout.count(disk) < layout.share(disk).ceil)
         };
         if (too_many || too_few) && !shift_freely(layout, &giving, &taking) {
             layout.move_group(group, home, from);

@@ -81,10 +81,11 @@ pub fn begin_recodings(
             continue;
         }
         incoming.add(&target, bytes);
-        changes.push(match has_begun(record, (data_shards, parity)) {
-            true => SystemChange::SetRecodingTarget { volume, target, expected_step },
+        changes.push(if has_begun(record, (data_shards, parity)) {
+            SystemChange::SetRecodingTarget { volume, target, expected_step }
+        } else {
             // The target follows in the next round, when the writers know that the volume is closed.
-            false => SystemChange::BeginRecoding { volume, data_shards, parity_shards: parity as u16, expected_step },
+            SystemChange::BeginRecoding { volume, data_shards, parity_shards: parity as u16, expected_step }
         });
     }
     changes
@@ -143,9 +144,10 @@ impl Disks<'_> {
                     && 100 * (data + parity) * old_data <= WORTH_PERCENT * volume.holders.len() * data
             }
         };
-        let candidates = match self.is_too_weak(volume, aim) {
-            true => [of_new_bodies, Some((2, aim.failures))],
-            false => [of_new_bodies.filter(|code| is_calm && is_cheaper(code)), None],
+        let candidates = if self.is_too_weak(volume, aim) {
+            [of_new_bodies, Some((2, aim.failures))]
+        } else {
+            [of_new_bodies.filter(|code| is_calm && is_cheaper(code)), None]
         };
         let is_possible = |code @ (data, parity): &Shards| {
             let width = data + *parity as u16;

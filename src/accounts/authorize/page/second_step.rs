@@ -63,9 +63,10 @@ pub fn ask_for_factor(ask: &AuthorizeRequest, user: &str, sealed_password: &str,
             say("The browser got no answer from a passkey.", "브라우저가 패스키의 응답을 받지 못했습니다."),
         );
     }
-    let label = match offer.is_some_and(|offer| offer.has_authenticator) {
-        true => say("Code from your app, or a recovery code", "인증 앱의 코드 또는 복구 코드"),
-        false => say("Recovery code", "복구 코드"),
+    let label = if offer.is_some_and(|offer| offer.has_authenticator) {
+        say("Code from your app, or a recovery code", "인증 앱의 코드 또는 복구 코드")
+    } else {
+        say("Recovery code", "복구 코드")
     };
     let _ = write!(
         main,

@@ -165,9 +165,10 @@ pub async fn relocate(
 ) -> Result<Entry> {
     let from = at(&asked.from_path).map_err(lookup("from_lookup"))?;
     let to = name::tree_path(&asked.to_path).map_err(DriveError::from).map_err(write("to"))?;
-    let done = match moves {
-        true => api.drive().move_entry(actor, from, to, autorename).await,
-        false => api.drive().copy_entry(actor, from, None, to, autorename).await,
+    let done = if moves {
+        api.drive().move_entry(actor, from, to, autorename).await
+    } else {
+        api.drive().copy_entry(actor, from, None, to, autorename).await
     };
     let mut entry = done.map_err(|error| relocation_failed(error.into()))?;
     api.drive().fill_content_hashes(actor, [&mut entry]).await?;

@@ -358,10 +358,8 @@ impl Order {
 
     fn compare(&self, one: &FileSortKey, other: &FileSortKey) -> Ordering {
         let keys = self.0.iter().zip(one.keys.iter().zip(&other.keys));
-        let by_keys = keys.map(|((_, is_descending), (one, other))| match is_descending {
-            true => other.cmp(one),
-            false => one.cmp(other),
-        });
+        let by_keys =
+            keys.map(|((_, is_descending), (one, other))| if *is_descending { other.cmp(one) } else { one.cmp(other) });
         by_keys.fold(Ordering::Equal, Ordering::then).then_with(|| one.id.cmp(&other.id))
     }
 }

@@ -97,10 +97,7 @@ pub async fn resume(
 /// response was lost, must not undo a later move.
 async fn move_once(api: &DriveApi, actor: &Actor, finished: Entry, path: &str) -> Result<Entry> {
     let existing = api.drive().entry(actor, At::Entry(finished.record.id)).await?;
-    match existing.path == finished.path {
-        true => move_to_path(api, actor, existing, path).await,
-        false => Ok(existing),
-    }
+    if existing.path == finished.path { move_to_path(api, actor, existing, path).await } else { Ok(existing) }
 }
 
 /// The metadata of a file, and the file itself if it is in the same request.

@@ -61,9 +61,10 @@ pub async fn create(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, requ
     let session = api.drive().session(&actor, session).await?;
     let has_body = request::content_length(&head.headers).is_none_or(|length| length > 0);
     let brings_bytes = has_body && request::content_type(&head.headers) == Some("application/offset+octet-stream");
-    let session = match brings_bytes || bytes == Some(0) {
-        true => receive(&api, &actor, session, 0, &head.headers, request::pieces(body)).await?,
-        false => session,
+    let session = if brings_bytes || bytes == Some(0) {
+        receive(&api, &actor, session, 0, &head.headers, request::pieces(body)).await?
+    } else {
+        session
     };
     Ok(reply::with_location(reply::session_response(StatusCode::CREATED, &session), location))
 }

@@ -191,9 +191,10 @@ async fn delete(asked: &DavRequest<'_>, transfer: Transfer, name: &str) -> Resul
     let missing = || DriveError::not_found("there is no such chunk");
     let (actor, session) = transfer.open(asked).await?;
     let name = ChunkName::parse(name).ok_or_else(missing)?;
-    match asked.drive.delete_chunk(&actor, &session, name).await? {
-        true => Ok(StatusCode::NO_CONTENT.into_response()),
-        false => Err(missing()),
+    if asked.drive.delete_chunk(&actor, &session, name).await? {
+        Ok(StatusCode::NO_CONTENT.into_response())
+    } else {
+        Err(missing())
     }
 }
 

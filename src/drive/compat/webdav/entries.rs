@@ -182,9 +182,10 @@ pub async fn copy_or_move(asked: &DavRequest<'_>, from: TreePath) -> Result<Resp
     if replaced.is_some() && asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F")) {
         return Err(precondition_failed("the destination exists"));
     }
-    let saved = match is_across || is_respelled {
-        true => None,
-        false => save(asked, &source, (&to, replaced.as_ref()), is_move).await.map_err(map_copy_error)?,
+    let saved = if is_across || is_respelled {
+        None
+    } else {
+        save(asked, &source, (&to, replaced.as_ref()), is_move).await.map_err(map_copy_error)?
     };
     let entry = match saved {
         Some(entry) => entry,
@@ -287,13 +288,13 @@ async fn copy_or_move_in_tree(
     let drive = asked.drive;
     let actor = &asked.actor;
     let at = At::Entry(source.record.id);
-    match is_move {
-        true if asked.is_conditional() && asked.mount.is_none() => drive.move_if_unchanged(actor, source, to).await,
-        true => drive.move_entry(actor, at, to, false).await,
-        false => {
-            // The copy is of the revision that met the conditions.
-            let rev = (asked.is_conditional() && !source.record.is_folder()).then(|| properties::state(source));
-            drive.copy_entry(actor, at, rev, to, false).await
-        }
+    if !is_move {
+        // The copy is of the revision that met the conditions.
+        let rev = (asked.is_conditional() && !source.record.is_folder()).then(|| properties::state(source));
+        drive.copy_entry(actor, at, rev, to, false).await
+    } else if asked.is_conditional() && asked.mount.is_none() {
+        drive.move_if_unchanged(actor, source, to).await
+    } else {
+        drive.move_entry(actor, at, to, false).await
     }
 }

@@ -211,9 +211,12 @@ impl DavRequest<'_> {
                 |lock: &DavLock| depth_below(&path, &lock.path).is_some() || depth_below(&lock.path, &path) == Some(1);
             let in_the_way =
                 locks.iter().filter(|lock| covers(lock, &path) || *touch == ChangeKind::Replace && is_near(lock));
-            let is_held = |lock: &DavLock| match lock.is_shared {
-                true => own.iter().any(|own| covers(own, &lock.path)),
-                false => own.iter().any(|own| own.token == lock.token),
+            let is_held = |lock: &DavLock| {
+                if lock.is_shared {
+                    own.iter().any(|own| covers(own, &lock.path))
+                } else {
+                    own.iter().any(|own| own.token == lock.token)
+                }
             };
             if !in_the_way.into_iter().all(is_held) {
                 return Err(locked());

@@ -283,9 +283,10 @@ impl Mounts<'_> {
         let kinds = hidden.into_iter().map(|is_hidden| if is_hidden { MountKind::Hidden } else { MountKind::Share });
         let mounts = mount_shares(&folder, shares.into_iter().zip(kinds).collect())?;
         let Some(share) = path.get(2) else {
-            return match mounts.is_empty() {
-                true => Ok(ResolvedPath::Nowhere),
-                false => Ok(ResolvedPath::Index(self.owner_index(folder, owner, mounts).await?.into())),
+            return if mounts.is_empty() {
+                Ok(ResolvedPath::Nowhere)
+            } else {
+                Ok(ResolvedPath::Index(self.owner_index(folder, owner, mounts).await?.into()))
             };
         };
         if let Some(mount) = mounts.iter().find(|mount| mount.name.key == share.key) {

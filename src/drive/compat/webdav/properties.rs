@@ -268,9 +268,10 @@ fn name_of(node: &Node) -> Name {
 
 fn distinct_names<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Vec<Name>> {
     let names: BTreeSet<Name> = nodes.map(name_of).collect();
-    match names.iter().map(|(space, name)| space.len() + name.len()).sum::<usize>() <= NAMES_BYTES_MAX {
-        true => Ok(names.into_iter().collect()),
-        false => Err(DriveError::invalid("the request names too many properties")),
+    if names.iter().map(|(space, name)| space.len() + name.len()).sum::<usize>() <= NAMES_BYTES_MAX {
+        Ok(names.into_iter().collect())
+    } else {
+        Err(DriveError::invalid("the request names too many properties"))
     }
 }
 
@@ -304,9 +305,10 @@ pub async fn patch(asked: &DavRequest<'_>, base: &str, path: TreePath, body: Bod
         }
         let bytes = record.properties.iter().map(|one| one.namespace.len() + one.name.len() + one.content.len());
         let too_much = format!("an entry can have {DAV_PROPERTIES_BYTES} bytes of properties");
-        match bytes.sum::<usize>() <= DAV_PROPERTIES_BYTES {
-            true => Ok(()),
-            false => Err(DriveError::new(StatusCode::INSUFFICIENT_STORAGE, "too_large", too_much)),
+        if bytes.sum::<usize>() <= DAV_PROPERTIES_BYTES {
+            Ok(())
+        } else {
+            Err(DriveError::new(StatusCode::INSUFFICIENT_STORAGE, "too_large", too_much))
         }
     };
     if !is_refused {
@@ -404,12 +406,11 @@ impl PropfindRenderer {
         };
         let locks = if names.is_none() || is_named("lockdiscovery") { asked.locks().await? } else { Vec::new() };
         let may_share = asked.mount.as_ref().is_none_or(|mount| mount.is_managed());
-        let (with_links, members) = match is_named("share-types") && may_share {
-            true => {
-                let owner = asked.drive.as_owner(charged.clone(), MemberRole::Manager).await?;
-                (asked.drive.entries_with_links(&owner).await?, asked.drive.all_members(&owner).await?)
-            }
-            false => Default::default(),
+        let (with_links, members) = if is_named("share-types") && may_share {
+            let owner = asked.drive.as_owner(charged.clone(), MemberRole::Manager).await?;
+            (asked.drive.entries_with_links(&owner).await?, asked.drive.all_members(&owner).await?)
+        } else {
+            Default::default()
         };
         let previews = if is_named("has-preview") { asked.previews() } else { ThumbnailSupport::default() };
         let holders = members.iter().map(|(_, holder)| *holder).collect();

@@ -93,10 +93,7 @@ fn check_children(node: &Node, names: &[&str]) -> Result<()> {
             return Err(unknown(child));
         }
     }
-    match node.has_attribute("caseless", "no") {
-        true => Err(not_implemented("a search always ignores case")),
-        false => Ok(()),
-    }
+    if node.has_attribute("caseless", "no") { Err(not_implemented("a search always ignores case")) } else { Ok(()) }
 }
 
 fn named<'n>(node: &'n Node, name: &str) -> Option<&'n Node> {

@@ -305,9 +305,10 @@ impl ShareCall<'_> {
         let owner = &self.actor.principal.name;
         let path = self.home.dav_path(&entry.path);
         let file_id = self.home.file_id(entry);
-        let (kind, media_type) = match entry.record.is_folder() {
-            true => ("folder", "httpd/unix-directory"),
-            false => ("file", file_metadata::media_type(None, &entry.path)),
+        let (kind, media_type) = if entry.record.is_folder() {
+            ("folder", "httpd/unix-directory")
+        } else {
+            ("file", file_metadata::media_type(None, &entry.path))
         };
         let common = json!({
             "uid_owner": user,

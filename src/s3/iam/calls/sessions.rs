@@ -239,9 +239,10 @@ impl Call {
 
     fn session_tags(&self) -> Result<Pairs> {
         let tags = self.tags()?;
-        match tags.iter().map(|(key, value)| key.len() + value.len() + 8).sum::<usize>() > SESSION_TAGS_BYTES_MAX {
-            true => Err(too_large(format!("The tags of a session can have {SESSION_TAGS_BYTES_MAX} bytes"))),
-            false => Ok(tags),
+        if tags.iter().map(|(key, value)| key.len() + value.len() + 8).sum::<usize>() > SESSION_TAGS_BYTES_MAX {
+            Err(too_large(format!("The tags of a session can have {SESSION_TAGS_BYTES_MAX} bytes")))
+        } else {
+            Ok(tags)
         }
     }
 
@@ -308,9 +309,10 @@ fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tag
 /// Returns the access key from which a new session derives. Temporary credentials are refused, so that they cannot
 /// extend their own lifetime.
 fn session_parent(caller: &Principal) -> Result<SessionParent> {
-    match caller.access_key.starts_with(SESSION_KEY_PREFIX) {
-        true => Err(IamFault::denied("Temporary credentials cannot request others")),
-        false => Ok(SessionParent::AccessKey(caller.access_key.clone())),
+    if caller.access_key.starts_with(SESSION_KEY_PREFIX) {
+        Err(IamFault::denied("Temporary credentials cannot request others"))
+    } else {
+        Ok(SessionParent::AccessKey(caller.access_key.clone()))
     }
 }
 
@@ -338,9 +340,10 @@ async fn role_for_web_identity(
     let mut assume = role_access(Action::AssumeRoleWithWebIdentity, arn, session);
     assume.facts.add_named(CLAIM, &claims);
     let budget = Budget::default();
-    match role.trust.admits_bearer(&bearer.issuer, sender.requester(&sender.facts, &budget, account, ""), &assume) {
-        true => Ok((role.session, role.seconds_max)),
-        false => Err(denied()),
+    if role.trust.admits_bearer(&bearer.issuer, sender.requester(&sender.facts, &budget, account, ""), &assume) {
+        Ok((role.session, role.seconds_max))
+    } else {
+        Err(denied())
     }
 }
 

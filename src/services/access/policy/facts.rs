@@ -206,17 +206,21 @@ pub(super) struct Key {
 impl Key {
     pub fn parse(name: &str, language: Language) -> Result<Self, PolicyFault> {
         let folded = name.to_lowercase();
-        let is_of = |known: &str| match known.ends_with(['/', ':']) {
-            true => folded.len() > known.len() && folded.starts_with(known),
-            false => folded == known,
+        let is_of = |known: &str| {
+            if known.ends_with(['/', ':']) {
+                folded.len() > known.len() && folded.starts_with(known)
+            } else {
+                folded == known
+            }
         };
         let lists = [(Level::FIRST, KEYS), (Level(3), LEVEL_3_KEYS), (Level(4), LEVEL_4_KEYS)];
         let mut keys = lists.into_iter().filter(|(since, _)| *since <= language.level).flat_map(|(_, keys)| keys);
         let kind = keys.find(|(known, _)| is_of(known)).map(|(_, kind)| *kind);
         let takes_unknown = language.is_at_least_level_3() && (language.takes_any_key || folded.starts_with("aws:"));
-        match kind.is_some() || takes_unknown {
-            true => Ok(Self { name: folded, kind, knows_identities: language.is_at_least_level_3() }),
-            false => Err(PolicyFault::not_enforced(format!("The condition key {name} in a policy"))),
+        if kind.is_some() || takes_unknown {
+            Ok(Self { name: folded, kind, knows_identities: language.is_at_least_level_3() })
+        } else {
+            Err(PolicyFault::not_enforced(format!("The condition key {name} in a policy")))
         }
     }
 

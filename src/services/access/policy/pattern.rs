@@ -79,9 +79,10 @@ impl Match {
 
 /// Case-folds the text. Returns `None` if the budget is spent.
 fn fold(text: &str, asker: Requester<'_>) -> Option<String> {
-    match text.is_ascii() {
-        true => asker.spend(text.len() / 8).map(|()| text.to_ascii_lowercase()),
-        false => asker.spend(FOLDED_BYTE_STEPS * text.len()).map(|()| folded(text)),
+    if text.is_ascii() {
+        asker.spend(text.len() / 8).map(|()| text.to_ascii_lowercase())
+    } else {
+        asker.spend(FOLDED_BYTE_STEPS * text.len()).map(|()| folded(text))
     }
 }
 

@@ -177,9 +177,10 @@ fn translate_principal(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> R
 
 /// Translates a principal's ARN. Wildcards are refused, because they would match different users in this region.
 fn translate_arn(text: &str, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
-    match text.contains(['*', '?']) {
-        true => Err(untranslatable(format!("{text} is a pattern of users"))),
-        false => translate_principal(text, here),
+    if text.contains(['*', '?']) {
+        Err(untranslatable(format!("{text} is a pattern of users")))
+    } else {
+        translate_principal(text, here)
     }
 }
 

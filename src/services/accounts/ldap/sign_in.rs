@@ -49,9 +49,10 @@ impl AccountService {
     }
 
     pub(in crate::accounts) async fn require_local_password(&self, user: UserId) -> Result<()> {
-        match self.is_directory_user(user).await? {
-            true => Err(AccountError::PasswordRule("the directory has this password: change it there".into())),
-            false => Ok(()),
+        if self.is_directory_user(user).await? {
+            Err(AccountError::PasswordRule("the directory has this password: change it there".into()))
+        } else {
+            Ok(())
         }
     }
 
@@ -145,11 +146,10 @@ impl AccountService {
         };
         let Some(person) = found.map_err(unavailable)? else { return Ok(None) };
         // A directory accepts several names and spellings for one person, and they must share one budget of attempts.
-        let attempt = match user_name::is_same(&sign_in.user, &person.name) {
-            true => None,
-            false => {
-                Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many_attempts)?)
-            }
+        let attempt = if user_name::is_same(&sign_in.user, &person.name) {
+            None
+        } else {
+            Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many_attempts)?)
         };
         // A missing answer counts as a wrong password, because a server may delay only the answers to wrong passwords.
         let answer = connection.check_password(&person, sign_in.password.expose()).await;
@@ -259,9 +259,10 @@ async fn iam_group_links(
     let names = profile.groups.clone();
     let groups = ldap.metadata.read_system(move |view| groups_named(view, account, &names)).await?;
     let links = identity.links_with_policies(account, groups).await?;
-    match links.is_empty() {
-        true => Err(AccountError::Denied("none of your groups is an IAM group with a policy")),
-        false => Ok((account, links)),
+    if links.is_empty() {
+        Err(AccountError::Denied("none of your groups is an IAM group with a policy"))
+    } else {
+        Ok((account, links))
     }
 }
 

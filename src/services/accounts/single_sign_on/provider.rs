@@ -147,9 +147,10 @@ impl Provider {
         let description = self.description().await?;
         let (Some(url), Some(_)) = (&description.userinfo_endpoint, access) else { return Ok(None) };
         let claims = Claims(self.get(url, access).await.map_err(SignOnError::Unreachable)?);
-        match claims.subject() == subject {
-            true => Ok(Some(claims)),
-            false => Err(SignOnError::Invalid("the provider describes another person than the token")),
+        if claims.subject() == subject {
+            Ok(Some(claims))
+        } else {
+            Err(SignOnError::Invalid("the provider describes another person than the token"))
         }
     }
 

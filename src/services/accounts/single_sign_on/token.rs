@@ -113,9 +113,10 @@ impl<'a> Token<'a> {
         if issued_ms.max(claims.time_ms("nbf").unwrap_or(0)) > expected.now_ms + GRACE_MS {
             return Err(SignOnError::Invalid("it is not valid yet: check the clocks"));
         }
-        match expected.now_ms < expires_ms.saturating_add(GRACE_MS) {
-            true => Ok((claims, audience)),
-            false => Err(SignOnError::Expired),
+        if expected.now_ms < expires_ms.saturating_add(GRACE_MS) {
+            Ok((claims, audience))
+        } else {
+            Err(SignOnError::Expired)
         }
     }
 }
@@ -183,9 +184,10 @@ impl Claims {
         claims.sort_by_cached_key(|(name, pairs)| (!FIRST.contains(&name.as_str()), bytes(pairs)));
         let mut kept = SessionClaims::default();
         for (_, pairs) in claims {
-            match bytes(&kept.pairs) + bytes(&pairs) <= SESSION_BYTES_MAX {
-                true => kept.pairs.extend(pairs),
-                false => kept.is_partial = true,
+            if bytes(&kept.pairs) + bytes(&pairs) <= SESSION_BYTES_MAX {
+                kept.pairs.extend(pairs)
+            } else {
+                kept.is_partial = true;
             }
         }
         kept

@@ -369,9 +369,12 @@ impl Scope {
         }
         loop {
             let walk = Walk { folder, prefix: String::new(), recursive: true, after, unchanged_since: None, limit };
-            let page = drive.read_within(&self.actor, move |view, reach| match reach.contains(view, folder)? {
-                true => tree::query::walk(view, reach.tree, &walk),
-                false => Ok(WalkPage::default()),
+            let page = drive.read_within(&self.actor, move |view, reach| {
+                if reach.contains(view, folder)? {
+                    tree::query::walk(view, reach.tree, &walk)
+                } else {
+                    Ok(WalkPage::default())
+                }
             });
             let page = page.await?;
             files.extend(page.entries.iter().map(|walked| walked.record.id.0));

@@ -50,12 +50,11 @@ impl ShareService {
 
     async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId], pauses: &[Duration]) -> Result<()> {
         let by = actor.user_name().to_owned();
-        let notice = match entry == EntryId::ROOT {
-            true => Notice::Space { by, space: actor.principal.name.clone() },
-            false => {
-                let shared = with_retries(pauses, || self.drive.entry(actor, At::Entry(entry))).await?;
-                Notice::Share { by, file: name_of(&shared) }
-            }
+        let notice = if entry == EntryId::ROOT {
+            Notice::Space { by, space: actor.principal.name.clone() }
+        } else {
+            let shared = with_retries(pauses, || self.drive.entry(actor, At::Entry(entry))).await?;
+            Notice::Share { by, file: name_of(&shared) }
         };
         let others: Vec<UserId> = users.iter().copied().filter(|user| *user != actor.user()).collect();
         store_for_each(&others, pauses, |user| self.mail.notify(user, notice.clone())).await;
@@ -71,12 +70,11 @@ impl ShareService {
 
     async fn notify_of_upload(&self, access: &LinkAccess, stored: &Entry) -> Result<()> {
         let owner = access.owner().principal.user;
-        let (home, users): (String, Vec<UserId>) = match self.is_space(owner).await? {
-            true => {
-                let managers = self.managers(access.owner()).await?;
-                (format!("/:{}-{:016x}", owner.0, EntryId::ROOT.0), managers.into_iter().collect())
-            }
-            false => (String::new(), vec![owner]),
+        let (home, users): (String, Vec<UserId>) = if self.is_space(owner).await? {
+            let managers = self.managers(access.owner()).await?;
+            (format!("/:{}-{:016x}", owner.0, EntryId::ROOT.0), managers.into_iter().collect())
+        } else {
+            (String::new(), vec![owner])
         };
         let names: Vec<String> = access.top.path.split('/').map(|name| segment(name).to_string()).collect();
         let link = format!("/drive{home}{}", names.join("/"));

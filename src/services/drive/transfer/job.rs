@@ -228,9 +228,10 @@ impl TransferService {
             EarlierCopy::Nothing | EarlierCopy::Arrived => self.begin_copy(job, &from, &to).await?,
         };
         let mirror = Mirror { from, to, folder: job.folder, copy };
-        match Box::pin(self.copy_and_link(job, &mirror)).await? {
-            true => self.release_source(job, Some(&mirror.from)).await,
-            false => self.set_state(job, TransferState::Stopping(TransferEnd::Grown)).await,
+        if Box::pin(self.copy_and_link(job, &mirror)).await? {
+            self.release_source(job, Some(&mirror.from)).await
+        } else {
+            self.set_state(job, TransferState::Stopping(TransferEnd::Grown)).await
         }
     }
 

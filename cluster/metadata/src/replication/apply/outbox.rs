@@ -113,9 +113,10 @@ impl BucketDraft<'_, '_> {
             counts.rows_max = 0;
         }
         counts.rows_max = counts.rows_max.max(counts.rows);
-        match counts == OutboxCounts::default() {
-            true => self.draft.delete(place),
-            false => self.draft.put(place, &counts),
+        if counts == OutboxCounts::default() {
+            self.draft.delete(place)
+        } else {
+            self.draft.put(place, &counts)
         }
         Ok(())
     }

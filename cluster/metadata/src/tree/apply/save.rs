@@ -67,9 +67,10 @@ fn save_over_file(
     }
     let is_named_so = is_named_as_draft(from, &file.name);
     // Unless `from` has a temporary name, replacing its own backup or a younger file is a plain rename.
-    let may_be_draft = match is_named_so {
-        true => !is_temporary(&file.name.name),
-        false => from.record.id > file.record.id && !is_backup_of(&file.name.name, &from.name.name),
+    let may_be_draft = if is_named_so {
+        !is_temporary(&file.name.name)
+    } else {
+        from.record.id > file.record.id && !is_backup_of(&file.name.name, &from.name.name)
     };
     if save.is_move && !(may_be_draft && is_fresh_draft(tree, from, is_named_so)?) {
         return Ok(None);

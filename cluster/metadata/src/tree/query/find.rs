@@ -75,10 +75,7 @@ impl Route {
 impl LocatedEntry {
     /// Returns the entry's path, such as `/A/b.txt`. It is empty for the root.
     pub fn path(&self) -> String {
-        match self.route.spots.is_empty() {
-            true => String::new(),
-            false => format!("{}/{}", self.route.path(), self.name.name),
-        }
+        if self.route.spots.is_empty() { String::new() } else { format!("{}/{}", self.route.path(), self.name.name) }
     }
 
     /// Returns the route that ends in this folder. Refused for a file.

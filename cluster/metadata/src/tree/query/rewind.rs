@@ -206,9 +206,10 @@ fn is_lost(past: &Past<'_>, since: Since, parent: EntryId, key: &str) -> Result<
     if record::<PlaceRecord>(past.view, &past.space.place(vacated.entry))?.is_some() {
         return Ok(false);
     }
-    let above = match parent == past.folder {
-        true => return Ok(true),
-        false => past.current_entry(parent)?,
+    let above = if parent == past.folder {
+        return Ok(true);
+    } else {
+        past.current_entry(parent)?
     };
     match above {
         Some(above) => Ok(matches!(past.past_place(parent, &above)?, PastPlace::Inside(_))),

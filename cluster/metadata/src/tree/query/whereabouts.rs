@@ -71,9 +71,10 @@ impl LiveEntry {
         match (&self.item, &other.item) {
             (LiveItem::Folder { .. }, LiveItem::Folder { .. }) => true,
             (LiveItem::File { bytes, file, .. }, LiveItem::File { bytes: other_bytes, file: other, .. }) => {
-                let is_same = match file.content_hash.is_some() && other.content_hash.is_some() {
-                    true => file.content_hash == other.content_hash,
-                    false => file.etag == other.etag,
+                let is_same = if file.content_hash.is_some() && other.content_hash.is_some() {
+                    file.content_hash == other.content_hash
+                } else {
+                    file.etag == other.etag
                 };
                 is_same && bytes == other_bytes
             }

@@ -79,9 +79,10 @@ struct Side {
 impl Side {
     fn at(&self, below: usize, by_id: bool) -> At {
         let prefix = if self.folder.is_some() { "in/" } else { "" };
-        match by_id {
-            true => At::Entry(self.bed.entry(&format!("{prefix}{}", BELOW[below]))),
-            false => At::Path(path(BELOW[below])),
+        if by_id {
+            At::Entry(self.bed.entry(&format!("{prefix}{}", BELOW[below])))
+        } else {
+            At::Path(path(BELOW[below]))
         }
     }
 

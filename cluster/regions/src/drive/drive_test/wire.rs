@@ -29,9 +29,10 @@ pub struct Wire<'a> {
 
 impl Wire<'_> {
     fn lose(&self) -> Result<()> {
-        match self.dice.lock().unwrap().random_bool(self.loss) {
-            true => Err(Error::new(ErrorKind::OutcomeUnknown, "lost")),
-            false => Ok(()),
+        if self.dice.lock().unwrap().random_bool(self.loss) {
+            Err(Error::new(ErrorKind::OutcomeUnknown, "lost"))
+        } else {
+            Ok(())
         }
     }
 

@@ -55,9 +55,10 @@ impl ShareCall<'_> {
             Method::DELETE => {
                 let shares = self.api.shares();
                 let at = At::Entry(entry.record.id);
-                match member.is_team {
-                    true => shares.remove_team(&self.actor, at, &member.user).await?,
-                    false => shares.remove_member(&self.actor, at, &member.user).await?,
+                if member.is_team {
+                    shares.remove_team(&self.actor, at, &member.user).await?
+                } else {
+                    shares.remove_member(&self.actor, at, &member.user).await?
                 }
                 Ok(json!([]))
             }
@@ -82,9 +83,10 @@ impl ShareCall<'_> {
         };
         let shares = self.api.shares();
         let at = At::Entry(entry.record.id);
-        let member = match is_team {
-            true => shares.set_team(&self.actor, at, user, role).await?,
-            false => shares.set_member(&self.actor, at, user, role).await?,
+        let member = if is_team {
+            shares.set_team(&self.actor, at, user, role).await?
+        } else {
+            shares.set_member(&self.actor, at, user, role).await?
         };
         Ok(self.member_json(entry, &member))
     }
