@@ -176,12 +176,8 @@ fn layers(source: &Source) -> Vec<String> {
         }
     }
     if source.path.starts_with("cluster/metadata/src/") {
-        // Its manifest keeps tokio and openraft out, but they could be reached through the storage engine.
-        let pure =
-            ["format", "id", "error", "disk::{ClusterId, DiskId}"].map(|part| format!("onggi_storage_engine::{part}"));
-        let is_pure = |line: &str| pure.iter().any(|part| names(line, part));
-        let found = code_lines(source).filter(|(_, line)| line.contains("onggi_storage_engine") && !is_pure(line));
-        problems.extend(found.map(|(at, _)| format!("{}:{at}: metadata uses no disk, only its formats", source.path)));
+        let found = code_lines(source).filter(|(_, line)| line.contains("onggi_storage_engine"));
+        problems.extend(found.map(|(at, _)| format!("{}:{at}: metadata uses no disk", source.path)));
     }
     problems
 }

@@ -18,7 +18,7 @@ use onggi_cluster::metadata::object::{ETag, ObjectHeaders};
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::view::MemoryView;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 /// A group and its state in memory.
 struct State {

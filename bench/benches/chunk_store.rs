@@ -11,8 +11,8 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use onggi_storage_engine::chunk_store::{ChunkStore, ChunkStoreOptions};
 use onggi_storage_engine::disk::{Disk, Reserve};
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::id::{BlobId, OwnerKey};
 use onggi_storage_engine::rocks::{Rocks, RocksOptions};
+use onggi_types::id::{BlobId, OwnerKey};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 

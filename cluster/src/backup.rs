@@ -10,7 +10,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 use sha2::{Digest, Sha256};
 
 use crate::client::{HeldView, MetadataClient, Route};

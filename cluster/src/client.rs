@@ -21,11 +21,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use onggi_storage_engine::env::{Random, spawn};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
+use onggi_types::layout::SpreadBuckets;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::client::bucket_steps::SpreadBuckets;
 use crate::client::proposer::Proposer;
 use crate::client::quota::UsageCache;
 use crate::client::reader::Reader;

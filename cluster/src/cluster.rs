@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::format::Level;
 use onggi_storage_engine::jobs::Jobs;
+use onggi_types::format::Level;
+use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::MetadataClient;
 use crate::client::disk_roles::Tier;
 use crate::client::placement::{Placement, PlacementView};
 use crate::clock::ClusterClock;
-use crate::data::{Code, DataClient, DataNode, Device, ReplicationStatus, SweepStatus, ask_fill_report};
+use crate::data::{DataClient, DataNode, Device, ReplicationStatus, SweepStatus, ask_fill_report};
 use crate::error::Result;
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId};
@@ -27,7 +28,7 @@ use crate::metadata::membership::NodeState;
 use crate::peer::{AddressBook, PeerError, Peers};
 use crate::placement::mover::{GoneNodes, targets};
 use crate::placement::planner::{GroupView, NodeView};
-use crate::placement::{LoadReporter, Progress, Safety, SafetyOptions, Tolerance};
+use crate::placement::{LoadReporter, Progress, Safety, SafetyOptions};
 use crate::raft::work::GroupOperations;
 use crate::raft::{Group, GroupSet, GroupStatus};
 

@@ -7,8 +7,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_storage_engine::format::{Level, Record};
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_types::format::{Level, Record};
 use tokio::sync::watch;
 
 use crate::error::{Error, ErrorKind, Result};

@@ -26,14 +26,14 @@ pub mod testing;
 
 use onggi_metadata::error;
 pub use onggi_metadata::{self as metadata, id};
+pub use onggi_types::layout::{Code, SpreadBuckets, Tolerance};
 
-pub use client::bucket_steps::SpreadBuckets;
 pub use client::{HeldView, MetadataClient, Route};
 pub use cluster::{
     Cluster, ClusterNetwork, ClusterOptions, ClusterStatus, GroupWithoutQuorum, MembershipOptions, OpenMember, Serve,
 };
 pub use data::{
-    BlobWriter, Code, ContentStream, DataClient, DataKey, Device, EncryptionOptions, RepairOptions, ReplicationStatus,
+    BlobWriter, ContentStream, DataClient, DataKey, Device, EncryptionOptions, RepairOptions, ReplicationStatus,
     SweepStatus,
 };
 pub use error::{Error, ErrorKind, Result};

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use futures::TryStreamExt;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route};
@@ -228,7 +228,7 @@ fn replace_lost_holder(
         0 => volume.target.contains(&node),
         _ => volume.target.get(place) == Some(&node),
     };
-    let dice = |node: NodeId| onggi_storage_engine::id::mix64(node.0 << 32 | u64::from(volume.volume.0));
+    let dice = |node: NodeId| onggi_types::id::mix64(node.0 << 32 | u64::from(volume.volume.0));
     let usable = placement.nodes.values().filter(is_usable);
     let best = usable.min_by_key(|record| (!was_getting(record.node), beside(record), dice(record.node)));
     let Some(node) = best.map(|record| record.node) else {

@@ -13,7 +13,7 @@ mod volumes;
 use std::sync::Arc;
 
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::blocking;
 use crate::client::MetadataClient;
@@ -34,7 +34,6 @@ pub use load_reporter::Survey;
 pub use load_reporter::{GroupReport, LoadReporter, SplitPoint};
 pub use progress::{CopyProgress, GroupProgress, Progress};
 pub use safety::{Layout, Safety, SafetyOptions};
-pub use tolerance::Tolerance;
 pub use volumes::takes_new_blobs;
 
 /// The components of a node that the placement jobs share. Cheap to clone.

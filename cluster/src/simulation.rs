@@ -25,8 +25,6 @@ mod wrong_clocks;
 mod shared {
     pub mod checker;
 }
-use shared::checker;
-
 use std::num::NonZero;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -38,7 +36,9 @@ use std::time::Duration;
 
 use futures::future::OptionFuture;
 use onggi_storage_engine::env::simulated_disk::Crash;
+use onggi_types::layout::Code;
 use parking_lot::Mutex;
+use shared::checker;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
@@ -48,7 +48,6 @@ use self::node::Up;
 use self::trouble::{AllowedFaults, inject_faults, shrink};
 use self::world::World;
 use self::wrong_clocks::LockedVersions;
-use crate::data::Code;
 use crate::peer::memory::Calls;
 use crate::testing;
 

@@ -95,8 +95,8 @@ impl TestEngine {
 }
 
 /// Returns whether the previous engine still has the disk open. The disk's lock is released after RocksDB's own lock.
-fn is_still_open(error: &onggi_storage_engine::error::Error) -> bool {
-    error.fault() == Some(onggi_storage_engine::error::DiskFault::Locked)
+fn is_still_open(error: &onggi_types::error::Error) -> bool {
+    error.fault() == Some(onggi_types::error::DiskFault::Locked)
 }
 
 pub async fn start(engine: &TestEngine) -> Cluster {

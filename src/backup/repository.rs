@@ -18,7 +18,7 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::backup::{Pack, StoredRow};
 use onggi_cluster::metadata::key::{self, BucketKey, Key, SystemKey, TreeKey};
 use onggi_storage_engine::env::spawn_blocking;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit, Mac};
 use onggi_cluster::id::{BucketId, EntryId, UserId};
 use onggi_cluster::metadata::master_keys::MasterKeys;
-use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder, Record};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 

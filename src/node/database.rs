@@ -13,10 +13,10 @@ use onggi_cluster::id::NodeId;
 use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, Neighbours, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_storage_engine::env::{Environment, spawn_blocking};
-use onggi_storage_engine::error::{DiskFault, ErrorKind};
 use onggi_storage_engine::jobs::Jobs;
 use onggi_storage_engine::log_store::LostLog;
 use onggi_storage_engine::{EngineOptions, StorageEngine, disk, rocks};
+use onggi_types::error::{DiskFault, ErrorKind};
 use tokio::time::{Instant, sleep};
 
 use crate::identity::{PeerFiles, load_identity};

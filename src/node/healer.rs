@@ -18,8 +18,8 @@ use onggi_cluster::id::NodeId;
 use onggi_cluster::metadata::membership::NodeState;
 use onggi_cluster::recovery::ReplacementBlocker;
 use onggi_storage_engine::env::spawn_blocking;
-use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::rocks;
+use onggi_types::error::DiskFault;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -29,7 +29,7 @@ use onggi_drive::router::DriveOptions;
 use onggi_gateway::tls::AuthorityFiles;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
-use onggi_storage_engine::error::DiskFault;
+use onggi_types::error::DiskFault;
 use parking_lot::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -18,7 +18,7 @@ use onggi_cluster::peer::authority::PeerCredentials;
 use onggi_cluster::{Error, ErrorKind};
 use onggi_storage_engine::disk::{Disk, Reserve};
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 use tokio::time::sleep;
 
 use crate::first_start;

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use futures::future::{join_all, select_all};
 use onggi_base::config::tls::authority_path;
 use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
-use onggi_storage_engine::error::DiskFault;
+use onggi_types::error::DiskFault;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 

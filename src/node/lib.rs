@@ -72,8 +72,8 @@ use onggi_gateway::listener::Listener;
 use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthority};
 use onggi_gateway::web::Pages;
 use onggi_services::Secret;
-use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::jobs::Jobs;
+use onggi_types::error::DiskFault;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -36,8 +36,8 @@ use onggi_services::drive::contents::ContentSearch;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::disk::Poison;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::jobs::Jobs;
+use onggi_types::error::DiskFault;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 

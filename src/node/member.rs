@@ -19,7 +19,7 @@ use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::peer::InvitedCall;
 use onggi_services::Secret;
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::devices;
 use crate::identity::PeerFiles;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_storage_engine::error::DiskFault;
+use onggi_types::error::DiskFault;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
 

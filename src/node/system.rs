@@ -19,7 +19,7 @@ use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
 use onggi_gateway::extension::Extension;
 use onggi_gateway::tls::Certificates;
 use onggi_services::buckets::live_events::LiveEvents;
-use onggi_storage_engine::error::DiskFault;
+use onggi_types::error::DiskFault;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 

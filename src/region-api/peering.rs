@@ -11,7 +11,7 @@ use onggi_cluster::membership::RegionToken;
 use onggi_cluster::metadata::region::{NewRegion, RegionRecord};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_regions::{REGION_URLS_MAX, RegionTls, check_new_region, check_region_name, default_region_name};
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::route::{Message, Route, RouteOptions};
 use crate::throttle::Throttle;

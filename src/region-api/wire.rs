@@ -17,7 +17,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use onggi_cluster::{ContentStream, Error, ErrorKind, Result};
 use onggi_regions::{RegionFailure, RegionFault, RegionMethod};
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 pub const PATH_PREFIX: &str = "/region/v1/";

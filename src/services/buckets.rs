@@ -20,7 +20,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::usage::{self, History};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::drive;
 use super::error::{Error, Result};

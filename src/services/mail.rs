@@ -20,7 +20,7 @@ use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Smtp;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::sync::Semaphore;

@@ -25,7 +25,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{BlobWriter, DataClient, DataKey, HeldView, MetadataClient, Route};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::access::admission::authorize;
 use crate::access::principal::Principal;

@@ -36,7 +36,7 @@ use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten, Outcome, Re
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::upload::{self, PartRecord};
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::error::{Error, Result};
 use super::fresh;

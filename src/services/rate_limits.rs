@@ -5,7 +5,7 @@ use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::rate_limit::{self, RateLimitRecord, RateSubject};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;

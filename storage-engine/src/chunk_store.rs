@@ -27,6 +27,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::{ErrorKind, Result};
+use onggi_types::id::{BlobId, ChunkId};
 
 use crate::chunk_store::background::Wake;
 use crate::chunk_store::index::Index;
@@ -36,8 +38,6 @@ use crate::chunk_store::reader::Caching;
 use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::disk::{DiskWorkKind, Health};
 use crate::env::{Environment, spawn_blocking};
-use crate::error::{ErrorKind, Result};
-use crate::id::{BlobId, ChunkId};
 use crate::rocks::Rocks;
 
 pub use background::Background;

@@ -11,8 +11,10 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
+use onggi_types::error::{Context, DiskFault, Error, ErrorKind, Result};
+use onggi_types::id::{ClusterId, DiskId};
+
 use crate::env::{Environment, OpenMode, ProcessLock};
-use crate::error::{Context, DiskFault, Error, ErrorKind, Result};
 
 pub use calls::{Activity, IoGuard};
 pub(crate) use health::JournalSpace;
@@ -93,10 +95,6 @@ fn corrupt_identity(path: &Path, what: &str) -> Error {
 
 // Identity: `drive.json`, which has the format of the data directory, and the ids of the disk and its cluster. Written
 // and synced once, before anything else is stored, and checked at every open.
-
-pub type DiskId = [u8; 16];
-
-pub type ClusterId = [u8; 16];
 
 /// The version of the layout in docs/internals/data-layout.md. A release opens every format up to its own.
 const FORMAT: u64 = 1;

@@ -3,10 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
+use onggi_types::error::{Context, Error, ErrorKind, Result};
+use onggi_types::id::ClusterId;
+
 use crate::chunk_store::{ChunkStore, ChunkStoreOptions};
-use crate::disk::{self, ClusterId, Disk, Reserve};
+use crate::disk::{self, Disk, Reserve};
 use crate::env::{Environment, FileSystem, spawn_blocking};
-use crate::error::{Context, Error, ErrorKind, Result};
 use crate::jobs::Jobs;
 use crate::log_store::{self, LogStore, LogStoreOptions, LostLog};
 use crate::metadata_store::MetadataStore;
@@ -254,10 +256,10 @@ mod hanging_disk_test;
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use onggi_types::error::DiskFault;
+    use onggi_types::id::{BlobId, OwnerKey};
 
     use super::*;
-    use crate::error::DiskFault;
-    use crate::id::{BlobId, OwnerKey};
 
     #[tokio::test]
     async fn what_was_stored_is_there_after_a_close_and_an_open() {

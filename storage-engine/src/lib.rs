@@ -1,16 +1,13 @@
 //! Storage engine of Onggi: everything that one node keeps on its disk. It knows nothing of other nodes or HTTP.
 //!
-//! Suggested reading order: the environment (`env`), the ids of data (`id`), the encoding (`format`), errors (`error`),
-//! the disk (`disk`), RocksDB (`rocks`), the stores on the disk, and all of them together (`engine`). `md5` hashes
-//! bodies as they stream through, and `jobs` supervises the background work of this crate and of all crates above it.
+//! Suggested reading order: the environment (`env`), the disk (`disk`), RocksDB (`rocks`), the stores on the disk, and
+//! all of them together (`engine`). `md5` hashes bodies while they arrive, and `jobs` supervises the background work of
+//! this crate and of all crates above it. Ids, the encoding and errors are in `onggi-types`.
 
 pub mod chunk_store;
 pub mod disk;
 mod engine;
 pub mod env;
-pub mod error;
-pub mod format;
-pub mod id;
 pub mod jobs;
 pub mod log_store;
 pub mod md5;

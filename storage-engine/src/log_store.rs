@@ -28,12 +28,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::{Context, Result};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::disk::Poison;
 use crate::env::Environment;
-use crate::error::{Context, Result};
 use crate::jobs::Jobs;
 use crate::log_store::group_log::GroupLog;
 #[cfg(not(any(test, feature = "simulation")))]

@@ -12,10 +12,9 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use md5_simd::hazmat::compress_blocks;
+use onggi_types::error::{Error, ErrorKind, Result};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Semaphore;
-
-use crate::error::{Error, ErrorKind, Result};
 
 const BLOCK_BYTES: usize = 64;
 

@@ -6,10 +6,10 @@
 //! are as of the last flush, and the rest is applied again from the Raft logs.
 
 use bytes::Bytes;
+use onggi_types::error::{Context, DiskFault, Error, ErrorKind, Result};
+use onggi_types::id::BlobId;
 
 use crate::chunk_store::TABLE_FREED;
-use crate::error::{Context, DiskFault, Error, ErrorKind, Result};
-use crate::id::BlobId;
 use crate::rocks::{ColumnFamily, Direction, Durability, KeyRange, Rocks, Scan, Snapshot, WriteBatch};
 
 #[derive(Clone)]

@@ -24,7 +24,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::testing::put_object;
 use onggi_cluster::metadata::upload::{CompleteUpload, NewPart, PartReference};
 use onggi_cluster::metadata::usage::UsageRecord;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::accounts::TARGET;
 use crate::store::{LARGE, SMALL, Store};

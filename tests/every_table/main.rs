@@ -19,7 +19,7 @@ use onggi_cluster::metadata::key::table::{Backup, Delete, MasterKey, Quota, Refe
 use onggi_cluster::metadata::key::{self, BucketKey, Key, OwnerTableKey, TreeKey};
 use onggi_cluster::metadata::tree::{CopyRecord, SessionRecord, TreeRecord, UploadReserveRecord};
 use onggi_cluster::metadata::{account, bucket};
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tempfile::TempDir;
 
 use crate::accounts::Owners;

@@ -23,7 +23,7 @@ use onggi_cluster::metadata::replication::OutboxCounts;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::upload;
 use onggi_cluster::metadata::view::{KeyRange, MetadataView, record};
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::store::Store;
 use crate::{accounts, buckets};

@@ -19,7 +19,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{account, membership};
 use onggi_cluster::{Cluster, Result, Route};
 use onggi_node::Node;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -102,7 +102,7 @@ pub(crate) fn set_object_acl(
 
 #[cfg(test)]
 mod tests {
-    use onggi_storage_engine::format::Level;
+    use onggi_types::format::Level;
 
     use super::*;
     use crate::bucket::{BucketSetting, query as bucket_query};

@@ -4,7 +4,7 @@
 //! Invariant: a refused command changes no record. Time and random numbers come from the command alone.
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::request_ring::DecisionsRecord;
 use crate::bucket::{self, Versioning};

@@ -8,7 +8,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::{self, Level};
+use onggi_types::format::{self, Level};
 
 use crate::account::{self, ClusterRecord};
 use crate::apply::{Decision, Draft};

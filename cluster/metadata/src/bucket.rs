@@ -10,7 +10,7 @@ pub mod quota;
 pub(crate) mod removal;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::acl::Acl;
 use crate::apply::{Decision, Draft};

@@ -4,8 +4,8 @@
 pub mod effects;
 
 use bytes::Bytes;
-use onggi_storage_engine::error::Error;
-use onggi_storage_engine::format::{Decoder, Encoder, Level};
+use onggi_types::error::Error;
+use onggi_types::format::{Decoder, Encoder, Level};
 
 use crate::account::team::TeamChange;
 use crate::expiry::LatestTime;

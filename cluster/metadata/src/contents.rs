@@ -2,7 +2,7 @@
 //! whether it has such records (`key::table::References`).
 
 use bytes::Bytes;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::error::Result;
 use crate::key;

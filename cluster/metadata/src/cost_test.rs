@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow, Range};
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::account::iam::IamChange;
 use crate::apply::{Applier, Write};

@@ -4,7 +4,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-use onggi_storage_engine::error as engine;
+use onggi_types::error as engine;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 pub use onggi_metadata_derive::{Field, Record};
-pub use onggi_storage_engine::error::{Error, Result};
-pub use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
+pub use onggi_types::error::{Error, Result};
+pub use onggi_types::format::{Decoder, Encoder, Level, Record};
 
 #[cfg(test)]
 pub(crate) use crate::format_test::layout::{Layout, Sample, in_own_tests};

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use expect_test::expect_file;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 use outcomes::outcomes;
 use proptest::prelude::*;
 use sample::{Sample, hex_of, samples_of};

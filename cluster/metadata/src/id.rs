@@ -5,8 +5,8 @@ use std::fmt;
 
 use crate::field::{Field, Record};
 
-pub use onggi_storage_engine::disk::{ClusterId, DiskId};
-pub use onggi_storage_engine::id::{BlobId, ChunkId, OwnerKey, VolumeId};
+pub use onggi_types::id::{BlobId, ChunkId, OwnerKey, VolumeId};
+pub use onggi_types::id::{ClusterId, DiskId};
 
 /// A user's number, assigned by the system group. Numbers start at 1 and are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field, Record)]

@@ -10,8 +10,8 @@ pub mod text;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use onggi_storage_engine::error::Result;
-use onggi_storage_engine::format::{Decoder, Encoder, Level};
+use onggi_types::error::Result;
+use onggi_types::format::{Decoder, Encoder, Level};
 
 use crate::field::{Field, Record};
 use crate::id::{DiskId, GroupId, HostId, NodeId, OwnerKey, TokenId};

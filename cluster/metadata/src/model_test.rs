@@ -390,7 +390,7 @@ proptest! {
     #[test]
     fn the_state_is_what_the_model_says_at_the_newest_level(steps in prop::collection::vec(steps(), 1..60)) {
         let mut run = Run::new();
-        run.group.level = onggi_storage_engine::format::Level::NEWEST;
+        run.group.level = onggi_types::format::Level::NEWEST;
         for step in &steps {
             run.step(step);
             run.check(3);

@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::error::Result;

@@ -1,7 +1,7 @@
 //! Outcome: the result of a command, as `apply` decided it and the proposer receives it.
 
 use bytes::Bytes;
-use onggi_storage_engine::error::Result;
+use onggi_types::error::Result;
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, EntryId, GroupId, NodeId, RequestId, UploadId, UserId, VersionId};

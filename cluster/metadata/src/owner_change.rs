@@ -1,6 +1,6 @@
 //! Changes decided by the group of an owner.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::account::{GrantRecord, RenewGrant, TouchGrant};
 use crate::acl::Acl;

@@ -6,8 +6,8 @@ pub mod marks;
 pub mod query;
 pub mod source;
 
-use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder};
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder};
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, UploadId, VersionId};

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use expect_test::Expect;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::script;
 use super::test_group::{TestGroup, owner};

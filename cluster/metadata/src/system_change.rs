@@ -1,7 +1,7 @@
 //! Changes decided by the system group.
 
-use onggi_storage_engine::error::Result;
-use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
+use onggi_types::error::Result;
+use onggi_types::format::{Decoder, Encoder, Level, Record};
 
 use crate::account::factor::FactorChange;
 use crate::account::iam::{IamChange, KeyRights, LimitedKeyRecord};

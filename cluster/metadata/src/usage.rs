@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::Draft;
 use crate::bucket::{OwnerRecord, query};

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::Result;
 

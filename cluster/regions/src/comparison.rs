@@ -14,7 +14,7 @@ use onggi_metadata::object::query::{ListVersions, ListedVersion, VersionPage, Ve
 use onggi_metadata::object::{self, VersionKind};
 use onggi_metadata::replication::{self, Destination, DestinationId};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::{CompareVersions, ComparedVersions, KnownVersion, Target};

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use onggi_cluster::data::ContentStream;
 use onggi_cluster::peer::{error_kind, error_number};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_types::format::{Decoder, Encoder, Record};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -118,7 +118,7 @@ impl Record for RegionFailure {
         encoder.u8(error_number(self.kind)).str(&self.text);
     }
 
-    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
+    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_types::error::Result<Self> {
         Ok(Self { kind: error_kind(decoder.u8()?), text: decoder.str()?.to_owned(), fault: None })
     }
 }
@@ -260,7 +260,7 @@ impl RegionPermits {
 
 #[cfg(test)]
 mod tests {
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::link::{RegionFailure, TEXT_BYTES_MAX};
     use onggi_cluster::{Error, ErrorKind};

@@ -13,7 +13,7 @@ use onggi_metadata::replication::marks::{MarkChange, MarkSource};
 use onggi_metadata::replication::{self, AbsentVersionRecord, Destination};
 use onggi_metadata::view::{MetadataView, record};
 use onggi_metadata::{account, membership};
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::comparison::NamedVersion;
 use crate::fault::RegionFault;

@@ -250,7 +250,7 @@ mod tests {
     use bytes::Bytes;
     use expect_test::expect_file;
 
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use onggi_metadata::account::PasswordHash;
     use onggi_metadata::id::{UserId, VersionId};

@@ -11,7 +11,7 @@ use onggi_metadata::bucket::{self, BucketPolicyRecord};
 use onggi_metadata::id::{BucketId, UserId};
 use onggi_metadata::replication::{self, Destination};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 

@@ -27,7 +27,7 @@ use onggi_metadata::replication::{PutReplica, Replica, ReplicaContent, SetReplic
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::upload::{self, NewPart, UploadRecord};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::comparison::{NamedVersion, destination_versions};
 use crate::drive::{DriveReceiver, NameRules};

@@ -34,7 +34,7 @@ use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::upload::{self, CompleteUpload, NewPart, PartReference};
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

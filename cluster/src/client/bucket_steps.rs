@@ -21,7 +21,8 @@
 use std::time::Duration;
 
 use onggi_storage_engine::env::spawn;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
+use onggi_types::layout::SpreadBuckets;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{MetadataClient, Route};
@@ -58,16 +59,6 @@ pub struct NewBucket {
     pub tags: Pairs,
     pub ownership: Ownership,
     pub acl: Option<Acl>,
-}
-
-/// Whether new buckets get a key of their own (docs/internals/partitions.md).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SpreadBuckets {
-    /// If the cluster has more than one disk.
-    #[default]
-    Auto,
-    Always,
-    Never,
 }
 
 impl MetadataClient {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::sync::watch;
 
 use crate::client::disk_roles::{DiskRole, Tier, roles};

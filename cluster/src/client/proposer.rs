@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 use tokio::time::Instant;
 
 use crate::client::admission::ProposalAdmission;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::blocking;
 use crate::client::Route;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_storage_engine::env::wait_for;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::runtime::Handle;
 
 use crate::client::routing::Routing;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::{Decoder, Record};
+use onggi_types::format::{Decoder, Record};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 //! Owns: the order of the steps. After a crash at any step, repeating the removal continues from there.
 //! Invariant: the user is disabled first, and no bucket is dropped while another one has to stay.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::bucket_steps::in_own_task;
 use crate::client::user_keys::ListBuckets;

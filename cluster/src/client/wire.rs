@@ -101,7 +101,7 @@ mod tests {
     use std::fmt::Debug;
 
     use expect_test::expect;
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::client::wire::*;
 

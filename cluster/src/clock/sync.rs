@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::format::Level;
 use onggi_storage_engine::log_store::LogStore;
+use onggi_types::format::Level;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::future::join_all;
-use onggi_storage_engine::error::{Error as EngineError, ErrorKind as EngineErrorKind};
+use onggi_types::error::{Error as EngineError, ErrorKind as EngineErrorKind};
 
 use crate::client::Route;
 use crate::error::ErrorKind;
@@ -172,7 +172,7 @@ async fn a_failed_disk_acknowledges_nothing() {
         }
     });
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    poison.set(onggi_storage_engine::error::Error::new(EngineErrorKind::DiskFailed, "a sync failed"));
+    poison.set(onggi_types::error::Error::new(EngineErrorKind::DiskFailed, "a sync failed"));
     let acknowledged = racing.await.expect("ends");
     for _ in 0..3 {
         let change = SystemChange::DeleteUser { user: UserId(2) };

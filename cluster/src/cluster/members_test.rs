@@ -11,7 +11,7 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::Instant;
 
 use super::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};

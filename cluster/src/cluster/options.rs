@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
+use onggi_types::layout::{Code, SpreadBuckets, Tolerance};
 
-use crate::client::bucket_steps::SpreadBuckets;
-use crate::data::{Code, Device, EncryptionOptions, RepairOptions};
+use crate::data::{Device, EncryptionOptions, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::NodeId;
 use crate::jobs::trees::TreeRetention;
 use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{AddressBook, Handlers, NoPeers, Peers};
-use crate::placement::Tolerance;
 use crate::raft::RaftOptions;
 
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
-use onggi_storage_engine::format::{Decoder, Encoder};
+use onggi_types::format::{Decoder, Encoder};
 
 use crate::data::blob_changes::BlobLayout;
 use crate::error::{Error, ErrorKind, Result};

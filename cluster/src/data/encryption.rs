@@ -16,7 +16,7 @@ use futures::future::ready;
 use futures::{TryStreamExt, stream};
 use hmac::{Hmac, KeyInit, Mac};
 use onggi_storage_engine::env::Buffer;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use sha2::Sha256;
 
 use crate::data::read::{ContentStream, Piece, PieceStream};

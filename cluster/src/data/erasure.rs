@@ -3,8 +3,6 @@
 //! polynomial 0x11D and g = 2, as in RAID 6 (H. Peter Anvin, "The mathematics of RAID-6"). Addition is XOR.
 //! Invariant: this is a format on disk. It works column by column, so any range of the shards can be restored by itself.
 
-use std::ops::RangeInclusive;
-
 use bytes::Bytes;
 use onggi_storage_engine::env::{BUFFER_BYTES, Buffer};
 
@@ -12,29 +10,6 @@ use onggi_storage_engine::env::{BUFFER_BYTES, Buffer};
 const POLYNOMIAL: u8 = 0x1D;
 /// The width of one step. This much of both parity shards fits the vector registers of any processor.
 const REGISTERS_BYTES: usize = 64;
-
-/// The code of new large bodies, as the operator sets it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Code {
-    /// The code is chosen by the number of disks or hosts (`placement::volumes`).
-    #[default]
-    Auto,
-    Copies,
-    /// This many data shards, within `Code::DATA_SHARDS`, and two parity shards.
-    Shards(u8),
-}
-
-impl Code {
-    pub const DATA_SHARDS: RangeInclusive<u8> = 2..=8;
-
-    pub fn data_shards_max(self) -> u8 {
-        match self {
-            Self::Auto => *Self::DATA_SHARDS.end(),
-            Self::Copies => 0,
-            Self::Shards(data) => data,
-        }
-    }
-}
 
 /// Returns the size of each shard of a chunk.
 pub fn shard_bytes(chunk_bytes: u32, data: u8) -> u32 {

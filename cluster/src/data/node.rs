@@ -8,6 +8,7 @@ use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::jobs::supervise;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_types::layout::Code;
 use tokio_util::sync::CancellationToken;
 
 use super::blob_changes::BlobQueues;
@@ -15,7 +16,7 @@ use super::counters::{Counters, ReplicationStatus};
 use super::group_state::GroupStates;
 use super::remote_chunks::RemoteChunks;
 use super::repair::{ChunkFetcher, Repairer, RepairerParts};
-use super::{Code, DataClient, DataOptions};
+use super::{DataClient, DataOptions};
 use crate::data::disks::conditions::{Conditions, ConditionsParts, Device};
 use crate::data::disks::free_space::DiskSpaces;
 use crate::data::disks::volume_sizes::VolumeSizes;

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use onggi_storage_engine::chunk_store::{Appended, ChunkStore};
 use onggi_storage_engine::env::Random;
-use onggi_storage_engine::error as engine;
+use onggi_types::error as engine;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{MetadataClient, Route};

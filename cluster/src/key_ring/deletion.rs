@@ -23,7 +23,7 @@
 //! version that cannot be read. Nodes before format level 4 do not claim keys, so deletions wait for that level.
 
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};

@@ -130,7 +130,7 @@ impl Membership {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::membership::announce::Announcement;
 

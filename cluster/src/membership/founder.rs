@@ -1,8 +1,8 @@
 //! The founder records node 1, the certificate authority and the groups, at every start until all of this is done. A
 //! store that began with one node does so at its next start, so that it can grow.
 
-use onggi_storage_engine::format::Level;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_types::format::Level;
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};

@@ -1,7 +1,7 @@
 //! Changes the master key in two steps: all nodes learn the new one, and then it replaces the old one
 //! (docs/internals/master-key.md).
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};

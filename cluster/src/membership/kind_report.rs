@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::error::Result;
 use crate::id::NodeId;

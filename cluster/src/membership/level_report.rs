@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;

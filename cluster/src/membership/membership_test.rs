@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use expect_test::{expect, expect_file};
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use super::*;
 use crate::cluster::Cluster;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_types::format::{Decoder, Encoder, Record};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, TokenId};
@@ -39,15 +39,15 @@ impl Record for JoinToken {
         encoder.raw(&self.cluster).raw(&self.token.0).bytes(authority).bytes(certificate).bytes(key.der());
     }
 
-    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
+    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_types::error::Result<Self> {
         let cluster = decoder.array()?;
         let token = TokenId(decoder.array()?);
         let mut bytes = || decoder.bytes().map(Bytes::copy_from_slice);
         let authority = bytes()?;
         let certificate = bytes()?;
         let key = bytes()?;
-        let key = PeerKey::from_der(key)
-            .map_err(|cause| onggi_storage_engine::error::Error::corrupt("its key").with_source(cause))?;
+        let key =
+            PeerKey::from_der(key).map_err(|cause| onggi_types::error::Error::corrupt("its key").with_source(cause))?;
         Ok(Self { cluster, token, credentials: PeerCredentials { certificate, key, authority } })
     }
 }
@@ -124,7 +124,7 @@ impl Record for RegionToken {
         self.0.encode_fields(encoder);
     }
 
-    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
+    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_types::error::Result<Self> {
         JoinToken::decode_fields(1, decoder).map(Self)
     }
 }
@@ -178,7 +178,7 @@ impl Membership {
 mod tests {
     use base64::Engine;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
     use proptest::prelude::*;
 
     use crate::id::TokenId;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use onggi_storage_engine::disk::DiskId;
+use onggi_types::id::DiskId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::error;
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_types::error;
+use onggi_types::format::{Decoder, Encoder, Record};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{ReadHalf, WriteHalf};
@@ -285,7 +285,7 @@ fn outcome_unknown(why: &str) -> Error {
 #[cfg(test)]
 mod tests {
 
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::error::ErrorKind;
     use crate::id::NodeId;

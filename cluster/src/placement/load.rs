@@ -65,7 +65,7 @@ fn entries(counters: &Counters) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use super::*;
     use crate::id::OwnerKey;

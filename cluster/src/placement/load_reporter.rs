@@ -230,7 +230,7 @@ pub struct Survey {
 #[cfg(test)]
 mod tests {
 
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::id::{GroupId, NodeId, OwnerKey};
     use crate::metadata::bucket::Counters;

@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use onggi_types::layout::{Code, Tolerance};
+
 use crate::client::placement::Placement;
-use crate::data::{Code, Condition, DiskSpace, Incoming, ReplicaSet};
+use crate::data::{Condition, DiskSpace, Incoming, ReplicaSet};
 use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{GroupRecord, HOSTS_MIN, NodeState};
 use crate::metadata::volume::{VolumeRecord, domains_missing};
 use crate::placement::planner::NodeView;
-use crate::placement::{Tolerance, takes_new_blobs, tolerance, volumes};
+use crate::placement::{takes_new_blobs, tolerance, volumes};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Safety {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use onggi_types::layout::{Code, Tolerance};
+
 use crate::client::disk_roles::Tier;
-use crate::data::Code;
 use crate::id::HostId;
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::volume::PARITY_SHARDS_MAX;
@@ -18,39 +19,34 @@ pub const HOSTS_FOR_TWO_MIN: usize = 5;
 /// the process lets them take over.
 pub const DISKS_FOR_TWO_MIN: usize = 4;
 
-/// The operator's setting for how many failures to tolerate.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Tolerance {
-    #[default]
-    Auto,
-    One,
-    Two,
+/// Returns the failures to tolerate. `home` is the host that has the groups while there are fewer than three.
+pub fn tolerated_failures(tolerance: Tolerance, code: Code, nodes: &[NodeView], home: HostId) -> usize {
+    let domains = failure_domains(nodes, home);
+    let least = if member_hosts(nodes) >= HOSTS_MIN { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
+    let has_enough = domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO;
+    let wants_two = match (tolerance, code) {
+        (Tolerance::One, _) => false,
+        (Tolerance::Two, _) => true,
+        (Tolerance::Auto, Code::Shards(data)) => has_enough || domains >= usize::from(data) + PARITY_SHARDS_MAX,
+        (Tolerance::Auto, Code::Auto | Code::Copies) => has_enough,
+    };
+    if wants_two && domains >= least { 2 } else { 1 }
 }
 
-impl Tolerance {
-    /// Returns the failures to tolerate. `home` is the host that has the groups while there are fewer than three.
-    pub fn failures(self, code: Code, nodes: &[NodeView], home: HostId) -> usize {
-        let domains = failure_domains(nodes, home);
-        let least = if member_hosts(nodes) >= HOSTS_MIN { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
-        let has_enough = domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO;
-        let wants_two = match (self, code) {
-            (Self::One, _) => false,
-            (Self::Two, _) => true,
-            (Self::Auto, Code::Shards(data)) => has_enough || domains >= usize::from(data) + PARITY_SHARDS_MAX,
-            (Self::Auto, Code::Auto | Code::Copies) => has_enough,
-        };
-        if wants_two && domains >= least { 2 } else { 1 }
-    }
-
-    /// Like `failures`, but the role of a disk never lowers the number on record.
-    pub fn failures_after(self, recorded: usize, code: Code, nodes: &[NodeView], home: HostId) -> usize {
-        let alike: Vec<NodeView> =
-            nodes.iter().map(|node| NodeView { role: Default::default(), ..node.clone() }).collect();
-        self.failures(code, nodes, home).max(self.failures(code, &alike, home).min(recorded))
-    }
+/// Like `tolerated_failures`, but the role of a disk never lowers the number on record.
+pub fn tolerated_failures_after(
+    tolerance: Tolerance,
+    recorded: usize,
+    code: Code,
+    nodes: &[NodeView],
+    home: HostId,
+) -> usize {
+    let alike: Vec<NodeView> = nodes.iter().map(|node| NodeView { role: Default::default(), ..node.clone() }).collect();
+    tolerated_failures(tolerance, code, nodes, home)
+        .max(tolerated_failures(tolerance, code, &alike, home).min(recorded))
 }
 
-/// Returns the number that the roles of disks must not lower, for `failures_after`. A lone SSD is no majority of a group,
+/// Returns the number that the roles of disks must not lower, for `tolerated_failures_after`. A lone SSD is no majority of a group,
 /// so tolerating fewer failures would gain no speed, and it counts like any disk. New disks are added one by one, so
 /// `fast_disks_given` says whether a second one will follow.
 pub fn failures_to_keep(recorded: usize, nodes: &[NodeView], fast_disks_given: usize) -> usize {
@@ -104,7 +100,8 @@ mod tests {
     #[test]
     fn two_failures_are_tolerated_from_six_domains_on_or_where_the_operator_asks_and_it_is_possible() {
         let from = |tolerance: Tolerance, code| {
-            let has_two = |count, is_one_host| tolerance.failures(code, &nodes(count, is_one_host), HostId(1)) == 2;
+            let has_two =
+                |count, is_one_host| tolerated_failures(tolerance, code, &nodes(count, is_one_host), HostId(1)) == 2;
             [true, false].map(|is_one_host| (1..=12).find(|count| has_two(*count, is_one_host)))
         };
         assert_eq!(from(Tolerance::Auto, Code::Auto), [Some(6); 2]);
@@ -119,7 +116,7 @@ mod tests {
         let after = |tolerance: Tolerance, recorded: usize, hard: u64, ssds: u64| {
             let mut disks = nodes(hard + ssds, true);
             disks[hard as usize..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
-            tolerance.failures_after(recorded, Code::Auto, &disks, HostId(1))
+            tolerated_failures_after(tolerance, recorded, Code::Auto, &disks, HostId(1))
         };
         assert_eq!([after(Tolerance::Auto, 1, 4, 2), after(Tolerance::Auto, 2, 4, 2)], [1, 2]);
         assert_eq!(after(Tolerance::Auto, 1, 6, 2), 2);
@@ -132,8 +129,13 @@ mod tests {
         let of_new = |hard: u64, ssds: u64, given: usize| {
             let mut disks = nodes(hard + ssds, true);
             disks[hard as usize..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
-            let failures =
-                Tolerance::Auto.failures_after(failures_to_keep(1, &disks, given), Code::Auto, &disks, HostId(1));
+            let failures = tolerated_failures_after(
+                Tolerance::Auto,
+                failures_to_keep(1, &disks, given),
+                Code::Auto,
+                &disks,
+                HostId(1),
+            );
             (failures, hard_disks_missing(&disks, HostId(1)))
         };
         assert_eq!([of_new(5, 1, 1).0, of_new(5, 1, 2).0], [2, 1]);
@@ -147,15 +149,18 @@ mod tests {
     fn ssds_count_for_the_code_of_the_operator_only_if_it_fits() {
         let mut disks = nodes(6, true);
         disks[4..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
-        assert_eq!([4, 5].map(|data| Tolerance::Auto.failures(Code::Shards(data), &disks, HostId(1))), [2, 1]);
+        assert_eq!(
+            [4, 5].map(|data| tolerated_failures(Tolerance::Auto, Code::Shards(data), &disks, HostId(1))),
+            [2, 1]
+        );
     }
 
     #[test]
     fn a_lost_disk_still_counts_and_a_drained_one_does_not() {
         let mut six = nodes(6, true);
         six[2].up = false;
-        assert_eq!(Tolerance::Auto.failures(Code::Auto, &six, HostId(1)), 2);
+        assert_eq!(tolerated_failures(Tolerance::Auto, Code::Auto, &six, HostId(1)), 2);
         six[2].state = NodeState::Draining;
-        assert_eq!(Tolerance::Auto.failures(Code::Auto, &six, HostId(1)), 1);
+        assert_eq!(tolerated_failures(Tolerance::Auto, Code::Auto, &six, HostId(1)), 1);
     }
 }

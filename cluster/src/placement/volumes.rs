@@ -12,8 +12,10 @@ mod recoding;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use onggi_types::layout::Code;
+
 use crate::client::placement::Placement;
-use crate::data::{Code, DiskSpace};
+use crate::data::DiskSpace;
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::groups::majority;

@@ -1,6 +1,6 @@
 //! The process of a node with a failed disk keeps running, and must not prevent other nodes from leading its groups.
 
-use onggi_storage_engine::error::Error as EngineError;
+use onggi_types::error::Error as EngineError;
 
 use super::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user, create_users_somewhere};
 use crate::error::ErrorKind;

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder};
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder};
 use openraft::impls::EmptyNode;
 
 use crate::metadata::field::{Field, Record};

@@ -5,10 +5,10 @@
 //! that lags still has its old range. A group that was split, or created by a split, has a `RangeRecord`. Any other
 //! state has the range that the group was founded with.
 
-use onggi_storage_engine::error::Result;
-use onggi_storage_engine::format::Record;
-use onggi_storage_engine::id::BlobId;
 use onggi_storage_engine::metadata_store::{MetadataBatch, MetadataSnapshot};
+use onggi_types::error::Result;
+use onggi_types::format::Record;
+use onggi_types::id::BlobId;
 
 use crate::id::GroupId;
 use crate::metadata::key::{GroupSpace, OwnerSpace, SystemSpace};

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::{MetadataSnapshot, MetadataStore};
+use onggi_types::format::Record;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
-use onggi_storage_engine::format::{Level, Record};
 use onggi_storage_engine::rocks::MemoryDatabase;
 use onggi_storage_engine::{EngineOptions, StorageEngine};
+use onggi_types::format::{Level, Record};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::RaftStateMachine;
 

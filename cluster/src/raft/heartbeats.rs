@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use onggi_storage_engine::disk::WritePurpose;
 use onggi_storage_engine::env::spawn;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};

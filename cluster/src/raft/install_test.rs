@@ -10,9 +10,9 @@ use bytes::Bytes;
 use futures::FutureExt;
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
 use onggi_storage_engine::env::{Environment, OpenMode};
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::rocks::MemoryDatabase;
 use onggi_storage_engine::{EngineOptions, StorageEngine};
+use onggi_types::format::Record;
 use openraft::storage::RaftStateMachine;
 use tokio::sync::oneshot;
 

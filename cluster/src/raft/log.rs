@@ -11,9 +11,9 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt, stream};
-use onggi_storage_engine::error as engine;
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::log_store::LogStore;
+use onggi_types::error as engine;
+use onggi_types::format::Record;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};

@@ -3,8 +3,8 @@
 //! their answers. Every message begins with a version byte. In requests, the group comes next.
 
 use bytes::Bytes;
-use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder};
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use crate::id::GroupId;
@@ -289,7 +289,7 @@ pub struct HeartbeatAnswer {
 mod tests {
     use bytes::Bytes;
 
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::id::GroupId;
 
@@ -352,7 +352,7 @@ mod tests {
 mod append_message_tests {
     use bytes::Bytes;
 
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
     use openraft::raft::AppendEntriesResponse;
 
     use crate::id::GroupId;
@@ -435,7 +435,7 @@ mod append_message_tests {
 
 #[cfg(test)]
 mod heartbeat_message_tests {
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::id::GroupId;
 

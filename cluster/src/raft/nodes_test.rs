@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::log_store::LogState;
+use onggi_types::format::Record;
 use openraft::raft::VoteRequest;
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use onggi_storage_engine::disk::WritePurpose;
 use onggi_storage_engine::env::spawn;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;

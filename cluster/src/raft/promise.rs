@@ -7,8 +7,8 @@
 //! stays a voter, and so must not vote for itself either until it has caught up.
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::log_store::{LogState, LogStore};
+use onggi_types::format::Record;
 
 use super::format::LogIdRecord;
 use super::group::Group;

@@ -13,8 +13,8 @@
 use std::io;
 use std::sync::Arc;
 
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::metadata_store::{MetadataSnapshot, MetadataStore};
+use onggi_types::format::Record;
 use openraft::RaftSnapshotBuilder;
 
 use crate::error::{Error, ErrorKind, Result};

@@ -19,9 +19,9 @@ use bytes::Bytes;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode, spawn_blocking};
-use onggi_storage_engine::error::{Context, Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
 use onggi_storage_engine::rocks::KeyRange;
+use onggi_types::error::{Context, Error, Result};
+use onggi_types::format::{Decoder, Encoder, Level, Record};
 
 use super::format::AppliedRecord;
 use super::snapshot::GroupState;

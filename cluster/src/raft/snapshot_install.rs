@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use onggi_storage_engine::env::{OpenMode, spawn_blocking};
-use onggi_storage_engine::error::{self as engine, Context};
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_types::error::{self as engine, Context};
+use onggi_types::format::Record;
 
 use super::group_keys::GroupKeys;
 use super::snapshot_file::{BlockKind, SnapshotFile, SnapshotFiles, for_each_pair};

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use openraft::errors::{StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 use parking_lot::Mutex;

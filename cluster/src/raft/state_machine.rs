@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt};
 use onggi_storage_engine::env::spawn_blocking;
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::metadata_store::{MetadataBatch, MetadataStore};
+use onggi_types::format::Record;
 use openraft::OptionalSend;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use tokio::sync::OwnedSemaphorePermit;
@@ -310,7 +310,7 @@ fn apply_write(
 mod tests {
     use std::sync::Arc;
 
-    use onggi_storage_engine::format::Level;
+    use onggi_types::format::Level;
 
     use crate::format_level::{self, FormatLevel};
     use crate::id::{RequestId, TokenId};

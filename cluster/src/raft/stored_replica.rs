@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use onggi_storage_engine::StorageEngine;
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::log_store::{LogStore, LostLog};
+use onggi_types::format::Record;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 

@@ -8,7 +8,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use onggi_storage_engine::id::mix64;
+use onggi_types::id::mix64;
 use tokio::time::Instant;
 
 use crate::id::OwnerKey;

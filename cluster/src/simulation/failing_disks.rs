@@ -153,9 +153,8 @@ pub async fn check_nothing_is_damaged(world: &World) {
         let chunks = up.cluster.engine().chunk_store();
         for (blob, _) in chunks.blobs(None, usize::MAX).await.expect("looks") {
             for (number, _) in chunks.chunks_of(vec![blob]).await.expect("looks").remove(0) {
-                let is_damaged = |error: onggi_storage_engine::error::Error| {
-                    error.kind == onggi_storage_engine::error::ErrorKind::Corrupt
-                };
+                let is_damaged =
+                    |error: onggi_types::error::Error| error.kind == onggi_types::error::ErrorKind::Corrupt;
                 while chunks.read_from(blob.chunk(number), 0).await.is_err_and(is_damaged) {
                     assert!(world.elapsed() < end, "chunk {number} of {blob:?} stays damaged on node {}", id.0);
                     sleep(Duration::from_secs(1)).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_storage_engine::env::simulated_disk::Crash;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

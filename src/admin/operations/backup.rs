@@ -15,7 +15,7 @@ use onggi_cluster::id::{BlobId, UserId};
 use onggi_cluster::metadata::backup::{Pack, PackPayloads};
 use onggi_cluster::metadata::master_keys;
 use onggi_cluster::{Error as ClusterError, ErrorKind};
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use serde::Deserialize;
 
 use crate::AdminApi;

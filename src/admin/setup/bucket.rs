@@ -17,7 +17,7 @@ use onggi_s3::object::tagging::check_bucket_tags;
 use onggi_s3::object_lock;
 use onggi_services::access::policy::Policy;
 use onggi_services::{BucketName, Principal};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde_json::{Value as Json, json};
 
 use crate::setup::apply::{Run, existing, ignore_already_exists};

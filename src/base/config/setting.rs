@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use onggi_cluster::Tolerance;
 use onggi_cluster::membership::check_host_port;
-use onggi_cluster::placement::Tolerance;
 use onggi_cluster::{Code, SpreadBuckets};
 
 pub trait Setting: Sized {

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use onggi_cluster::Code;
+use onggi_cluster::Tolerance;
 use onggi_cluster::metadata::membership::disk_kind::DiskKind;
-use onggi_cluster::placement::Tolerance;
 
 use crate::config::section::section;
 use crate::config::setting::ByteSize;

@@ -1,7 +1,7 @@
 //! Why a data directory is not in use: a sentence for the operator, and the fault that decides how it is recovered.
 
 use onggi_storage_engine::disk::Poison;
-use onggi_storage_engine::error::{DiskFault, Error, ErrorKind};
+use onggi_types::error::{DiskFault, Error, ErrorKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdleReason {

@@ -19,7 +19,7 @@ use onggi_cluster::metadata::account::iam::{
 };
 use onggi_cluster::metadata::limits::BUCKET_TAGS;
 use onggi_cluster::metadata::object::Pairs;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::iam::answers::{Content, ListedIdentity};
 use crate::iam::{IamFault, Result};

@@ -17,7 +17,7 @@ use onggi_cluster::metadata::bucket::{self, BucketPolicyRecord, BucketRecord, De
 use onggi_cluster::metadata::named_key::DEFAULT_KEY;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::Author;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::Services;
 use crate::access::key_limits::KeyLimits;

@@ -31,7 +31,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::names::DRIVE_SUFFIX;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::{limits, named_key};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use pattern::{Match, Pattern};
 use pins::PinnedPolicy;
 

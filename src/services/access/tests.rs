@@ -3,7 +3,7 @@
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::acl::{Acl, GRANTS_MAX, Grant, Grantee, Permission};
 use onggi_cluster::metadata::bucket::{BucketPolicyRecord, Ownership, PublicAccessBlock};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde_json::{Value, json};
 
 use crate::access::policy::{Access, AccessTarget, Action, Policy, Requester};

@@ -18,7 +18,7 @@ use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_factors::passkey::{Assertion, Passkey, Site};
 use onggi_factors::totp;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use sha2::{Digest, Sha256};
 
 use crate::accounts::grants::require_account_manager;

@@ -26,7 +26,7 @@ use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;

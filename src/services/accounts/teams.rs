@@ -16,7 +16,7 @@ use onggi_cluster::metadata::names::check_team_name;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
 use crate::accounts::user_name;

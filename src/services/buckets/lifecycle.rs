@@ -11,7 +11,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::ObjectWritten;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::access::principal::Principal;
 use crate::error::Result;

@@ -14,7 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::access::principal::Principal;
 use crate::access::principal::Secret;

@@ -16,7 +16,7 @@ use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
 use onggi_cluster::metadata::tree::SessionKind;
 use onggi_cluster::metadata::upload::{self, NewPart};
-use onggi_storage_engine::format::Record as _;
+use onggi_types::format::Record as _;
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;

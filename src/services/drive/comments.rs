@@ -11,7 +11,7 @@ use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, TreeChange};
 use onggi_cluster::metadata::tree::comments::{self, CommentChange, CommentRecord, MENTIONS_MAX};
 use onggi_cluster::metadata::tree::query;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use sha2::{Digest, Sha256};
 
 use crate::drive::actor::Actor;

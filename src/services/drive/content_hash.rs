@@ -17,7 +17,7 @@ use onggi_cluster::metadata::object::ETag;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord};
 use onggi_storage_engine::env::spawn;
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_types::format::{Decoder, Encoder, Record};
 use parking_lot::Mutex;
 use sha2::digest::common::hazmat::{SerializableState, SerializedState};
 use sha2::{Digest, Sha256};
@@ -64,7 +64,7 @@ impl Record for ContentHash {
         encoder.raw(&SerializableState::serialize(&self.whole));
     }
 
-    fn decode_fields(_: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
+    fn decode_fields(_: u8, decoder: &mut Decoder<'_>) -> onggi_types::error::Result<Self> {
         Ok(Self {
             bytes: decoder.u64()?,
             crc: RunningCrc::resume(decoder.u32()?),
@@ -109,11 +109,11 @@ impl ContentHash {
     }
 }
 
-fn decode_hasher<H: SerializableState>(decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<H> {
+fn decode_hasher<H: SerializableState>(decoder: &mut Decoder<'_>) -> onggi_types::error::Result<H> {
     let mut state = SerializedState::<H>::default();
     let bytes = state.len();
     state.copy_from_slice(decoder.raw(bytes)?);
-    H::deserialize(&state).map_err(|_| onggi_storage_engine::error::Error::corrupt("decode: not the state of a hash"))
+    H::deserialize(&state).map_err(|_| onggi_types::error::Error::corrupt("decode: not the state of a hash"))
 }
 
 /// Hashes `piece`, which follows after `at` bytes. Calls `completed` for every block that it completes.
@@ -180,7 +180,7 @@ impl Record for PieceDigests {
         });
     }
 
-    fn decode_fields(_: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
+    fn decode_fields(_: u8, decoder: &mut Decoder<'_>) -> onggi_types::error::Result<Self> {
         Ok(Self {
             bytes: decoder.u64()?,
             crc32c: decoder.u32()?,

@@ -16,7 +16,7 @@ use onggi_cluster::metadata::tree::command::{At, Below, SeenEntry, TreeChange};
 use onggi_cluster::metadata::tree::dav::{self, DavLock, DavRecord};
 use onggi_cluster::metadata::tree::{self, EntryName, TreePath};
 use onggi_cluster::metadata::view::{KeyRange, MetadataView};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::actor::{Actor, TreeScope};
 use super::entries::Entry;

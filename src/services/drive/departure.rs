@@ -16,7 +16,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::TreeChange;
 use onggi_cluster::metadata::tree::{self, Author};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::{Instant, timeout_at};
 
 use super::{bucket_names, space};

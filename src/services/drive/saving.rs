@@ -8,7 +8,7 @@ use onggi_cluster::metadata::tree::EntryName;
 use onggi_cluster::metadata::tree::command::{At, SaveFile, TreeChange};
 use onggi_cluster::metadata::tree::dav::DavProperty;
 use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_draft_of, is_helper, is_random};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::drive::DriveService;
 use crate::drive::activity::{ActivityItem, ActivityPage};

@@ -19,7 +19,7 @@ use onggi_cluster::metadata::tree::command::{AppendSession, CreateSession, Finis
 use onggi_cluster::metadata::tree::{self, SessionKind, SessionPartRecord, SessionRecord};
 use onggi_cluster::metadata::upload::NewPart;
 use onggi_storage_engine::env::spawn;
-use onggi_storage_engine::format::Record as _;
+use onggi_types::format::Record as _;
 
 use super::DriveService;
 use super::actor::Actor;
@@ -348,7 +348,7 @@ impl DriveService {
         let parts =
             self.read_within(actor, move |view, reach| tree::query::session_parts(view, reach.tree, session)).await?;
         let digests = |(number, part): (u16, SessionPartRecord)| Ok((number, PieceDigests::from_bytes(&part.state)?));
-        let pieces: Result<Vec<_>, onggi_storage_engine::error::Error> = parts.into_iter().map(digests).collect();
+        let pieces: Result<Vec<_>, onggi_types::error::Error> = parts.into_iter().map(digests).collect();
         Ok(pieces.map_err(onggi_cluster::Error::from)?)
     }
 

@@ -2,8 +2,8 @@
 
 use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::tree::command::WriteMode;
-use onggi_storage_engine::error::{Error, Result as FormatResult};
-use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
+use onggi_types::error::{Error, Result as FormatResult};
+use onggi_types::format::{Decoder, Encoder, Level, Record};
 
 use super::actor::Member;
 use super::attributes::Attributes;

@@ -17,7 +17,7 @@ use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, Trans
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{self, CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::accounts::user_name;
 use crate::drive::actor::Actor;

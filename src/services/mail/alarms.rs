@@ -11,7 +11,7 @@ use onggi_cluster::metadata::mail::query::{self, Recipient};
 use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
 use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Failure;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::timeout;
 
 use crate::mail::{FILE_CHARS_MAX, MailService, TEXT_CHARS_MAX, commit};

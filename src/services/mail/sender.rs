@@ -14,7 +14,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{MailComposer, Note};
 use onggi_mail::smtp::{Failure, Smtp};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

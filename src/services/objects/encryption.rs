@@ -19,7 +19,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::replication;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::upload::UploadRecord;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::error::{Error, Result};
 use crate::fresh;

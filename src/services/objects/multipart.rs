@@ -19,7 +19,7 @@ use onggi_cluster::metadata::object::{
 use onggi_cluster::metadata::outcome::{ObjectWritten, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::upload::{self, CompleteUpload, NewPart, PartRecord, PartReference, UploadRecord};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::body::Body;
 use super::bucket_view::{self, DriveKey};

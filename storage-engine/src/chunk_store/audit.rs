@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use onggi_types::error::{Context, Error, ErrorKind, Result};
+
 use super::layout::ExtentId;
 use super::open_files::OpenFiles;
 use super::store::Store;
 use crate::disk::NAME;
 use crate::env::OpenMode;
-use crate::error::{Context, Error, ErrorKind, Result};
 
 impl Store {
     /// Marks the chunks of extents whose files were removed as missing. The file handles stay open, so the chunks can

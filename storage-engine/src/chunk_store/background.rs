@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use onggi_types::error::{ErrorKind, Result};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 use crate::chunk_store::garbage_collector::{GarbageCollector, GarbageStep, Pace};
 use crate::chunk_store::scrubber::{ScrubStep, Scrubber};
 use crate::chunk_store::store::{Store, on_blocking_thread};
-use crate::error::{ErrorKind, Result};
 use crate::jobs::supervise;
 use crate::rocks::Rocks;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::ErrorKind;
+use onggi_types::id::{BlobId, OwnerKey};
 use tokio_util::sync::CancellationToken;
 
 use super::reader::Caching;
 use super::{ChunkStore, ChunkStoreOptions};
 use crate::disk::{Health, Poison, Reserve};
 use crate::env::Environment;
-use crate::error::ErrorKind;
-use crate::id::{BlobId, OwnerKey};
 use crate::rocks::{Rocks, RocksOptions};
 
 const DISK: [u8; 16] = *b"drive under test";

@@ -5,13 +5,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use onggi_types::error::{ErrorKind, Result};
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use proptest::test_runner::{Config, TestRunner};
 
 use super::ChunkStoreOptions;
 use super::test_bed::{Promise, TestBed, options};
 use crate::env::simulated_disk::Crash;
-use crate::error::{ErrorKind, Result};
 
 const HISTORIES: u32 = 400;
 const CRASH_STATES_MIN: u64 = 1_000;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use onggi_types::error::ErrorKind;
+use onggi_types::id::ChunkId;
+
 use super::ChunkStoreOptions;
 use super::index_store::MemoryIndexStore;
 use super::layout::{ExtentId, frame_bytes};
 use super::test_bed::{Promise, TestBed, open, open_with, options, payload};
 use crate::env::simulated_disk::{Crash, Fuse};
 use crate::env::{FileSystem, OpenMode};
-use crate::error::ErrorKind;
-use crate::id::ChunkId;
 
 const PAYLOAD_BYTES: u32 = 70_000;
 

@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use onggi_types::error::{Error, ErrorKind, Result};
+use onggi_types::id::ChunkId;
 
 use crate::chunk_store::Counters;
 use crate::chunk_store::index::{ChunkLocation, DurableFrame, Index};
@@ -22,8 +24,6 @@ use crate::chunk_store::reader::{Caching, ReadFault, Verified, read_range};
 use crate::chunk_store::store::lock;
 use crate::disk::Poison;
 use crate::env::DiskFile;
-use crate::error::{Error, ErrorKind, Result};
-use crate::id::ChunkId;
 
 pub struct Extent {
     pub id: ExtentId,
@@ -338,10 +338,9 @@ fn for_each_block<'a>(payload: &'a [Bytes], mut visit: impl FnMut(u32, &[&'a [u8
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use onggi_types::id::{BlobId, OwnerKey};
 
     use crate::chunk_store::extent::Frame;
-
-    use crate::id::{BlobId, OwnerKey};
 
     #[test]
     fn checksums_do_not_depend_on_how_the_payload_is_cut() {

@@ -1,7 +1,8 @@
 //! A full disk: appends are refused, nothing is lost, reads and deletes continue, and freed space is used again.
 
+use onggi_types::error::ErrorKind;
+
 use super::test_bed::{Promise, TestBed};
-use crate::error::ErrorKind;
 
 /// Appends until there is no space. Returns the number of blobs that fit.
 fn fill(bed: &mut TestBed) -> usize {

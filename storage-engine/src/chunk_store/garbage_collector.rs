@@ -9,6 +9,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use onggi_types::error::{Context, Result};
+use onggi_types::id::ChunkId;
+
 use super::holes::hole_bytes;
 use super::index::Origin;
 use super::lane::Appended;
@@ -19,8 +22,6 @@ use crate::chunk_store::extent::{Frame, FrameScan};
 use crate::chunk_store::index::{ChunkLocation, ExtentRecord};
 use crate::disk::tolerated_garbage;
 use crate::env::{DiskFile, OpenMode};
-use crate::error::{Context, Result};
-use crate::id::ChunkId;
 
 /// Bytes to process between two syncs. Enough to be worth a sync, and few enough to keep the rate limit smooth.
 const STEP_BYTES_MAX: u64 = 8 << 20;

@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use onggi_types::error::ErrorKind;
+
 use super::ChunkStoreOptions;
 use super::scrubber::Scrubber;
 use super::test_bed::{TestBed, options};
-use crate::error::ErrorKind;
 
 fn hard_disk() -> ChunkStoreOptions {
     ChunkStoreOptions { rotates: true, lanes: 4, extent_bytes_max: 1 << 30, preallocation_bytes: 8 << 20, ..options() }

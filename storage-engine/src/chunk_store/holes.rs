@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
+use onggi_types::error::{Error, ErrorKind, Result};
+
 use super::index::ChunkLocation;
 use super::layout::{ExtentId, FRAME_HEADER_BYTES, FrameHeader, FramePosition};
 use super::store::Store;
 use crate::env::{DiskFile, OpenMode};
-use crate::error::{Error, ErrorKind, Result};
 
 const PAGE_BYTES: u64 = 4096;
 

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex};
 
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder, Record};
+use onggi_types::id::{BlobId, ChunkId};
+
 use crate::chunk_store::holes::hole_bytes;
 use crate::chunk_store::index_store::{IndexStore, IndexWrite};
 use crate::chunk_store::layout::{EXTENT_HEADER_BYTES, ExtentId, frame_bytes};
 use crate::chunk_store::store::lock;
-use crate::error::{Error, Result};
-use crate::format::{Decoder, Encoder, Record};
-use crate::id::{BlobId, ChunkId};
 
 pub struct Index {
     store: Arc<dyn IndexStore>,

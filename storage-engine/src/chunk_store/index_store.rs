@@ -5,8 +5,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use onggi_types::error::Result;
 
-use crate::error::Result;
 use crate::rocks::{ColumnFamily, Direction, Durability, KeyRange, Rocks};
 
 #[cfg(test)]

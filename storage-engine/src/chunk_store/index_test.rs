@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use expect_test::{Expect, expect};
+use onggi_types::id::{BlobId, ChunkId, OwnerKey};
 
 use super::index::{DurableFrame, Index, Origin};
 use super::index_store::MemoryIndexStore;
 use super::layout::{EXTENT_HEADER_BYTES, ExtentId, frame_bytes};
 use crate::chunk_store::index::ChunkLocation;
 use crate::env::simulated_disk::Fuse;
-use crate::id::{BlobId, ChunkId, OwnerKey};
 
 const PAYLOAD_BYTES: u32 = 1_000;
 

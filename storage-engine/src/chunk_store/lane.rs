@@ -6,6 +6,9 @@
 use std::io;
 use std::sync::Arc;
 
+use onggi_types::error::{Context, Error, ErrorKind, Result};
+use onggi_types::id::ChunkId;
+
 use super::extent::Extent;
 use super::index::{DurableFrame, Origin};
 use super::layout::{EXTENT_HEADER_BYTES, ExtentHeader, ExtentId, FramePosition, frame_bytes};
@@ -13,8 +16,6 @@ use super::store::Store;
 use crate::chunk_store::extent::Frame;
 use crate::chunk_store::index::ChunkLocation;
 use crate::env::OpenMode;
-use crate::error::{Context, Error, ErrorKind, Result};
-use crate::id::ChunkId;
 
 /// A lane preallocates at most 1/N of the stored bytes and of the free space. Other lanes cannot use that space, so
 /// with more a disk would refuse bodies although it has space.

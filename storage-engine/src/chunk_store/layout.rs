@@ -6,7 +6,7 @@
 //! and offset, and the checksum of a block includes chunk and block number. So intact bytes in the wrong place are
 //! refused.
 
-use crate::id::ChunkId;
+use onggi_types::id::ChunkId;
 
 pub const EXTENT_HEADER_BYTES: u64 = 4096;
 pub const FRAME_HEADER_BYTES: u64 = 64;
@@ -204,9 +204,9 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
+    use onggi_types::id::{BlobId, OwnerKey};
 
     use super::*;
-    use crate::id::{BlobId, OwnerKey};
 
     const DISK: DiskId = *b"0123456789abcdef";
 

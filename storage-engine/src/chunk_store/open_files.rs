@@ -6,10 +6,11 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use onggi_types::error::{Context, Result};
+
 use super::layout::ExtentId;
 use crate::chunk_store::store::lock;
 use crate::env::{DiskFile, FileSystem, OpenMode};
-use crate::error::{Context, Result};
 
 pub struct OpenFiles {
     directory: PathBuf,

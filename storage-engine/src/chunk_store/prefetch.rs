@@ -8,12 +8,12 @@ use std::io::IoSliceMut;
 use std::ops::Range;
 use std::sync::Arc;
 
+use onggi_types::id::{BlobId, ChunkId};
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::chunk_store::ChunkStore;
 use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::env::DiskFile;
-use crate::id::{BlobId, ChunkId};
 
 /// The most chunks in one run. Bodies that were written at the same time may be interleaved on the disk, and each chunk
 /// then costs a seek.

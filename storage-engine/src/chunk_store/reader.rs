@@ -9,13 +9,13 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::{Error, ErrorKind, Result, is_resource_exhaustion};
+use onggi_types::id::{BlobId, ChunkId, mix64};
 
 use crate::chunk_store::index::ChunkLocation;
 use crate::chunk_store::layout::{BLOCK_BYTES, BlockHasher, CHECKSUM_BYTES, block_offset, block_payload_bytes};
 use crate::chunk_store::store::{Store, lock};
 use crate::env::{Buffer, DIRECT_READ_BYTES_MIN, DiskFile};
-use crate::error::{Error, ErrorKind, Result, is_resource_exhaustion};
-use crate::id::{BlobId, ChunkId, mix64};
 
 /// The most attempts to find and read a chunk. The garbage collector may move a chunk between the lookup and the
 /// opening of the file, but not this often in a row.
@@ -356,9 +356,10 @@ impl Quarantine {
 mod tests {
     use std::ops::Range;
 
+    use onggi_types::id::{BlobId, ChunkId, OwnerKey};
+
     use super::Caching::{Bypass, Keep, Only};
     use super::{BUSY_READ, DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR_MS, SLOW_READ};
-    use crate::id::{BlobId, ChunkId, OwnerKey};
 
     const PIECE: Range<u32> = 0..1 << 20;
 

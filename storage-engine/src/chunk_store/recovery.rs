@@ -10,6 +10,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use onggi_types::error::{Context, Error, ErrorKind, Result};
+use onggi_types::id::ChunkId;
+
 use super::index::{DurableFrame, Index, Origin};
 use super::index_store::IndexStore;
 use super::layout::{EXTENT_HEADER_BYTES, ExtentHeader, ExtentId, HeaderFault};
@@ -21,8 +24,6 @@ use crate::chunk_store::extent::FrameScan;
 use crate::chunk_store::index::{ChunkLocation, ExtentRecord};
 use crate::disk::Poison;
 use crate::env::{DiskFile, Environment, OpenMode};
-use crate::error::{Context, Error, ErrorKind, Result};
-use crate::id::ChunkId;
 
 /// Maximum number of frames in one batch of the index.
 const BATCH_FRAMES_MAX: usize = 1_000;

@@ -5,6 +5,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use onggi_types::error::{ErrorKind, Result};
+use onggi_types::format::{Decoder, Encoder, Record};
+use onggi_types::id::ChunkId;
+
 use super::layout::{EXTENT_HEADER_BYTES, ExtentId};
 use super::reader::{Caching, Verified, read_range};
 use super::store::Store;
@@ -12,9 +16,6 @@ use crate::chunk_store::ScrubStatus;
 use crate::chunk_store::extent::FrameScan;
 use crate::chunk_store::index::{ChunkLocation, scrub_key};
 use crate::env::DiskFile;
-use crate::error::{ErrorKind, Result};
-use crate::format::{Decoder, Encoder, Record};
-use crate::id::ChunkId;
 use crate::rocks::{Rocks, Verification};
 
 /// Bytes to read in one step.

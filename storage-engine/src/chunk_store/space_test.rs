@@ -1,10 +1,11 @@
 //! The space of freed chunks comes back, however full the disk is: by holes, and by compaction where there are none.
 
+use onggi_types::error::ErrorKind;
+
 use super::garbage_collector::{GarbageCollector, GarbageStep};
 use super::test_bed::{Promise, TestBed, options};
 use super::{ChunkStoreOptions, holes};
 use crate::env::simulated_disk::Crash;
-use crate::error::ErrorKind;
 
 const RESERVE_BYTES: u64 = 1_000_000;
 

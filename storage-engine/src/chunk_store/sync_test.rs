@@ -6,6 +6,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use onggi_types::error::{ErrorKind, Result};
+use onggi_types::id::{BlobId, OwnerKey};
+
 use super::ChunkStore;
 use super::extent::{Extent, SyncContext};
 use super::index::{DurableFrame, Index, Origin};
@@ -17,8 +20,6 @@ use crate::chunk_store::index::ChunkLocation;
 use crate::disk::{Health, Poison, Reserve};
 use crate::env::DiskFile;
 use crate::env::simulated_disk::Fuse;
-use crate::error::{ErrorKind, Result};
-use crate::id::{BlobId, OwnerKey};
 use crate::rocks::{MemoryDatabase, Rocks};
 
 /// Long enough to notice a waiter that is released too early.
@@ -162,7 +163,7 @@ fn a_failure_elsewhere_during_a_sync_takes_its_success_away() {
     let bench = Bench::new();
     let waiter = bench.sync(bench.write(0));
     bench.began.recv_timeout(LATE).expect("sync began");
-    bench.poison.set(crate::error::Error::new(ErrorKind::DiskFailed, "sync log"));
+    bench.poison.set(onggi_types::error::Error::new(ErrorKind::DiskFailed, "sync log"));
     bench.end.send(Ok(())).expect("sync listens");
     assert!(waiter.recv_timeout(LATE).expect("released").is_err());
 }

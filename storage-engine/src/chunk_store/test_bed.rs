@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use onggi_types::error::{ErrorKind, Result};
+use onggi_types::id::{BlobId, ChunkId, OwnerKey};
 
 use super::garbage_collector::{GarbageCollector, GarbageStep};
 use super::index_store::MemoryIndexStore;
@@ -19,8 +21,6 @@ use crate::chunk_store::index::ExtentRecord;
 use crate::disk::Poison;
 use crate::env::simulated_disk::{Crash, Fuse, SimulatedDisk};
 use crate::env::{Clock, Environment, SystemRandom};
-use crate::error::{ErrorKind, Result};
-use crate::id::{BlobId, ChunkId, OwnerKey};
 
 pub const DISK: [u8; 16] = *b"drive under test";
 

@@ -3,9 +3,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use onggi_types::error::{Error, ErrorKind, Result};
+
 use super::{Disk, Health, Reserve, WritePurpose};
 use crate::env::{DiskFile, Environment, FileSystem, OpenMode, RealDisk};
-use crate::error::{Error, ErrorKind, Result};
 
 const RESERVE: Reserve = Reserve { store_bytes: 1000, change_bytes: 100, vote_bytes: 10 };
 

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use onggi_types::error::{DiskFault, Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::calls::{Activity, InFlightCalls, IoGuard};
 use crate::disk::health::REFRESH_INTERVAL;
 use crate::disk::threads::{DiskThreadLimits, DiskThreadPermit, DiskWorkKind};
-use crate::error::{DiskFault, Error, ErrorKind, Result};
 
 /// A write or sync counts as hung after this many intervals. Intervals are counted instead of measuring time, because
 /// time also passes while the process is suspended.
@@ -174,8 +174,9 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
 
+    use onggi_types::error::{Error, ErrorKind};
+
     use crate::disk::Poison;
-    use crate::error::{Error, ErrorKind};
 
     fn has_failed(poison: &Poison) -> bool {
         pin!(poison.wait()).poll(&mut Context::from_waker(Waker::noop())).is_ready()

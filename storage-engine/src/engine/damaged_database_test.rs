@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::DiskFault;
+use onggi_types::id::{BlobId, ChunkId, OwnerKey};
 
 use crate::env::Environment;
-use crate::error::DiskFault;
-use crate::id::{BlobId, ChunkId, OwnerKey};
 use crate::log_store::LostLog;
 use crate::rocks::{remove_replaced, replaced_database_bytes};
 use crate::{EngineOptions, StorageEngine};

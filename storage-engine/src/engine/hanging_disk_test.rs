@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::{Error, ErrorKind, Result};
+use onggi_types::id::{BlobId, OwnerKey};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, advance, timeout};
 
 use crate::disk::threads::THREADS_MAX;
 use crate::env::simulated_disk::{Fuse, SimulatedDisk};
 use crate::env::{Clock, Environment, SystemClock};
-use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, OwnerKey};
 use crate::rocks::MemoryDatabase;
 use crate::{EngineOptions, StorageEngine};
 

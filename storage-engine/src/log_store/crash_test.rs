@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use onggi_types::error::ErrorKind;
 
 use super::{LogState, LogStore, LogStoreOptions};
 use crate::disk::Poison;
 use crate::env::simulated_disk::{Crash, Fuse, SimulatedDisk};
 use crate::env::{Environment, simulation};
-use crate::error::ErrorKind;
 use crate::rocks::{ColumnFamily, Durability, MemoryDatabase, Rocks, RocksOptions};
 
 const GROUPS: u32 = 3;
@@ -266,11 +266,11 @@ async fn next_of_empty(store: &LogStore, group: u32) -> u64 {
     next
 }
 
-fn open(directory: &Path) -> crate::error::Result<(Rocks, LogStore)> {
+fn open(directory: &Path) -> onggi_types::error::Result<(Rocks, LogStore)> {
     open_on(directory, false)
 }
 
-fn open_on(directory: &Path, rotates: bool) -> crate::error::Result<(Rocks, LogStore)> {
+fn open_on(directory: &Path, rotates: bool) -> onggi_types::error::Result<(Rocks, LogStore)> {
     let poison = Poison::default();
     // RocksDB reserves as much space for a log as for a memtable, which takes time on an in-memory file system.
     let rocks_options = RocksOptions { write_buffer_bytes: 8 << 20, rotates, ..RocksOptions::default() };

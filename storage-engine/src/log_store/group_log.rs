@@ -6,8 +6,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-
-use crate::error::{Error, ErrorKind, Result};
+use onggi_types::error::{Error, ErrorKind, Result};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogState {

@@ -1,9 +1,8 @@
 //! Keys of the log store. Numbers are big endian, so that the entries of a group are in the order of their indexes.
 
 use bytes::Bytes;
-
-use crate::error::Result;
-use crate::format::{Decoder, Encoder, Record};
+use onggi_types::error::Result;
+use onggi_types::format::{Decoder, Encoder, Record};
 
 /// Returns the key of an entry in `raft_log`: group (4) ‖ index (8).
 pub(super) fn entry(group: u32, index: u64) -> [u8; 12] {

@@ -2,13 +2,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use onggi_types::error::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{LogState, LogStore, LogStoreOptions};
 use crate::disk::Poison;
 use crate::env::Environment;
-use crate::error::{Error, ErrorKind, Result};
 use crate::rocks::{Rocks, RocksOptions};
 
 struct Bench {

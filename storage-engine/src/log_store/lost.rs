@@ -1,8 +1,8 @@
 //! Lost logs: the records that a new database gets in place of the logs of a damaged database.
 
 use bytes::Bytes;
+use onggi_types::error::Result;
 
-use crate::error::Result;
 use crate::log_store::key::{self, State};
 use crate::rocks::{ColumnFamily, Durability, Rocks};
 

@@ -7,9 +7,9 @@ use std::collections::hash_map::Entry;
 use std::ops::Range;
 
 use bytes::Bytes;
+use onggi_types::error::{Context, Error, Result};
+use onggi_types::format::Record;
 
-use crate::error::{Context, Error, Result};
-use crate::format::Record;
 use crate::log_store::group_log::GroupLog;
 use crate::log_store::key::{self, PurgedRecord, State};
 use crate::log_store::{self, Shared};

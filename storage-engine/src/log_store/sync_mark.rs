@@ -12,8 +12,9 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use onggi_types::error::{Context, Error, Result};
+
 use crate::env::{DiskFile, FileSystem, OpenMode};
-use crate::error::{Context, Error, Result};
 
 const NAME: &str = "log-mark";
 const MAGIC: &[u8; 8] = b"ONGGIMRK";

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 
+use onggi_types::error::{Context, Result};
+use onggi_types::format::Record;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -17,8 +19,6 @@ use super::Shared;
 use super::group_commit::GroupCommit;
 use super::key::{self, State};
 use super::sync_mark::SyncMark;
-use crate::error::{Context, Result};
-use crate::format::Record;
 use crate::log_store;
 use crate::log_store::key::PurgedRecord;
 use crate::log_store::queue::{Change, Message, Request};

@@ -1,6 +1,7 @@
+use onggi_types::id::{BlobId, OwnerKey};
+
 use super::MetadataStore;
 use crate::disk::Poison;
-use crate::id::{BlobId, OwnerKey};
 use crate::rocks::{Direction, KeyRange, Rocks, RocksOptions};
 
 fn open(directory: &tempfile::TempDir) -> MetadataStore {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use onggi_types::id::mix64;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use super::compactor::{BlobFile, Compactor, oldest_to_rewrite};
 use super::{ColumnFamily, Direction, Durability, KeyRange, Rocks, RocksOptions};
 use crate::disk::{Health, Reserve};
 use crate::env::{DiskFile, FileSystem, OpenMode};
-use crate::id::mix64;
 
 const PAYLOADS: ColumnFamily = ColumnFamily::InlinePayload;
 const PAYLOAD_BYTES: u64 = 16 << 10;

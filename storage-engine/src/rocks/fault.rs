@@ -2,9 +2,10 @@
 //!
 //! Invariant: a failed sync is always a failed disk, whatever its cause.
 
+use onggi_types::error::{DiskFault, Error, ErrorKind, Result};
+
 use super::overlay::{MergedScan, OverlayScan};
 use super::{Rocks, backend};
-use crate::error::{DiskFault, Error, ErrorKind, Result};
 
 /// The prefixes of RocksDB's messages for a failed sync.
 const SYNCS: [&str; 3] = ["While fsync", "While fdatasync", "While sync_file_range"];
@@ -105,9 +106,9 @@ impl<'a> Scan<'a> {
 
 #[cfg(test)]
 mod tests {
+    use onggi_types::error::ErrorKind::{Corrupt, DiskFailed, Exhausted, Full};
     use rocksdb::ErrorKind::{Corruption, IOError};
 
-    use crate::error::ErrorKind::{Corrupt, DiskFailed, Exhausted, Full};
     use crate::rocks::fault::classify;
 
     #[test]

@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use onggi_types::error::{Context, Error, ErrorKind, Result};
+use onggi_types::format::{Decoder, Encoder};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statfs};
 
 use super::ColumnFamily;
 use super::overlay::Change;
 use crate::env::{FileSystem, RealDisk};
-use crate::error::{Context, Error, ErrorKind, Result};
-use crate::format::{Decoder, Encoder};
 
 const NAME: &str = "journal";
 const VERSION: u8 = 1;

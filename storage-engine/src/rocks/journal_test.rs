@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use onggi_types::error::{DiskFault, ErrorKind, Result};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::{ColumnFamily, Direction, Durability, KeyRange, Rocks, RocksOptions, Scan};
 use crate::disk::Poison;
 use crate::env::{FileSystem, RealDisk};
-use crate::error::{DiskFault, ErrorKind, Result};
 
 const LOG: ColumnFamily = ColumnFamily::RaftLog;
 const RECORDS: ColumnFamily = ColumnFamily::Metadata;

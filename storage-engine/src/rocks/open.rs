@@ -7,6 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use onggi_types::error::{Context, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 
 use super::compactor::Activity;
@@ -16,7 +17,6 @@ use super::wal_zeros::WalZeros;
 use super::{Database, Durability, Rocks, RocksOptions, RocksState, as_damage, fault, wal_tail};
 use crate::disk::{JournalSpace, Poison};
 use crate::env::{FileSystem, ProcessLock, RealDisk};
-use crate::error::{Context, Error, ErrorKind, Result};
 
 /// The free inodes that RocksDB needs for the files that it creates when it opens, and at its first flush.
 const FREE_INODES_MIN: u64 = 32;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use onggi_types::error::Result;
 use parking_lot::RwLock;
 
 use super::{ColumnFamily, Direction, KeyRange, backend};
-use crate::error::Result;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {

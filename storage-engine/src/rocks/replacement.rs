@@ -8,9 +8,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use onggi_types::error::{Context, Error, Result};
+
 use super::{ColumnFamily, Durability, KeyRange, Rocks, RocksOptions, as_damage, database, fault};
 use crate::disk::Poison;
-use crate::error::{Context, Error, Result};
 
 const CURRENT: &str = "rocks";
 const NEW: &str = "rocks.new";

@@ -1,8 +1,9 @@
 use std::path::Path;
 
+use onggi_types::error::ErrorKind;
+
 use super::{ColumnFamily, Direction, Durability, KeyRange, Rocks, RocksOptions, WriteBatch};
 use crate::disk::Poison;
-use crate::error::ErrorKind;
 
 const META: ColumnFamily = ColumnFamily::Metadata;
 const LOG: ColumnFamily = ColumnFamily::RaftLog;
@@ -120,8 +121,8 @@ fn a_poisoned_disk_takes_no_write_and_answers_reads() {
     let poison = Poison::default();
     let rocks = Rocks::open(directory.path(), &RocksOptions::default(), poison.clone()).expect("opens");
     rocks.write(put(&rocks, META, b"key", b"value"), Durability::Unlogged).expect("writes");
-    poison.set(crate::error::Error::new(ErrorKind::DiskFailed, "sync extent"));
-    let kind = |result: crate::error::Result<()>| result.expect_err("refused").kind;
+    poison.set(onggi_types::error::Error::new(ErrorKind::DiskFailed, "sync extent"));
+    let kind = |result: onggi_types::error::Result<()>| result.expect_err("refused").kind;
     assert_eq!(kind(rocks.write(put(&rocks, META, b"k", b""), Durability::Unlogged)), ErrorKind::DiskFailed);
     assert_eq!(kind(rocks.write(put(&rocks, LOG, b"k", b""), Durability::Logged)), ErrorKind::DiskFailed);
     assert_eq!(kind(rocks.sync_log()), ErrorKind::DiskFailed);

@@ -1,8 +1,8 @@
 //! Scans: the entries of a key range, in the order of the keys or in reverse.
 
+use onggi_types::error::Result;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions};
 
-use crate::error::Result;
 use crate::rocks::fault::fault;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -243,7 +243,7 @@ impl Changes {
 
 impl Scan<'_> {
     /// The next key and value, or `None` at the end of the range.
-    pub fn next_entry(&mut self) -> crate::error::Result<Option<(&[u8], &[u8])>> {
+    pub fn next_entry(&mut self) -> onggi_types::error::Result<Option<(&[u8], &[u8])>> {
         match &mut self.0 {
             Kind::Rocks(scan) => scan.next_entry(),
             Kind::Memory(entries, direction) => {

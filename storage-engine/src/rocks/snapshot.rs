@@ -2,11 +2,11 @@
 #![allow(unsafe_code)] // One lifetime is extended, below, with its reason. The only unsafe code of the engine.
 
 use bytes::Bytes;
+use onggi_types::error::Result;
 use rocksdb::ReadTier;
 
 use super::overlay::{Lookup, Overlay, OverlayScan, Version};
 use super::{ColumnFamily, Direction, KeyRange, Moment, Rocks, Scan};
-use crate::error::Result;
 use crate::rocks::fault::fault;
 
 /// A view of the database at one moment. RocksDB cannot remove old data that a snapshot sees, so keep it for minutes,

@@ -5,8 +5,9 @@
 use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
+use onggi_types::error::{Context, Error, Result};
+
 use super::{ColumnFamily, KeyRange, Rocks, Scan};
-use crate::error::{Context, Error, Result};
 
 /// The manifest has the format of a write-ahead log (`wal_tail`).
 const BLOCK_BYTES: usize = 32 * 1024;

@@ -22,10 +22,10 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::view::{self, MetadataView, Overlay};
 use onggi_cluster::store_view::StoreView;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::format::{Level, Record};
 use onggi_storage_engine::metadata_store::MetadataStore;
 use onggi_storage_engine::rocks::KeyRange;
 use onggi_storage_engine::{EngineOptions, StorageEngine};
+use onggi_types::format::{Level, Record};
 use tokio::task::block_in_place;
 
 use super::objects::{self, BUCKET, SOURCE};

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::account::{AccessKeyRecord, ClusterRecord, GrantRecord, KeyMakerRecord, PasswordRecord, UserRecord, iam};
 use crate::error::Result;

@@ -2,7 +2,7 @@
 //! remembered requests and owner range, which are stored in the group's own records.
 //! Invariant: equal logs give equal records, including the group's own.
 
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use super::request_ring::RequestRing;
 use super::{Decided, Write};

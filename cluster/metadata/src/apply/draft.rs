@@ -1,7 +1,7 @@
 //! A draft collects the changes that one command makes if it is not refused: records, which the command can read back,
 //! the group's clock, and effects on payloads.
 
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use super::Write;
 use crate::apply::request_ring::DecisionsRecord;

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::command::Command;
 use crate::error::Result;

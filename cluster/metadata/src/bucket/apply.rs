@@ -1,7 +1,7 @@
 //! Buckets in their owner's group: creation, deletion, and changes of single tags.
 //! Cost: DeleteBucket is linear in the uploads, parts, events and remembered answers that are left, up to a limit for each.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;

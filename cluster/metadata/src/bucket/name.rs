@@ -1,7 +1,7 @@
 //! Bucket names and their owners, decided by the system group (docs/internals/data-layout.md, "Rules between records").
 //! Cost: a reservation counts the owner's buckets, `BUCKETS_PER_USER` at most.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::account;
 use crate::apply::{Decision, Draft};

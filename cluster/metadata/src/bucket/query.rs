@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::bucket::lock_check::{self, LockCheckResult};
 use crate::bucket::{BucketNameRecord, BucketPolicyRecord, BucketRecord, Counters, OwnerRecord};

@@ -3,7 +3,7 @@
 //! Cost: without a cached total for the group's present range, counting is linear in the user's keys.
 //! Invariant: a total that ends with the user's last key in the group is exact.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::OwnerRecord;

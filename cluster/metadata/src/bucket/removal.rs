@@ -8,7 +8,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::apply::release_spread_key;

@@ -1,6 +1,6 @@
 //! The commands of buckets, objects, uploads and grants.
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use super::*;
 use crate::account::{GrantKind, GrantRecord, RenewGrant, TouchGrant};

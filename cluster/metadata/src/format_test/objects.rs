@@ -1,7 +1,7 @@
 //! Samples of fields and changes that objects, uploads and buckets got after the first release.
 
 use expect_test::expect;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use super::{OWNER, REQUEST, Sample, UPLOAD, checksum, etag, headers, pairs, samples_of, upload, version_id};
 use crate::command::{Change, Command};

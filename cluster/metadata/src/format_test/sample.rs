@@ -3,7 +3,7 @@
 use std::fmt::{Debug, Write as _};
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::bucket::BucketSetting;
 use crate::command::{Change, Command};

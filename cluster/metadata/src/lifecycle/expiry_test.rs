@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use expect_test::{Expect, expect};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use proptest::prelude::*;
 
 use crate::bucket::{BucketSetting, Versioning};

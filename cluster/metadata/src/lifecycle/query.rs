@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::bucket::BucketRecord;
 use crate::error::Result;

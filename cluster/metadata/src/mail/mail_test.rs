@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::{AlarmNews, MailChange, MailKind, MailLanguage, MailNote, MailResult, QueuedMailRecord, query};
 use crate::account::person::PersonChange;

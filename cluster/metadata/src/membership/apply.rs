@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::id::{DiskId, GroupId, HostId, NodeId, TokenId};

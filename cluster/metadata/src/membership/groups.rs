@@ -8,7 +8,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::apply::request_ring::DecisionsRecord;
 use crate::apply::{Decision, Draft, Write};

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use expect_test::{Expect, expect};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::id::{NodeId, TokenId};
 use crate::key::GroupSpace;

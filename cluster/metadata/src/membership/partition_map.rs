@@ -2,8 +2,8 @@
 //! group. Which nodes hold a group, and which keys a user has (`spread`), is decided elsewhere.
 //! Invariant: the partitions cover all of the key space without gap or overlap, in ascending order.
 
-use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder, Record};
 
 use crate::id::{GroupId, OwnerKey};
 use crate::membership::RangeRecord;

@@ -2,7 +2,7 @@
 //! Cost: SettleEvents is linear in its events, and deleting a spread bucket in those that wait.
 //! Invariant: the row is written in the same batch as the change that it reports.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;

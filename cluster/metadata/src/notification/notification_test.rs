@@ -171,7 +171,7 @@ fn too_many_events_are_counted_and_not_kept() {
     let mut group = notified_group();
     let full = EventCounts { waiting: 99_999, ..EventCounts::default() };
     let place = OwnerSpace(owner()).event_counts("a");
-    group.records.put(place, onggi_storage_engine::format::Record::to_bytes(&full));
+    group.records.put(place, onggi_types::format::Record::to_bytes(&full));
     for key in ["in/1", "in/2", "in/3"] {
         put(&mut group, key);
     }

@@ -1,7 +1,7 @@
 //! Notifications: the rules of a bucket, the targets, and the events that wait for them.
 //! Cost: lists without a limit are linear in what they return.
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UserId};

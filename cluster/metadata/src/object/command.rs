@@ -1,8 +1,8 @@
 //! Changes of objects: what a write, a copy and a delete contain, and on which condition they are made.
 
 use bytes::Bytes;
-use onggi_storage_engine::error::Result;
-use onggi_storage_engine::format::{Decoder, Encoder};
+use onggi_types::error::Result;
+use onggi_types::format::{Decoder, Encoder};
 
 use crate::field::Field;
 use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId, VersionId};

@@ -1,7 +1,7 @@
 //! Object Lock: the lock of a version, the default of a bucket, and which changes they allow (docs/s3/lifecycle.md).
 
-use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder};
+use onggi_types::error::{Error, Result};
+use onggi_types::format::{Decoder, Encoder};
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::BucketRecord;

@@ -4,7 +4,7 @@
 //! Cost: releasing a manifest is linear in its parts.
 //! Invariant: a count is exactly the number of versions and parts whose records reference the bytes.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::error::{Error, ErrorKind, Result};

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use md5::{Digest, Md5};
-use onggi_storage_engine::format::{Encoder, Record};
+use onggi_types::format::{Encoder, Record};
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::Versioning;

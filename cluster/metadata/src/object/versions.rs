@@ -3,7 +3,7 @@
 //! Invariant: `object` holds the latest version unless that is a delete marker, and `version` holds all others. A row
 //! in `null_version` says that the null version is in `version`, and under which id.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::Decision;
 use crate::bucket::Versioning;

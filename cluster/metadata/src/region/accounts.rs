@@ -3,7 +3,7 @@
 //! Cost: linear in the regions, and in the keys of the user.
 //! Invariant: a name or an access key that belongs to somebody else stays as it is.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::account::{self, AccessKeyRecord, PasswordRecord, SetPassword, UserRecord};
 use crate::apply::{Decision, Draft};

@@ -3,7 +3,7 @@
 
 use std::ops::{ControlFlow, RangeInclusive};
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::account::{UserRecord, space};
 use crate::error::Result;

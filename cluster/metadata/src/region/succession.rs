@@ -50,7 +50,7 @@ fn move_user(draft: &mut Draft<'_>, home: &ClusterId, number: UserId, known: &Mi
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use onggi_storage_engine::format::Level;
+    use onggi_types::format::Level;
 
     use super::*;
     use crate::account;

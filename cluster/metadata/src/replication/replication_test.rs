@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 use proptest::prelude::*;
 
 use crate::bucket::{BucketSetting, Versioning};

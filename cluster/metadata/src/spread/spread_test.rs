@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use super::{KEYS_MAX, SpreadKeysRecord, buckets, is_user_key, is_within_user, keys_in, keys_of, window};
 use crate::apply::{Applier, Write};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::bucket::Counters;
 use crate::id::{EntryId, UploadId, UserId};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use proptest::prelude::*;
 
 use crate::id::{BlobId, BucketId, EntryId, NodeId, UploadId, UserId};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use md5::{Digest, Md5};
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::{BucketDraft, signed};

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::Result;
 use crate::id::{BlobId, BucketId, OwnerKey, UploadId};

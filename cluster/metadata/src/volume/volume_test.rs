@@ -145,7 +145,7 @@ fn old_bytes_become_volumes_where_they_are_and_only_once() {
 #[test]
 fn a_volume_switches_its_code_when_all_new_shards_are_finished_and_uses_no_number_twice() {
     let mut group = cluster();
-    group.level = onggi_storage_engine::format::Level(3);
+    group.level = onggi_types::format::Level(3);
     let volume = VolumeId(1);
     group.commit_system(SystemChange::CreateVolumes {
         last: VolumeId(0),

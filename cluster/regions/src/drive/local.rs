@@ -29,7 +29,7 @@ use onggi_metadata::tree::twins::{MarkRecord, other_drive_id};
 use onggi_metadata::tree::{self, Author, EntryName, RevisionRecord, SessionKind};
 use onggi_metadata::upload::{NewPart, PartRecord};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use sha2::{Digest, Sha256};
 
 use crate::drive::observed_state::read_snapshot;

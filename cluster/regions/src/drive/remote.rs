@@ -14,7 +14,7 @@ use onggi_metadata::id::{ClusterId, EntryId, UserId};
 use onggi_metadata::region;
 use onggi_metadata::tree::twins::MarkRecord;
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::drive::local::{LocalDrive, Partner, find_drive};
 use crate::drive::{DriveAccess, NameRules};

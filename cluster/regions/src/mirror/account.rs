@@ -7,7 +7,7 @@ use onggi_metadata::id::{ClusterId, UserId};
 use onggi_metadata::region::{self, MirrorDigest, MirroredSettings};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::{Encoder, Level};
+use onggi_types::format::{Encoder, Level};
 use sha2::{Digest, Sha256};
 
 use crate::message::{OpenSecret, SentKey, SentUser};

@@ -23,7 +23,7 @@ use onggi_metadata::outcome::Outcome;
 use onggi_metadata::region::{self, HomeRevision, MirroredSettings, NewRegion, RegionAccountsRecord};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -21,7 +21,7 @@ use onggi_metadata::region::{
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::{MetadataView, record};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::fault::RegionFault;
 use crate::marks::require_level;

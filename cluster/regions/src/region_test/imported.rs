@@ -4,7 +4,7 @@ use onggi_metadata::id::VersionId;
 use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::import::{Origin, OriginId};
 use onggi_metadata::replication::DestinationId;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::region_test::*;
 use crate::{Compared, RegionComparison};

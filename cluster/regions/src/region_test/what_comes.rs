@@ -6,7 +6,7 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::object::lock::ObjectLock;
 use onggi_metadata::replication::{self, DestinationId, RefillOutbox, Replica, ReplicaObject};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::message::{
     FindVersions, OfferVersion, PieceStored, PutPiece, PutVersions, SentVersion, Target, VersionsFound, VersionsPut,

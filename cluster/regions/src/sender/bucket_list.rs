@@ -10,7 +10,7 @@ use onggi_metadata::id::{OwnerKey, UserId};
 use onggi_metadata::region::{self, MirrorDigest, MirroredSettings};
 use onggi_metadata::replication::{self, Destination};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use parking_lot::Mutex;
 
 use crate::fault::RegionFault;

@@ -21,7 +21,7 @@ use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::replication::source::{Source, SourceVersion};
 use onggi_metadata::replication::{Destination, PutReplica, ReplicaContent, SetReplicaTags};
 use onggi_metadata::upload::PartReference;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::time::Instant;
 
 use crate::link::{RegionBody, RegionCall, RegionMethod};

@@ -14,7 +14,7 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::replication::marks::{ClockRange, Mark, MarkChange, SentMarks};
 use onggi_metadata::replication::source::Source;
 use onggi_metadata::replication::{self, Destination, Settled};
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

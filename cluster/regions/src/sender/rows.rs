@@ -9,7 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use onggi_cluster::{ErrorKind, Result};
 use onggi_metadata::replication::source::Source;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::time::{Instant, sleep};
 
 use crate::comparison::NamedVersion;

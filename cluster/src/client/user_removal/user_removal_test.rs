@@ -1,6 +1,6 @@
 //! Removing users, and what prevents it.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::Route;
 use crate::client::bucket_steps::NewBucket;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::{FIRST, Nodes, get, make_bucket, put};
 use crate::id::{NodeId, UserId};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 
 use futures::future::join_all;
-use onggi_storage_engine::error as engine;
+use onggi_types::error as engine;
 use parking_lot::Mutex;
 
 use super::{FIRST, Nodes};

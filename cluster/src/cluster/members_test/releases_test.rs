@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::Instant;
 
 use super::{FIRST, Nodes, WAIT_MAX, get, make_bucket, put};

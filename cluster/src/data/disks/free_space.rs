@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::disk::{Health, WritePurpose};
-use onggi_storage_engine::error::ErrorKind as EngineErrorKind;
+use onggi_types::error::ErrorKind as EngineErrorKind;
 use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 

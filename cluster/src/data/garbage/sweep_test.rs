@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Clock;
-use onggi_storage_engine::format::Record;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_types::format::Record;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -150,7 +150,7 @@ mod tests {
 
     use bytes::Bytes;
     use expect_test::expect;
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
     use tokio::time::Instant;
 
     use crate::data::repair::backfills::{Backfills, FillReport, GroupFill, Request};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -174,7 +174,7 @@ impl TestNodes {
                 chunk_bytes: CHUNK_BYTES,
                 shard_bytes_min: 1024,
                 background_bodies_max: 64,
-                code: crate::data::Code::Auto,
+                code: crate::Code::Auto,
                 encryption: None,
             },
             repair_interval: Duration::from_secs(3600),

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Level;
 use onggi_storage_engine::metadata_store::MetadataStore;
+use onggi_types::format::Level;
 use parking_lot::Mutex;
 
 use crate::data::blob_changes::BlobLayout;

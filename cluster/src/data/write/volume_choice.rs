@@ -186,7 +186,7 @@ mod tests {
         let mut state = 7;
         for _ in 0..200 {
             let random = || {
-                state = onggi_storage_engine::id::mix64(state);
+                state = onggi_types::id::mix64(state);
                 state
             };
             match choose(&map, shards_max, &look, random).map_err(|error| error.kind())?.map(|set| set.holder) {
@@ -262,7 +262,7 @@ mod tests {
             let mut found = std::collections::BTreeSet::new();
             for _ in 0..200 {
                 let random = || {
-                    state = onggi_storage_engine::id::mix64(state);
+                    state = onggi_types::id::mix64(state);
                     state
                 };
                 found.insert(choose_for_small(&map, &set, &look, random).map_or(0, |set| match set.holder {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;

@@ -93,7 +93,7 @@ fn hosts(nodes: &[&NodeView]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use onggi_storage_engine::format::Record;
+    use onggi_types::format::Record;
 
     use crate::id::{GroupId, HostId, NodeId};
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
+use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::disk_roles::roles;
 use crate::client::placement::Placement;
-use crate::data::{Code, DiskSpaces, VolumeSizes};
+use crate::data::{DiskSpaces, VolumeSizes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId, VolumeId};
@@ -20,11 +21,11 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::{OLD_PARTS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeView, member_hosts};
-use crate::placement::tolerance::failures_to_keep;
+use crate::placement::tolerance::{self, failures_to_keep};
 use crate::placement::volumes::{
     DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, steps,
 };
-use crate::placement::{LoadReporter, NodeComponents, Tolerance};
+use crate::placement::{LoadReporter, NodeComponents};
 
 /// The first format level that has volumes.
 const LEVEL: Level = Level(2);
@@ -78,7 +79,7 @@ impl VolumeRebalancer {
         let aim = VolumeGoal { home, code: self.code, failures: placement.failures_to_tolerate };
         let has_safety_level = self.parts.metadata.level() >= SAFETY_LEVEL;
         let kept = failures_to_keep(aim.failures, &nodes, self.host.fast_disks());
-        let failures = self.tolerance.failures_after(kept, self.code, &nodes, home);
+        let failures = tolerance::tolerated_failures_after(self.tolerance, kept, self.code, &nodes, home);
         if has_safety_level && failures != aim.failures {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
@@ -205,7 +206,8 @@ mod tests {
         }
         let on_record: Vec<NodeView> =
             placement.nodes.values().map(|record| NodeView::in_placement(&placement, record, true)).collect();
-        let failures = |nodes: &[NodeView]| Tolerance::Auto.failures(Code::Auto, nodes, HostId(1));
+        let failures =
+            |nodes: &[NodeView]| tolerance::tolerated_failures(Tolerance::Auto, Code::Auto, nodes, HostId(1));
         assert_eq!([failures(&on_record), failures(&with_unreported_kinds(&on_record, &placement, &host))], [2, 1]);
 
         let outdated = |node| (node, DiskKindRecord { node, kind: DiskKind::Ssd, free_bytes_needed: None });

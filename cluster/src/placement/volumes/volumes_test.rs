@@ -6,9 +6,11 @@ mod balancing;
 mod kinds;
 mod recoding;
 
+use onggi_types::layout::Code;
+
 use super::{DiskView, VolumeGoal, VolumeStep, balance, home_host, steps, takes_new_blobs};
 use crate::client::placement::Placement;
-use crate::data::{Code, DiskSpace};
+use crate::data::DiskSpace;
 use crate::id::{HostId, NodeId, VolumeId};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, NodeRecord};

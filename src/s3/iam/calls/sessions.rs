@@ -22,7 +22,7 @@ use onggi_services::accounts::{AccountError, SignIn};
 use onggi_services::{
     Error, Principal, Secret, Services, account_id, federated_user_arn, iam_arn, identity_arn, parse_account_id,
 };
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::condition_keys;
 use crate::iam::answers::Content;

@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::access::policy::pattern;
 

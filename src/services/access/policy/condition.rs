@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use onggi_base::http::timestamp::parse_date;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::names::DRIVE_SUFFIX;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use percent_encoding::percent_decode_str;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

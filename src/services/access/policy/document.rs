@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::named_key;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::BucketName;
 use crate::access::policy::action::{self, Action, Scope};

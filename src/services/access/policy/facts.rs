@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use Kind::{Address, Arn, Bool, Date, Number, Text};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::access::key_limits::PRINCIPAL_TAG;
 use crate::access::policy::document::{Language, PolicyFault};

@@ -6,7 +6,7 @@ use std::slice;
 use onggi_cluster::id::UserId;
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_regions::{SentPolicy, TranslatedPolicy};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde_json::{Value, json};
 
 use super::Policy;

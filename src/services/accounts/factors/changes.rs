@@ -13,7 +13,7 @@ use onggi_cluster::metadata::account::factor::{
 use onggi_cluster::metadata::account::{self, SetPassword, UserRecord, iam};
 use onggi_factors::passkey::{Passkey, Site};
 use onggi_factors::totp;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 

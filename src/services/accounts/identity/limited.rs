@@ -13,7 +13,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use serde_json::json;
 
 use crate::access::key_limits::{AccessKeyScope, KeyLimits};

@@ -10,7 +10,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::person::{DirectoryGroup, PersonChange};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_ldap::{Group, Memberships, Person};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::Result;
 use crate::accounts::group_links::groups_named;

@@ -5,7 +5,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::PersonChange;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::accounts::ldap::sign_in::unavailable;
 use crate::accounts::ldap::{LdapService, Profile, Verdict};

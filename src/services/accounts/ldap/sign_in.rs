@@ -11,7 +11,7 @@ use onggi_cluster::metadata::account::{SetPassword, UserRecord};
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::timeout;
 
 use crate::accounts::group_links::groups_named;

@@ -14,7 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{MemberRecord, MemberRole};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::ShareService;
 use super::teams::ShareNote;

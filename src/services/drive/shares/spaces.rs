@@ -14,7 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::view::KeyRange;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::{Result, ShareError, ShareService};
 use crate::accounts::user_name;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use bytes::Bytes;
+use onggi_types::error::{Context, Result};
 
 use super::{IndexStore, IndexWrite, Visit};
 use crate::chunk_store::store::lock;
 use crate::env::simulated_disk::Fuse;
-use crate::error::{Context, Result};
 
 type Map = BTreeMap<Vec<u8>, Bytes>;
 

@@ -9,7 +9,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::{IamKind, IamUserRecord, LimitedKeyRecord, limited_key, limited_key_names};
 use crate::apply::Draft;

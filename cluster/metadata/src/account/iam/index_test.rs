@@ -1,6 +1,6 @@
 //! The IAM index and the lists: an account gives the same answers before it has its index, and after.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::tests::{ANN, change, create, group, key};
 use super::{

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use super::index::{self, Term};
 use super::{GROUP, IamUserRecord, MANAGED_POLICY, ROLE, iam_user};

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use super::VersionAlias;
 use crate::bucket::{BucketSetting, Versioning};

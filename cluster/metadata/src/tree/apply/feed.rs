@@ -3,7 +3,7 @@
 //! Invariant: an entry has one row, for its own last change, and a vacated place has one row, the newest. From format
 //! level 3 on, the row of a file is also in `file_change`.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::Decision;
 use crate::error::Result;

@@ -3,7 +3,7 @@
 //! Cost: linear in the revisions that are removed, `ROWS_MAX` at most.
 //! Invariant: no rename lets an entry skip the trash.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::Decision;
 use crate::error::Result;

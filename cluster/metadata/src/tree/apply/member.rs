@@ -3,7 +3,7 @@
 //! Cost: adding a member or a note reads the others, 1,000 at most.
 //! Invariant: changes that are not listed here are reserved for the owner.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::error::Result;

@@ -5,7 +5,7 @@
 //! Invariant: no path in a folder exceeds its bound. An entry can always take a path that is no longer than the one
 //! that it has, so paths that exceeded the limits before format level 3 can be moved up.
 
-use onggi_storage_engine::format::{Level, Record};
+use onggi_types::format::{Level, Record};
 
 use crate::apply::{Decision, Stop};
 use crate::error::Result;

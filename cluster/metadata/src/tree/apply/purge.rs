@@ -3,7 +3,7 @@
 //! Invariant: the totals of the trash are exact after every step. The totals of folders inside the purged item are not
 //! updated.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::Decision;
 use crate::error::Result;

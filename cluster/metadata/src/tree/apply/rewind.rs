@@ -4,7 +4,7 @@
 //! Cost: `ENTRIES_MAX` verdicts at most. A step ends early if they were costly, the draft is full, or a folder is still
 //! being measured (`path_limits`).
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::{Decision, Stop};
 use crate::error::Result;

@@ -4,7 +4,7 @@
 //! Cost: a save reads up to `LINKS_MAX` links, because links have no index by entry.
 //! Invariant: a save loses no contents, and moves no link or member from one entry to another.
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::apply::Decision;
 use crate::error::Result;

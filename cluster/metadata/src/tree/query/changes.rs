@@ -2,7 +2,7 @@
 //! whole come right after it, and entries that are in the trash by now are left out.
 //! Cost: the depth for each row of the page. If few rows are about the folder, a page reads up to `ROWS_MAX`.
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::EntryId;

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{EntryId, LinkId, UploadId, UserId};
@@ -249,7 +249,7 @@ pub fn all_members(view: &dyn MetadataView, space: TreeSpace) -> Result<Vec<(Ent
 
 /// Returns the first `limit` records of `range`, with their keys.
 pub(crate) fn page<R: Record>(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<(TreeKey, R)>> {
-    let mut rows: Vec<(Vec<u8>, onggi_storage_engine::error::Result<R>)> = Vec::new();
+    let mut rows: Vec<(Vec<u8>, onggi_types::error::Result<R>)> = Vec::new();
     if limit == 0 {
         return Ok(Vec::new());
     }

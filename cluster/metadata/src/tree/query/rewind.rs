@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::EntryId;

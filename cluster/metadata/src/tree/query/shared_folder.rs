@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 
 use crate::error::Result;
 use crate::id::{EntryId, OwnerKey, UserId};
@@ -121,7 +121,7 @@ fn noted(view: &dyn MetadataView, range: &KeyRange) -> Result<Vec<Shared>> {
         rows.push((key.to_vec(), SharedRecord::from_bytes(value)));
         ControlFlow::Continue(())
     })?;
-    let row = |(key, record): (Vec<u8>, onggi_storage_engine::error::Result<SharedRecord>)| match key::parse(&key)? {
+    let row = |(key, record): (Vec<u8>, onggi_types::error::Result<SharedRecord>)| match key::parse(&key)? {
         Key::Owner(_, OwnerTableKey::Shared { by, folder }) => Ok(Shared { by, folder, noted_ms: record?.noted_ms }),
         other => Err(key::out_of_place(&other)),
     };

@@ -300,7 +300,7 @@ fn members_go_with_a_shared_file() {
         let rev = bed.find("in/a.txt").unwrap().record.file().unwrap().head.rev;
         let too_early = bed.change(TreeChange::SetMember { folder: entry, user: MEMBER, role: MemberRole::Editor });
         assert_eq!(refusal(&too_early), Some(&Refusal::NotAFolder), "release 0.1.0 decides the same");
-        bed.group.level = onggi_storage_engine::format::Level(2);
+        bed.group.level = onggi_types::format::Level(2);
         bed.let_in(entry, MemberRole::Editor);
         let change = match by_trash.then(|| bed.change(TreeChange::Trash { at: At::Entry(entry), expected_rev: None }))
         {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use onggi_storage_engine::format::Level;
+use onggi_types::format::Level;
 use tokio::time::timeout;
 
 use super::recent_shards::ShardSet;

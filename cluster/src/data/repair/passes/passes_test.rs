@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
+use onggi_types::format::Record;
 use tokio_util::sync::CancellationToken;
 
 use super::walk::Walk;

@@ -1,11 +1,11 @@
 //! Volumes keep off fast disks, where that costs no safety.
 
+use onggi_types::layout::Tolerance;
 use proptest::prelude::*;
 
 use super::*;
 use crate::client::disk_roles::{DiskRole, Tier};
 use crate::metadata::system_change::SystemChange;
-use crate::placement::Tolerance;
 use crate::placement::volumes::{Sizes, begin_recodings};
 
 const SSD: DiskRole = DiskRole { tier: Tier::Fast, is_metadata_only: false };
@@ -29,7 +29,13 @@ impl Machines {
     fn come_to_rest(&mut self, bytes: u64) {
         for _ in 0..1000 {
             let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
-            self.failures = Tolerance::Auto.failures_after(self.failures, self.code, &nodes, HostId(1));
+            self.failures = crate::placement::tolerance::tolerated_failures_after(
+                Tolerance::Auto,
+                self.failures,
+                self.code,
+                &nodes,
+                HostId(1),
+            );
             if self.carry_out() > 0 {
                 continue;
             }

@@ -88,7 +88,7 @@ impl Error {
     }
 
     /// Returns an error of `kind` for damage in RocksDB's files.
-    pub(crate) fn damaged_database(kind: ErrorKind, cause: Self) -> Self {
+    pub fn damaged_database(kind: ErrorKind, cause: Self) -> Self {
         Self::new(kind, "the database is damaged").with_source(cause).with_fault(DiskFault::DamagedDatabase)
     }
 
@@ -128,7 +128,7 @@ fn classify_io_error(error: &io::Error) -> ErrorKind {
 }
 
 /// Returns whether the process or the machine has run out of file descriptors, memory or threads.
-pub(crate) fn is_resource_exhaustion(error: &io::Error) -> bool {
+pub fn is_resource_exhaustion(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EAGAIN))
 }
 

@@ -3,6 +3,12 @@
 
 use std::fmt;
 
+/// The random id that a data directory gets when it is first used.
+pub type DiskId = [u8; 16];
+
+/// The random id that all disks of one cluster share.
+pub type ClusterId = [u8; 16];
+
 /// A position in the key space, compared and stored as big endian: `mix64(user id)` for a user, and the keys after it for
 /// the user's spread buckets (docs/internals/partitions.md).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
