@@ -37,8 +37,8 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use onggi_base::config::reference;
 use onggi_client::language;
+use onggi_config::reference;
 
 #[derive(Debug, Parser)]
 #[command(name = "onggi", version = env!("ONGGI_VERSION"), about = "A self-hosted, S3-compatible object store")]

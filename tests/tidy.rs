@@ -57,7 +57,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/raft/peer_service.rs", 1),
     ("cluster/src/raft/slow_disk.rs", 1),
     ("cluster/src/raft/snapshot_receive.rs", 1),
-    ("src/base/admission/ticket.rs", 1),
+    ("src/foundation/admission/ticket.rs", 1),
     ("src/drive/compat/webdav/chunks.rs", 1),
     ("src/gateway/listener.rs", 1),
     ("src/gateway/unread_body.rs", 1),

@@ -2,8 +2,8 @@
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
-use onggi_base::http::timestamp::{iso_8601, parse_iso_8601};
 use onggi_cluster::metadata::account::iam::KeyRights;
+use onggi_formats::http::timestamp::{iso_8601, parse_iso_8601};
 use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::identity::{KeyEntry, KeyTerms};

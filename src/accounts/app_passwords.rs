@@ -2,7 +2,7 @@
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
-use onggi_base::http::timestamp::iso_8601;
+use onggi_formats::http::timestamp::iso_8601;
 use onggi_web::auth::Result;
 use onggi_web::error_json::ErrorJson;
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_services::Secret;
 use onggi_services::accounts::AccountError;
 use onggi_web::auth::{PeerAddress, Result};

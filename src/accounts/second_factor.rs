@@ -3,7 +3,7 @@
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::header::{ORIGIN, USER_AGENT};
-use onggi_base::http::timestamp::iso_8601;
+use onggi_formats::http::timestamp::iso_8601;
 use onggi_services::Secret;
 use onggi_services::accounts::factors::{FactorAction, FactorRequest, PasswordSource, SecondStep};
 use onggi_services::accounts::{AccountError, SignIn};

@@ -2,7 +2,7 @@
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use onggi_base::http::timestamp::iso_8601;
+use onggi_formats::http::timestamp::iso_8601;
 use onggi_web::auth::Result;
 use serde::Serialize;
 use utoipa::ToSchema;

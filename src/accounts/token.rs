@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use onggi_base::observability::access;
+use onggi_observability::access;
 use onggi_services::Secret;
 use onggi_services::accounts::factors::SecondStep;
 use onggi_services::accounts::{ACCESS_TOKEN_LIFE, AccountError, RedeemCode, SignIn, Tokens};

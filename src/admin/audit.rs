@@ -3,7 +3,7 @@
 //! until it is. The log says only that a secret field was set.
 
 use http::Uri;
-use onggi_base::observability::access;
+use onggi_observability::access;
 use serde_json::{Value, json};
 
 use crate::message::ldap::{CheckLdap, LinkLdap};

@@ -4,8 +4,8 @@
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use onggi_base::observability::access;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_observability::access;
 use onggi_s3::error::S3Error;
 use onggi_services::accounts::AccountError;
 use onggi_services::{Error, ErrorKind};

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use onggi_base::private_file;
+use onggi_config::private_file;
 use onggi_services::{KeyPair, Secret};
 
 pub const ACCESS_KEY_VARIABLE: &str = "ONGGI_ROOT_ACCESS_KEY";

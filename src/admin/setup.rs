@@ -19,7 +19,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use axum::extract::State;
 use axum::{Extension, Json};
 use bytes::Bytes;
-use onggi_base::text;
+use onggi_formats::text;
 use onggi_services::accounts::AccountError;
 use onggi_services::{Error, ErrorKind, Principal};
 

@@ -16,13 +16,13 @@ use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use onggi_admin::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
-use onggi_base::observability::recent::unix_ms;
 use onggi_client::https::{Broken, Refused, whole};
 use onggi_client::store::{PAUSES_S, is_retryable};
 use onggi_cluster::backup::{LEVEL, ReferencedBlob};
 use onggi_cluster::metadata::contents;
 use onggi_cluster::metadata::key::{self, BucketKey, Key};
 use onggi_cluster::metadata::object::Content;
+use onggi_observability::recent::unix_ms;
 use parking_lot::Mutex;
 
 use crate::repository::{Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, pieces};

@@ -6,9 +6,9 @@ use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::{AppliedSetup, ApplySetup};
 use onggi_admin::setup;
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_formats::text::counted;
 
 #[derive(Debug, Args)]
 pub struct ApplyArguments {

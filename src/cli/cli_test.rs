@@ -3,7 +3,7 @@
 use clap::CommandFactory;
 
 use super::{Cli, with_aliases};
-use onggi_base::config::Config;
+use onggi_config::Config;
 
 #[test]
 fn the_definition_is_sound() {

@@ -4,9 +4,9 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::{CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateEncryptionKey};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum EncryptionKeyCommand {

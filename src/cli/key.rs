@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use onggi_admin::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, RateLimitKind, UpdateKey};
-use onggi_base::percent::segment;
-use onggi_base::text;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_formats::percent::segment;
+use onggi_formats::text;
 use time::macros::format_description;
 use time::{Date, Duration, OffsetDateTime};
 

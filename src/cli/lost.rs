@@ -5,10 +5,10 @@ use clap::Subcommand;
 
 use onggi_admin::message::Users;
 use onggi_admin::message::lost::{DeclareLost, LostItem, LostPage};
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_client::store::with_retries;
+use onggi_formats::text::counted;
 
 #[derive(Debug, Subcommand)]
 pub enum LostCommand {

@@ -3,11 +3,11 @@
 use anyhow::Result;
 use clap::Subcommand;
 use onggi_admin::message::mail::{Addressee, Invite, Invited, MailStatus};
-use onggi_base::config::setting::{ByteSize, Setting};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::language::{self, pick};
 use onggi_client::output;
+use onggi_config::setting::{ByteSize, Setting};
+use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum MailCommand {

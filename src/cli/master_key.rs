@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use onggi_admin::message::{ChangeMasterKey, ClusterStatus, MasterKeyState};
-use onggi_base::{private_file, text};
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_cluster::metadata::secret_box::MASTER_KEY_BYTES;
+use onggi_config::private_file;
+use onggi_formats::text;
 
 /// How long `finish` waits, so that every node that is up has seen the new key and stored it.
 const KEY_PROPAGATION_WAIT: Duration = Duration::from_secs(3);

@@ -4,9 +4,9 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::{AddNotificationTarget, NotificationTarget, NotificationTargets};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum NotificationTargetCommand {

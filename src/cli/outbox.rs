@@ -8,11 +8,11 @@ use onggi_admin::message::{
     CompareOutbox, ComparedOutbox, DriveProblem, ObjectVersion, Outbox, Outboxes, RegionDrive, RegionDrives, SendAgain,
     SentAgain,
 };
-use onggi_base::percent::segment;
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_client::progress::{self, Line};
+use onggi_formats::percent::segment;
+use onggi_formats::text::counted;
 
 use crate::cli::region::print_accounts_problems;
 

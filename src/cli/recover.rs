@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use onggi_admin::root_credentials;
-use onggi_base::text::counted;
 use onggi_client::output;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::recovery::{self, DiskReport, Plan};
+use onggi_formats::text::counted;
 use onggi_node::load_identity;
 use onggi_services::KeyPair;
 use onggi_storage_engine::env::{Environment, ProcessLock};
@@ -183,7 +183,7 @@ impl StoppedDisk {
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
-    let text = onggi_base::text::read_file(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = onggi_formats::text::read_file(path).with_context(|| format!("cannot read {}", path.display()))?;
     serde_json::from_str(&text).with_context(|| format!("{} is not the file that this command expects", path.display()))
 }
 

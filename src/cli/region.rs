@@ -8,10 +8,10 @@ use onggi_admin::message::{
     Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
     UpdateRegion,
 };
-use onggi_base::config::setting::Setting;
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_config::setting::Setting;
+use onggi_formats::percent::segment;
 
 use crate::cli::outbox;
 use crate::cli::user::{Quota, parse_quota};

@@ -4,9 +4,9 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::Scrub;
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_formats::text::counted;
 
 #[derive(Debug, Subcommand)]
 pub enum ScrubCommand {

@@ -3,10 +3,10 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use onggi_admin::message::second_factor::{RequireFactor, SecondFactors, UserFactors};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::language::pick;
 use onggi_client::output;
+use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum FactorCommand {

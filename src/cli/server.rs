@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::Args;
-use onggi_base::config::section::Key;
-use onggi_base::config::{Config, Inputs};
-use onggi_base::observability::export::{self, Exports};
-use onggi_base::observability::logging::{self, LogFilter};
+use onggi_config::section::Key;
+use onggi_config::{Config, Inputs};
 use onggi_gateway::extension::Extension;
 use onggi_node::{MASTER_KEY_VARIABLE, Node};
+use onggi_observability::export::{self, Exports};
+use onggi_observability::logging::{self, LogFilter};
 use onggi_services::Secret;
 use onggi_storage_engine::jobs::Jobs;
 use tokio::signal::unix::{Signal, SignalKind, signal};

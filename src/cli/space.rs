@@ -4,11 +4,11 @@ use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 
 use onggi_admin::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace};
-use onggi_base::config::setting::{ByteSize, Setting};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::language::{self, pick};
 use onggi_client::output;
+use onggi_config::setting::{ByteSize, Setting};
+use onggi_formats::percent::segment;
 
 use crate::cli::user::{Quota, parse_quota};
 

@@ -4,9 +4,9 @@ use anyhow::Result;
 
 use crate::cli::scrub;
 use onggi_admin::message::{LocalDisk, Status};
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::{output, progress};
+use onggi_formats::text::counted;
 
 pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     let status: Status = client.get("/status").await?;

@@ -4,10 +4,10 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::language::pick;
 use onggi_client::output;
+use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum TeamCommand {

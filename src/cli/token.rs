@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use onggi_admin::message::{CreateToken, CreatedToken, Token, Tokens};
-use onggi_base::config::setting::Setting;
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_config::setting::Setting;
+use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {

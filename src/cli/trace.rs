@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::hosts::Requests;
-use onggi_base::observability::recent::Finished;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_observability::recent::Finished;
 
 const POLL: Duration = Duration::from_millis(500);
 

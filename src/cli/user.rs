@@ -5,12 +5,12 @@ use std::io::IsTerminal;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use onggi_admin::message::{CreateUser, HandOver, Handover, RateLimitKind, UpdateUser, User, Users};
-use onggi_base::config::setting::{ByteSize, Setting};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::language::{self, pick};
 use onggi_client::{output, password};
 use onggi_cluster::id::UserId;
+use onggi_config::setting::{ByteSize, Setting};
+use onggi_formats::percent::segment;
 use onggi_services::account_id;
 
 use crate::cli::{limit, second_factor};

@@ -5,7 +5,7 @@
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
-use onggi_base::language::Language;
+use onggi_formats::language::Language;
 
 use crate::output;
 

@@ -11,9 +11,9 @@ use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use onggi_base::config::ConfigError;
-use onggi_base::config::setting::{ByteSize, Setting};
-use onggi_base::text::counted;
+use onggi_config::ConfigError;
+use onggi_config::setting::{ByteSize, Setting};
+use onggi_formats::text::counted;
 use serde::Serialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;

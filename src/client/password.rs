@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{IsTerminal, Read, Write};
 
 use anyhow::{Context, Result, ensure};
-use onggi_base::text::first_line;
+use onggi_formats::text::first_line;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 
 use crate::language::pick;

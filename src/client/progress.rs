@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use onggi_admin::message::{Copy, Moves};
-use onggi_base::text::counted;
+use onggi_formats::text::counted;
 use parking_lot::Mutex;
 
 use crate::output;

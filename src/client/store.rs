@@ -17,8 +17,8 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use md5::{Digest, Md5};
-use onggi_base::outside::{client_tls, quoted};
-use onggi_base::percent::segment;
+use onggi_formats::percent::segment;
+use onggi_outbound::{client_tls, quoted};
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::KeyPair;
 

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use clap::Args;
-use onggi_base::config::setting::Setting;
 use onggi_client::language::pick;
 use onggi_client::output;
+use onggi_config::setting::Setting;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

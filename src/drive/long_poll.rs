@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use onggi_base::observability::access;
+use onggi_observability::access;
 use onggi_services::Error;
 use serde::Serialize;
 use tokio::time::timeout;

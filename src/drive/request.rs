@@ -10,7 +10,7 @@ use futures::StreamExt;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri};
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::MemberRole;

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use http::{Method, Request, StatusCode};
-use onggi_base::observability::access::Note;
-use onggi_base::observability::export;
-use onggi_base::observability::metrics::{Metrics, Observation};
-use onggi_base::observability::recent::{self, Finished, Recent};
-use onggi_base::observability::traces::Traced;
+use onggi_observability::access::Note;
+use onggi_observability::export;
+use onggi_observability::metrics::{Metrics, Observation};
+use onggi_observability::recent::{self, Finished, Recent};
+use onggi_observability::traces::Traced;
 use parking_lot::Mutex;
 
 use crate::activity::RequestGuard;

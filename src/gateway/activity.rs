@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use hyper::body::{Body, Frame, SizeHint};
-use onggi_base::admission::{self, ConnectionShare};
+use onggi_admission::{self as admission, ConnectionShare};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
@@ -436,7 +436,7 @@ mod tests {
         ActiveStream, Activity, BUFFERED_BYTES_MAX, ConnectionTimeouts, DATA, Frames, HEADERS, PacedBody, STOP_GRACE,
         STOP_STALL,
     };
-    use onggi_base::admission::Connection;
+    use onggi_admission::Connection;
 
     fn bounds(idle: u64, stall: u64) -> ConnectionTimeouts {
         ConnectionTimeouts {

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use onggi_base::admission::RequestSlot;
+use onggi_admission::RequestSlot;
 
 use crate::connection::BoxError;
 

@@ -16,7 +16,7 @@ use hyper::body::{Body, Incoming};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use onggi_base::proxies::{Client, Proxies, read_proxy_header};
+use onggi_admission::proxies::{Client, Proxies, read_proxy_header};
 use onggi_regions::RegionCaller;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -13,7 +13,7 @@ use http::header::{
     ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
 };
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use onggi_base::config::setting::Origin;
+use onggi_config::setting::Origin;
 
 /// Paths for users' own programs, which send a token, or use an address that is itself secret (`/t/`). Excluded are our
 /// web pages, share links, account management, and the paths for operators.
@@ -104,7 +104,7 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use onggi_base::config::setting::Setting;
+    use onggi_config::setting::Setting;
 
     const PAGE: &str = "https://app.example";
 

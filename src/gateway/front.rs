@@ -9,11 +9,11 @@ use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, ETAG, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version};
 use hyper::body::{Body, Incoming};
-use onggi_base::admission::{Admission, Arrival, RequestSlot, ticket};
-use onggi_base::config::gateway::GatewayConfig;
-use onggi_base::observability::access::with_note;
-use onggi_base::proxies::Proxies;
+use onggi_admission::proxies::Proxies;
+use onggi_admission::{Admission, Arrival, RequestSlot, ticket};
 use onggi_cluster::ThisHost;
+use onggi_config::gateway::GatewayConfig;
+use onggi_observability::access::with_note;
 use tracing::Instrument;
 
 use crate::access_log::{Observers, RequestEnd, RequestId};

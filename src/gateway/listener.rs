@@ -8,10 +8,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_base::admission::SEARCH_INTERVAL;
-use onggi_base::config::gateway::GatewayConfig;
-use onggi_base::memory::MemoryPlan;
-use onggi_base::proxies::Proxies;
+use onggi_admission::SEARCH_INTERVAL;
+use onggi_admission::memory::MemoryPlan;
+use onggi_admission::proxies::Proxies;
+use onggi_config::gateway::GatewayConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use onggi_base::admission::RequestSlot;
+use onggi_admission::RequestSlot;
 use tokio::task::JoinHandle;
 use tokio::time::{Sleep, sleep};
 
@@ -138,12 +138,12 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
 mod tests {
     use futures::{FutureExt, stream};
     use http_body_util::{BodyExt, Full, StreamBody};
-    use onggi_base::admission::ticket::{self, Sender};
-    use onggi_base::admission::{Admission, Arrival, Shares};
-    use onggi_base::config::Config;
-    use onggi_base::memory::MemoryPlan;
+    use onggi_admission::memory::MemoryPlan;
+    use onggi_admission::ticket::{self, Sender};
+    use onggi_admission::{Admission, Arrival, Shares};
     use onggi_cluster::id::UserId;
     use onggi_cluster::metadata::rate_limit::{RateLimitRecord, RateSubject};
+    use onggi_config::Config;
     use tokio::time::Instant;
 
     use super::*;

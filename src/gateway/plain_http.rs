@@ -6,7 +6,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::header::{COOKIE, SET_COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use onggi_base::observability::access;
+use onggi_observability::access;
 use onggi_services::BucketName;
 use onggi_web::auth::COOKIE_NAME;
 use serde_json::json;

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
 use anyhow::{Context, Result};
-use onggi_base::text::read_pem_file;
+use onggi_formats::text::read_pem_file;
 use onggi_region_api::RegionApi;
 use onggi_regions::RegionCaller;
 use parking_lot::RwLock;

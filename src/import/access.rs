@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use http::Method;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_client::store::{Call, unless_missing};
 use onggi_cluster::id::UserId;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_s3::owner::canonical_id;
 use onggi_s3::xml::reader::Element;
 

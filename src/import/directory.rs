@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use onggi_admin::message::{self, CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateBucket};
-use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
+use onggi_formats::percent::segment;
 use onggi_minio_data::{Key, Keys, MinioData, Settings, State, Version};
 use tokio::task::spawn_blocking;
 

@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use onggi_base::text::counted;
 use onggi_client::https::Refused;
 use onggi_client::output;
 use onggi_client::progress::Line;
 use onggi_client::store::{is_retryable, status_of};
+use onggi_formats::text::counted;
 
 /// A store counts as unreachable after this many consecutive failures that retries did not resolve.
 const UNREACHED_MAX: u32 = 20;

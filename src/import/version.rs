@@ -8,14 +8,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Method};
 use md5::{Digest, Md5};
-use onggi_base::http::etag;
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
-use onggi_base::percent::segment;
 use onggi_client::store::{Call, has_code, status_of, unless_missing, with_retries};
 use onggi_cluster::metadata::object::alias::id_text;
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_cluster::metadata::object::{ETag, Pairs};
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::percent::segment;
 use onggi_s3::object::origin;
 
 use crate::listing::{Entry, NULL};

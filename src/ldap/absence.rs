@@ -4,7 +4,7 @@
 //! similar entry is visible.
 
 use futures::future::BoxFuture;
-use onggi_base::config::ldap::LdapConfig;
+use onggi_config::ldap::LdapConfig;
 
 use crate::entry::{Person, person_attributes};
 use crate::searches::{GROUP_NAME, Groups, NO_ATTRIBUTES, group_name_filter, names, split_id, with_members};

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ldap3::ResultEntry;
-use onggi_base::config::ldap::LdapConfig;
-use onggi_base::outside::quoted;
+use onggi_config::ldap::LdapConfig;
+use onggi_outbound::quoted;
 
 use crate::validity::{self, Validity};
 use crate::{Error, Result, dn};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use futures::future::BoxFuture;
 use ldap3::parse_filter;
-use onggi_base::config::ldap::LdapConfig;
-use onggi_base::outside::quoted;
+use onggi_config::ldap::LdapConfig;
+use onggi_outbound::quoted;
 
 use crate::entry::{Person, person_attributes};
 use crate::{Connection, Error, Result, dn, filter};

@@ -15,9 +15,9 @@ use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::ClientId;
-use onggi_base::config::mail::{MailConfig, Security};
-use onggi_base::outside::{quoted, read_secret};
-use onggi_base::text::read_pem_file;
+use onggi_config::mail::{MailConfig, Security};
+use onggi_formats::text::read_pem_file;
+use onggi_outbound::{quoted, read_secret};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -220,7 +220,7 @@ mod tests {
     use std::time::Duration;
 
     use lettre::transport::smtp::extension::ClientId;
-    use onggi_base::language::Language;
+    use onggi_formats::language::Language;
 
     use super::{Mutex, OPEN_TIME_FIRST, Smtp};
 

@@ -16,12 +16,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, StatusCode};
-use onggi_base::observability::access;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights, ListIdentities};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_gateway::extension::ExtensionContext;
 use onggi_gateway::unread_body::RequestBody;
+use onggi_observability::access;
 use onggi_s3::auth::{SignedRequest, look_up_secret, session_token};
 use onggi_s3::error::{ErrorCode, S3Error};
 use onggi_s3::reply::{self, Reply, ReplyBody};
@@ -304,8 +304,8 @@ fn check_name(name: &str) -> Result<&str> {
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    let text =
-        onggi_base::text::read(body).map_err(|cause| MinioError::refused("XMinioMalformedJSON", cause.to_string()))?;
+    let text = onggi_formats::text::read(body)
+        .map_err(|cause| MinioError::refused("XMinioMalformedJSON", cause.to_string()))?;
     serde_json::from_str(&text).map_err(|error| MinioError::refused("XMinioMalformedJSON", error.to_string()))
 }
 

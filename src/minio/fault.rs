@@ -1,8 +1,8 @@
 //! Errors of MinIO's admin API: JSON with the codes that its clients compare.
 
 use http::StatusCode;
-use onggi_base::observability::access;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_observability::access;
 use onggi_s3::error::S3Error;
 use onggi_s3::reply::Reply;
 use onggi_services::Error;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
-use onggi_base::config::{Config, Inputs};
+use onggi_config::{Config, Inputs};
 use onggi_minio_data::Secrets;
 use onggi_services::Secret;
 

@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use http::Method;
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_client::store::{Call, Store, is_retryable};
+use onggi_formats::text::counted;
 use onggi_gateway::extension::ImportContext;
 use onggi_import::{Counts, Observer};
 use onggi_minio_data::{MinioData, Secrets, Size};

@@ -15,7 +15,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode};
 use onggi_admin::message::hosts::{HostAnswer, HostQuestion};
 use onggi_admin::router::System;
-use onggi_base::admission::{RequestSlot, WaitingSlot};
+use onggi_admission::{RequestSlot, WaitingSlot};
 use onggi_cluster::metadata::notification::{event_names, pattern_matches_event};
 use onggi_gateway::extension::StreamingContext;
 use onggi_gateway::unread_body::RequestBody;

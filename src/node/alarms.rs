@@ -6,10 +6,10 @@ use std::time::SystemTime;
 
 use onggi_admin::message::Status;
 use onggi_admin::message::hosts::{Alarm, Severity};
-use onggi_base::observability::export;
-use onggi_base::observability::recent::{Finished, unix_ms};
-use onggi_base::text::counted;
 use onggi_cluster::clock::ClockStatus;
+use onggi_formats::text::counted;
+use onggi_observability::export;
+use onggi_observability::recent::{Finished, unix_ms};
 
 use crate::{clock, job_failures};
 

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Error, Result, anyhow, ensure};
-use onggi_base::private_file;
 use onggi_cluster::Cluster;
+use onggi_config::private_file;
 use tokio::time::{Instant, sleep};
 
 /// How long peers must refuse this node before it counts as a copy. A node that has crashed is refused too, until its

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use onggi_base::private_file;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, Neighbours, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
+use onggi_config::private_file;
 use onggi_storage_engine::env::{Environment, spawn_blocking};
 use onggi_storage_engine::jobs::Jobs;
 use onggi_storage_engine::log_store::LostLog;

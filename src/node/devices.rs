@@ -6,9 +6,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use onggi_base::config::Config;
 use onggi_cluster::Device;
 use onggi_cluster::metadata::membership::disk_kind::DiskKind;
+use onggi_config::Config;
 use onggi_storage_engine::disk::is_rotational;
 use rustix::fs::{major, minor};
 

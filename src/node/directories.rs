@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use onggi_base::private_file;
 use onggi_cluster::id::{ClusterId, DiskId, HostId, NodeId};
 use onggi_cluster::metadata::membership::disk_kind::DiskKind;
+use onggi_config::private_file;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::PeerFiles;

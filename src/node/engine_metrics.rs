@@ -6,10 +6,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use onggi_admin::router::System;
-use onggi_base::observability::export;
 use onggi_cluster::Cluster;
 use onggi_cluster::metadata::membership::{GroupRecord, NodeState};
 use onggi_gateway::tls::Certificates;
+use onggi_observability::export;
 use onggi_regions::Lag;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use onggi_admin::root_credentials;
-use onggi_base::private_file;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::secret_box::{MASTER_KEY_BYTES, MasterKey};
+use onggi_config::private_file;
 use onggi_gateway::extension::Extension;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::identity::{IdentityService, Initialized};

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_admin::message::hosts::{HostAnswer, HostQuestion, HostReport};
 use onggi_admin::router::System;
-use onggi_base::observability::recent::unix_ms;
 use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
 use onggi_cluster::peer::{Caller, Handler, Method, Payload};
 use onggi_cluster::{Error, ErrorKind, Result};
+use onggi_observability::recent::unix_ms;
 
 use crate::local_node::LocalNode;
 use crate::system::HostSystem;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use onggi_base::admission::{Admission, Shares};
-use onggi_base::memory::MemoryPlan;
+use onggi_admission::memory::MemoryPlan;
+use onggi_admission::{Admission, Shares};
 use onggi_gateway::access_log::Observers;
 use onggi_gateway::extension::ImportContext;
 use onggi_gateway::front::{Api, Front};

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use onggi_base::text::counted;
+use onggi_formats::text::counted;
 use onggi_storage_engine::jobs;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use onggi_base::config::setting::HostPort;
 use onggi_cluster::id::{ClusterId, DiskId, NodeId};
 use onggi_cluster::membership::{JoinRequest, JoinResponse, JoinToken, NodeIdentity};
 use onggi_cluster::metadata::membership::{NewNode, NodeRecord};
 use onggi_cluster::metadata::secret_box::MasterKey;
 use onggi_cluster::peer::authority::PeerCredentials;
 use onggi_cluster::{Error, ErrorKind};
+use onggi_config::setting::HostPort;
 use onggi_storage_engine::disk::{Disk, Reserve};
 use onggi_storage_engine::env::Environment;
 use onggi_types::format::{Level, Record};
@@ -173,7 +173,7 @@ mod tests {
     use onggi_cluster::{Error, ErrorKind};
 
     use crate::join::{RetryPolicy, ask};
-    use onggi_base::config::setting::HostPort;
+    use onggi_config::setting::HostPort;
 
     /// Asks `a` and `b`, and returns the result and who was asked.
     async fn run(answer: impl Fn(&str, usize) -> Result<Bytes, ErrorKind>) -> (Result<Bytes, String>, String) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::future::{join_all, select_all};
-use onggi_base::config::tls::authority_path;
+use onggi_config::tls::authority_path;
 use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
 use onggi_types::error::DiskFault;
 use tokio::time::timeout;

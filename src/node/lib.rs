@@ -56,21 +56,21 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use futures::future::{LocalBoxFuture, join_all};
-use onggi_base::admission::{Admission, Shares};
-use onggi_base::config::Config;
-use onggi_base::config::tls::authority_path;
-use onggi_base::memory::MemoryPlan;
-use onggi_base::observability::logging;
-use onggi_base::observability::metrics::Metrics;
-use onggi_base::proxies::Proxies;
+use onggi_admission::memory::MemoryPlan;
+use onggi_admission::proxies::Proxies;
+use onggi_admission::{Admission, Shares};
 use onggi_cluster::peer::LocalNodes;
 use onggi_cluster::{SpreadBuckets, ThisHost};
+use onggi_config::Config;
+use onggi_config::tls::authority_path;
 use onggi_gateway::access_log::Observers;
 use onggi_gateway::extension::Extension;
 use onggi_gateway::front::Front;
 use onggi_gateway::listener::Listener;
 use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthority};
 use onggi_gateway::web::Pages;
+use onggi_observability::logging;
+use onggi_observability::metrics::Metrics;
 use onggi_services::Secret;
 use onggi_storage_engine::jobs::Jobs;
 use onggi_types::error::DiskFault;
@@ -490,7 +490,7 @@ pub fn check(config: &Config) -> Result<()> {
         ("traces.token_file", &config.traces.token_file),
     ];
     for (setting, path) in secrets.iter().filter_map(|(setting, path)| Some((setting, path.as_ref()?))) {
-        onggi_base::text::read_file(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
+        onggi_formats::text::read_file(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
     }
     setup::read(config)?;
     options::services(config, Arc::default()).map(drop)

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow};
 use futures::TryFutureExt;
 use onggi_accounts::Accounts;
 use onggi_admin::AdminApi;
-use onggi_base::memory::MemoryPlan;
+use onggi_admission::memory::MemoryPlan;
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::membership::NodeState;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use onggi_base::private_file;
 use onggi_cluster::id::ClusterId;
 use onggi_cluster::membership::MembershipRecords;
 use onggi_cluster::metadata::master_keys::{self, MasterKeys, MasterKeysRecord};
 use onggi_cluster::metadata::membership::AuthorityRecord;
 use onggi_cluster::metadata::secret_box::{MASTER_KEY_BYTES, MasterKey, SecretBox};
 use onggi_cluster::peer::authority::Authority;
+use onggi_config::private_file;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::spawn_blocking;
 use onggi_types::format::Record;

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use onggi_base::config::Config;
-use onggi_base::config::setting::HostPort;
 use onggi_cluster::ThisHost;
 use onggi_cluster::id::{DiskId, NodeId};
 use onggi_cluster::membership::{
@@ -17,6 +15,8 @@ use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::membership::NewNode;
 use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::peer::InvitedCall;
+use onggi_config::Config;
+use onggi_config::setting::HostPort;
 use onggi_services::Secret;
 use onggi_storage_engine::StorageEngine;
 use onggi_types::format::Record;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use onggi_base::memory::MemoryPlan;
+use onggi_admission::memory::MemoryPlan;
 use onggi_storage_engine::env::{allocator, release_buffers, spawn_blocking};
 use onggi_storage_engine::jobs::Jobs;
 use tokio::time::{Instant, sleep};

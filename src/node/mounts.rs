@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use onggi_base::private_file;
+use onggi_config::private_file;
 
 const REMEMBERED_MAX: usize = 256;
 

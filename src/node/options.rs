@@ -7,12 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use onggi_base::admission::Shares;
-use onggi_base::config::Config;
-use onggi_base::config::cluster::ClusterConfig;
-use onggi_base::config::setting::ByteSize;
-use onggi_base::memory::MemoryPlan;
-use onggi_base::outside::vault::Vault;
+use onggi_admission::Shares;
+use onggi_admission::memory::MemoryPlan;
 use onggi_cluster::jobs::trees::TreeRetention;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::bucket::Ownership;
@@ -20,6 +16,9 @@ use onggi_cluster::metadata::lifecycle::DAY_MS;
 use onggi_cluster::metadata::membership::NodeAddresses;
 use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::{ClusterOptions, DataKey, EncryptionOptions, RepairOptions, ThisHost};
+use onggi_config::Config;
+use onggi_config::cluster::ClusterConfig;
+use onggi_config::setting::ByteSize;
 use onggi_drive::compat::wopi::editor::Editor;
 use onggi_drive::router::DriveOptions;
 use onggi_region_api::Endpoints;
@@ -37,6 +36,7 @@ use onggi_services::mail::MailOptions;
 use onggi_services::presign::Presigner;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::rocks::BlockCache;
+use onggi_vault::Vault;
 
 /// The number of indexing jobs. With two, one slow file does not hold up all other drives.
 const SEARCH_JOBS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
@@ -242,8 +242,8 @@ mod tests {
     use onggi_cluster::metadata::membership::NodeAddresses;
 
     use crate::options::Bound;
-    use onggi_base::config::cluster::ClusterConfig;
-    use onggi_base::config::setting::HostPort;
+    use onggi_config::cluster::ClusterConfig;
+    use onggi_config::setting::HostPort;
 
     #[test]
     fn what_listens_everywhere_is_reached_as_peers_do() {

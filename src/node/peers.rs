@@ -7,14 +7,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use onggi_base::config::cluster::AddressChange;
-use onggi_base::memory::MemoryPlan;
+use onggi_admission::memory::MemoryPlan;
 use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::peer::{
     AddressBook, Handler, Handlers, LocalNodes, Mesh, MeshOptions, Method, Neighbours, PeerEntry, PeerLimits,
 };
+use onggi_config::cluster::AddressChange;
 use onggi_storage_engine::jobs::Jobs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use onggi_admin::AdminApi;
 use onggi_admin::setup::{self, Document};
-use onggi_base::config::Config;
+use onggi_config::Config;
 
 /// Pause between attempts while the cluster does not answer.
 const RETRY: Duration = Duration::from_secs(2);

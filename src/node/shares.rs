@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_base::admission::Shares;
-use onggi_base::config::Config;
-use onggi_base::memory::MemoryPlan;
+use onggi_admission::Shares;
+use onggi_admission::memory::MemoryPlan;
+use onggi_config::Config;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;

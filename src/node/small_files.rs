@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use onggi_base::config::tls::authority_path;
+use onggi_config::tls::authority_path;
 use onggi_storage_engine::env::spawn_blocking;
 
 use crate::damage_log::DamageLog;

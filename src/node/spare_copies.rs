@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use onggi_base::private_file;
+use onggi_config::private_file;
 use onggi_gateway::tls::is_authority_key;
 use sha2::{Digest, Sha256};
 

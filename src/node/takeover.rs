@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use onggi_base::private_file;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::{NodeId, OwnerKey};
 use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
 use onggi_cluster::recovery::{self, DiskReport};
+use onggi_config::private_file;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

@@ -9,8 +9,8 @@ use std::io;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use onggi_base::private_file;
 use onggi_cluster::id::{ClusterId, HostId, NodeId};
+use onggi_config::private_file;
 use serde::{Deserialize, Serialize};
 
 use crate::mounts::state_dir;

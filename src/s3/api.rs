@@ -15,10 +15,10 @@ use http::header::{
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use http_body_util::{BodyExt, Full};
-use onggi_base::admission::ticket::{self, Sender};
-use onggi_base::http::host_of;
-use onggi_base::observability::access;
+use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::bucket::{BucketRecord, Ownership};
+use onggi_formats::http::host_of;
+use onggi_observability::access;
 use onggi_services::access::admission::{Admission, RequestSender};
 use onggi_services::access::policy::RequestOrigin;
 use onggi_services::access::standing;

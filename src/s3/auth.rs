@@ -18,9 +18,9 @@ use std::time::{Duration, SystemTime};
 
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Method, Uri};
-use onggi_base::admission::ticket::{self, Sender};
-use onggi_base::observability::access;
+use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::expiry::LatestTime;
+use onggi_observability::access;
 use onggi_services::accounts::identity::{Credentials, SESSION_KEY_PREFIX};
 use onggi_services::{Error, Principal, Services};
 

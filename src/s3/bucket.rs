@@ -17,12 +17,12 @@ pub mod website;
 
 use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, StatusCode};
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::bucket::{BucketRecord, Ownership, Versioning};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
@@ -102,7 +102,7 @@ pub fn parse_create_bucket(document: &[u8]) -> Result<NewBucket> {
 /// Writes the location. It is empty for the default region, as AWS does for us-east-1.
 pub fn location(constraint: &str) -> String {
     let mut xml = XmlWriter::document();
-    let attributes = format!(" xmlns=\"{}\"", onggi_base::http::xml_writer::NAMESPACE);
+    let attributes = format!(" xmlns=\"{}\"", onggi_formats::http::xml_writer::NAMESPACE);
     xml.text_with_attributes("LocationConstraint", &attributes, constraint);
     xml.finish()
 }

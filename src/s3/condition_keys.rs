@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::HeaderMap;
-use onggi_base::http::etag;
-use onggi_base::http::timestamp::unix_seconds;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::named_key;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::lock::ObjectLock;
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::Principal;
 use onggi_services::access::admission::RequestSender;
 use onggi_services::access::policy::{Facts, RequestOrigin};

@@ -5,10 +5,10 @@
 use std::time::SystemTime;
 
 use http::HeaderMap;
-use onggi_base::http::etag::ETagList;
-use onggi_base::http::timestamp::{parse_date, unix_seconds};
 use onggi_cluster::metadata::object::ETag;
 use onggi_cluster::metadata::object::command::WriteCondition;
+use onggi_formats::http::etag::ETagList;
+use onggi_formats::http::timestamp::{parse_date, unix_seconds};
 
 use crate::error::{Result, S3Error};
 
@@ -160,7 +160,7 @@ mod tests {
         ReadConditions, ReadDecision, delete_condition, rename_source_condition, write_condition,
     };
     use crate::error::ErrorCode;
-    use onggi_base::http::etag::parse;
+    use onggi_formats::http::etag::parse;
 
     const OURS: &str = "\"9bb58f26192e4ba00f01e2e7b136bbd8\"";
     const OTHER: &str = "\"00000000000000000000000000000000\"";

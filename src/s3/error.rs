@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use http::{HeaderName, HeaderValue, StatusCode};
-use onggi_base::http::xml_writer::XmlWriter;
+use onggi_formats::http::xml_writer::XmlWriter;
 
 macro_rules! error_codes {
     (@text $name:ident) => { stringify!($name) };

@@ -14,10 +14,10 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use onggi_base::http::host_of;
-use onggi_base::http::xml_writer::XmlWriter;
-use onggi_base::observability::access;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::http::host_of;
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_observability::access;
 use onggi_services::{Error, Principal, Services};
 use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::query::{After, ListObjects};
+use onggi_formats::http::xml_writer::XmlWriter;
 
 use crate::error::{Result, S3Error};
 use crate::router::Query;

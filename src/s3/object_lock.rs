@@ -4,12 +4,12 @@
 use std::time::SystemTime;
 
 use http::{HeaderMap, HeaderName, StatusCode};
-use onggi_base::http::timestamp::{self, iso_8601};
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_cluster::metadata::object::lock::{
     BucketLock, DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod,
 };
+use onggi_formats::http::timestamp::{self, iso_8601};
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 use onggi_services::access::policy::{Action, Facts};
 

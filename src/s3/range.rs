@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use http::HeaderValue;
 use http::header::CONTENT_RANGE;
-use onggi_base::http::range::ByteRange;
+use onggi_formats::http::range::ByteRange;
 
 use crate::error::{ErrorCode, Result, S3Error};
 
@@ -38,7 +38,7 @@ fn not_satisfiable(range: ByteRange, bytes: u64) -> S3Error {
 
 #[cfg(test)]
 mod tests {
-    use onggi_base::http::range::{ByteRange, content_range};
+    use onggi_formats::http::range::{ByteRange, content_range};
 
     use crate::range::{copy_source_range, resolve};
 

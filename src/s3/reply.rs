@@ -13,9 +13,9 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use onggi_base::http::etag;
 use onggi_cluster::metadata::object::{Checksum, ETag};
 use onggi_cluster::metadata::outcome::ObjectWritten;
+use onggi_formats::http::etag;
 use onggi_services::{BoxError, ObjectBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

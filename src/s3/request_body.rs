@@ -13,7 +13,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use http_body_util::combinators::BoxBody;
 use md5::{Digest, Md5};
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType};
 
 use crate::auth::body::{BodyDecoder, BodyIntegrity};

@@ -13,7 +13,7 @@ pub mod target;
 use http::header::{CONTENT_TYPE, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, Method, Uri};
-use onggi_base::http::host_of;
+use onggi_formats::http::host_of;
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::operation::{Marker, Row, Scope, Verb};

@@ -3,11 +3,11 @@
 
 use http::header::{ALLOW, LAST_MODIFIED, RETRY_AFTER};
 use http::{HeaderName, HeaderValue};
-use onggi_base::admission::Overload;
-use onggi_base::http::timestamp;
+use onggi_admission::Overload;
 use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::object::VersionRecord;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::http::timestamp;
 use onggi_services::access::AclFault;
 use onggi_services::access::policy::PolicyFault;
 use onggi_services::error::Digest;

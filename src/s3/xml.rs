@@ -5,8 +5,8 @@ pub mod reader;
 
 use std::borrow::Cow;
 
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, Pairs};
+use onggi_formats::http::xml_writer::XmlWriter;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::checksum::{algorithm_name, element_name, text, type_name};

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use onggi_base::observability::recent;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::id::{OwnerKey, UserId};
@@ -20,6 +19,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::usage::{self, History};
+use onggi_observability::recent;
 use onggi_types::format::Level;
 
 use super::drive;

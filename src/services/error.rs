@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use onggi_base::admission::Overload;
+use onggi_admission::Overload;
 use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::key_ring::deletion::LockedVersion;
 use onggi_cluster::metadata::limits::TooLong;

@@ -9,7 +9,6 @@ mod sender;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use onggi_base::config::mail::MailConfig;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::mail::query::{self, Recipient};
@@ -18,6 +17,7 @@ use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_config::mail::MailConfig;
 use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Smtp;
 use onggi_types::format::Level;

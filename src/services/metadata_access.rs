@@ -34,8 +34,8 @@ use crate::error::{Error, Result};
 use crate::name::BucketName;
 use crate::objects::bucket_view;
 use crate::short_cache::ShortCache;
-use onggi_base::admission::ticket;
-use onggi_base::observability::access;
+use onggi_admission::ticket;
+use onggi_observability::access;
 
 /// The memory that a body needs besides its chunks: five batches that wait for their hash, and a piece that is being
 /// encrypted.

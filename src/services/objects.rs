@@ -17,7 +17,7 @@ pub use copy::CopyOptions;
 use std::ops::Range;
 use std::sync::Arc;
 
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::DataClient;
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::acl::Acl;

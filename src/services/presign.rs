@@ -10,8 +10,8 @@ use aws_sigv4::http_request::{
     sign,
 };
 use aws_sigv4::sign::v4;
-use onggi_base::percent::segment;
 use onggi_cluster::metadata::expiry::LatestTime;
+use onggi_formats::percent::segment;
 
 /// How clients reach the S3 API.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! The rate limit service stores the operator's limits on requests and bytes per second. `onggi_base::admission`
+//! The rate limit service stores the operator's limits on requests and bytes per second. `onggi_admission`
 //! enforces them.
 
 use onggi_cluster::metadata::account;

@@ -1,7 +1,7 @@
 //! The JSON for the storage history of a user's buckets, which both users and admins get.
 
-use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::usage::{DAY_MS, History};
+use onggi_formats::http::timestamp::iso_8601;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -48,7 +48,7 @@ function installed() {
   for (const name of readdirSync(sources)) if (name !== 'node_modules') rmSync(join(sources, name), { recursive: true })
   cpSync(join(page, 'app'), sources, { recursive: true, filter: (file) => !file.includes('node_modules') })
   // The page shares its Korean refusals with the server.
-  cpSync(join(page, '../base/language'), join(room, 'base/language'), { recursive: true })
+  cpSync(join(page, '../foundation/formats/language'), join(room, 'foundation/formats/language'), { recursive: true })
   const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', 'ignore', 'inherit'], env: { ...process.env, ONGGI_CONSOLE_OUT: out } })
   npm('ci', '--ignore-scripts')
   return { sources, npm }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
-use onggi_base::config::{Config, Inputs};
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::object::ETag;
@@ -18,6 +17,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{account, membership};
 use onggi_cluster::{Cluster, Result, Route};
+use onggi_config::{Config, Inputs};
 use onggi_node::Node;
 use onggi_types::format::Level;
 use serde_json::Value;
@@ -45,7 +45,7 @@ impl Store {
         let data_dir = directory.path().join("data");
         if let Some(key) = master_key {
             std::fs::create_dir(&data_dir).unwrap();
-            onggi_base::private_file::create(&data_dir.join("master-key"), key).unwrap();
+            onggi_config::private_file::create(&data_dir.join("master-key"), key).unwrap();
         }
         let settings = [
             ("data_dir", data_dir.to_str().unwrap()),

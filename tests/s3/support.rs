@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use onggi_base::proxies::Proxies;
+use onggi_admission::proxies::Proxies;
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::secret_box::MasterKey;
 use onggi_cluster::{Cluster, ClusterOptions, DataKey, EncryptionOptions, SpreadBuckets};

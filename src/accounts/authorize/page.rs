@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use axum::response::Response;
 use http::header::ACCEPT_LANGUAGE;
 use http::{HeaderMap, StatusCode};
-use onggi_base::language::Language;
+use onggi_formats::language::Language;
 use onggi_services::Secret;
 use onggi_web::auth::AuthError;
 use onggi_web::headers::text;
@@ -171,7 +171,7 @@ fn sentence(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use onggi_base::language::Language;
+    use onggi_formats::language::Language;
 
     use crate::authorize::page::{alert, sentence};
 

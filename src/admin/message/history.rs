@@ -1,6 +1,6 @@
 //! Messages about the history of the whole cluster: its traffic and its stored bytes.
 
-use onggi_base::observability::traffic::Interval;
+use onggi_observability::traffic::Interval;
 use serde::{Deserialize, Serialize};
 
 /// The requests of clients in the last day, on all machines. Requests for the admin API, health, metrics and the web

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::message::Status;
-use onggi_base::observability::recent::{Finished, LivePage};
-use onggi_base::observability::traffic::LastDay;
+use onggi_observability::recent::{Finished, LivePage};
+use onggi_observability::traffic::LastDay;
 use onggi_services::buckets::live_events::{EventPage, Watch};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

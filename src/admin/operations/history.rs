@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use axum::Json;
 use axum::extract::State;
-use onggi_base::observability::recent::unix_ms;
-use onggi_base::observability::traffic::{INTERVAL_MS, Intervals};
 use onggi_cluster::metadata::usage::{DAY_MS, DAYS};
+use onggi_observability::recent::unix_ms;
+use onggi_observability::traffic::{INTERVAL_MS, Intervals};
 use onggi_services::Principal;
 
 use crate::AdminApi;
@@ -59,7 +59,7 @@ fn total_usage(histories: &[(u64, Vec<u64>)]) -> TotalUsage {
 
 #[cfg(test)]
 mod tests {
-    use onggi_base::observability::traffic::{Interval, LastDay};
+    use onggi_observability::traffic::{Interval, LastDay};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::hosts::{Alarm, Host, HostAnswer, HostQuestion, HostReport, Hosts, Requests, Severity};
-use onggi_base::observability::recent::Finished;
+use onggi_observability::recent::Finished;
 
 pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
     let described = |HostReport { host, nodes, web_address, is_up, answer }| {

@@ -2,14 +2,14 @@
 //! document and goes through the parser of the S3 API, which has the rules for the settings.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use onggi_base::http::xml_writer::XmlWriter;
-use onggi_base::text::straightened;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::bucket::{BucketEncryption, BucketRecord, BucketSetting, Versioning};
 use onggi_cluster::metadata::lifecycle::{LifecycleRule, SmallObjects};
 use onggi_cluster::metadata::notification::NotificationRule;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::lock::DefaultRetention;
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::text::straightened;
 use onggi_s3::bucket::cors::{self, CorsRule};
 use onggi_s3::bucket::{encryption, lifecycle, notification};
 use onggi_s3::error::S3Error;

@@ -3,13 +3,13 @@
 //! Invariant: a field is `None` if the document leaves it out, and the cluster's value then stays unchanged.
 
 use anyhow::{Context, Result, anyhow, ensure};
-use onggi_base::config::setting::{ByteSize, Setting};
-use onggi_base::http::timestamp::parse_iso_8601;
-use onggi_base::text::straightened;
 use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits::DESCRIPTION_BYTES;
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::notification::is_target_name;
+use onggi_config::setting::{ByteSize, Setting};
+use onggi_formats::http::timestamp::parse_iso_8601;
+use onggi_formats::text::straightened;
 use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::access::policy::Policy;
 use onggi_services::accounts::identity::KeyTerms;

@@ -2,7 +2,7 @@
 //! Invariant: an error names the line and the key, and never a value, which may be a secret.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use onggi_base::text::straightened;
+use onggi_formats::text::straightened;
 use toml::de::{DeTable, DeValue};
 
 /// A function that returns the text of `file:PATH` or `env:NAME`.

@@ -12,8 +12,6 @@ use http::header::{
     IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,
 };
 use http::{HeaderMap, Method, StatusCode};
-use onggi_base::http::etag;
-use onggi_base::percent::segment;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::lock::RetentionMode;
 use onggi_cluster::metadata::object::query::{
@@ -27,6 +25,8 @@ use onggi_drive::file_bytes::FileBytes;
 use onggi_drive::operations::download::{CACHE_REVALIDATE, add_security_headers, disposition, insert};
 use onggi_drive::request::{Document, Origin};
 use onggi_drive::{file_metadata, text_form};
+use onggi_formats::http::etag;
+use onggi_formats::percent::segment;
 use onggi_s3::api::note_object;
 use onggi_s3::authorize;
 use onggi_s3::bucket::{logging, versioning};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use glob::{MatchOptions, Pattern, PatternError};
-use onggi_base::text;
+use onggi_formats::text;
 use onggi_services::drive::name::{self, NameRule};
 
 use crate::sync::tree::{ancestors, is_below, key, name_of};

@@ -13,12 +13,12 @@ use http::header::{
     CONTENT_TYPE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
-use onggi_base::http::etag::bare;
-use onggi_base::http::range::{ByteRange, content_range};
-use onggi_base::http::timestamp::{http_date, parse_http_date};
-use onggi_base::percent;
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::tree::TreePath;
+use onggi_formats::http::etag::bare;
+use onggi_formats::http::range::{ByteRange, content_range};
+use onggi_formats::http::timestamp::{http_date, parse_http_date};
+use onggi_formats::percent;
 use onggi_services::drive::DriveService;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::name::relative_path;

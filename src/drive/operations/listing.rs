@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::Stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
-use onggi_base::admission::{RequestSlot, WaitingSlot};
+use onggi_admission::{RequestSlot, WaitingSlot};
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;

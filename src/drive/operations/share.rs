@@ -10,7 +10,7 @@ use axum::{Json, RequestPartsExt};
 use http::header::{RANGE, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Uri};
-use onggi_base::admission::ticket::{self, Sender};
+use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::tree::{EntryKind, LinkRole, TreePath};
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::Item;

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a disabled group has no policy attached. Its tags list the policies that it gets back when it is enabled.
 
-use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamUserRecord, MANAGED_POLICY};
+use onggi_formats::http::timestamp::iso_8601;
 use onggi_s3::reply::Reply;
 use serde::Deserialize;
 use serde_json::json;

@@ -6,10 +6,10 @@
 use std::time::SystemTime;
 
 use http::StatusCode;
-use onggi_base::http::timestamp::{iso_8601, parse_iso_8601, unix_seconds};
 use onggi_cluster::metadata::account::AccessKeyRecord;
 use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits::DESCRIPTION_BYTES;
+use onggi_formats::http::timestamp::{iso_8601, parse_iso_8601, unix_seconds};
 use onggi_s3::reply::{self, Reply};
 use onggi_services::KeyPair;
 use onggi_services::accounts::identity::{ALL_RIGHTS, KeyEntry, ROOT_KEY};

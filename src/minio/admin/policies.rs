@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use onggi_base::http::timestamp::{iso_8601, unix_seconds};
 use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, MANAGED_POLICY};
+use onggi_formats::http::timestamp::{iso_8601, unix_seconds};
 use onggi_s3::reply::Reply;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

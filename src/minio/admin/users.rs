@@ -2,8 +2,8 @@
 //!
 //! Invariant: a disabled user has a policy that denies everything, which also stops its other keys and its sessions.
 
-use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights};
+use onggi_formats::http::timestamp::iso_8601;
 use onggi_s3::reply::Reply;
 use onggi_services::accounts::identity::KeyEntry;
 use serde::Deserialize;

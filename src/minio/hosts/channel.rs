@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use http::{HeaderMap, Request, StatusCode};
-use onggi_base::outside::JsonClient;
+use onggi_outbound::JsonClient;
 use onggi_s3::reply::{self, Reply};
 use onggi_services::KeyPair;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

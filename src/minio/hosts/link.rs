@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::Result;
-use onggi_base::outside::JsonClient;
+use onggi_outbound::JsonClient;
 
 use crate::hosts::channel::{Answer, Channel, Question};
 use crate::hosts::{LOG_INTERVAL, List, PAUSE};

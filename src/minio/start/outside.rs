@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use onggi_base::config::setting::{SafeUrl, Setting};
-use onggi_base::text;
+use onggi_config::setting::{SafeUrl, Setting};
+use onggi_formats::text;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustix::fs::{MemfdFlags, memfd_create};
 

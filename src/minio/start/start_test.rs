@@ -1,7 +1,7 @@
 use std::ffi::OsString;
 
 use expect_test::expect;
-use onggi_base::config::Config;
+use onggi_config::Config;
 
 use crate::Start;
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use http::uri::Authority;
-use onggi_base::observability::logging;
 use onggi_minio_data::ellipses;
+use onggi_observability::logging;
 
 use crate::hosts::List;
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
-use onggi_base::outside::JsonClient;
 use onggi_minio_data::{DiskPath, MinioData, Remote, Secrets};
+use onggi_outbound::JsonClient;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;

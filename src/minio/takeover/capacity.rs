@@ -5,9 +5,9 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use onggi_base::text::counted;
 use onggi_client::output::bytes;
 use onggi_cluster::placement::Safety;
+use onggi_formats::text::counted;
 use onggi_gateway::extension::ImportContext;
 use onggi_minio_data::Size;
 

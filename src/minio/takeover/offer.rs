@@ -9,8 +9,8 @@ use std::sync::{Arc, mpsc};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use onggi_base::outside::JsonClient;
 use onggi_minio_data::{DiskPath, Entry, FileKind, Remote, holds_data};
+use onggi_outbound::JsonClient;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 

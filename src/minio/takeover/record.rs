@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use onggi_base::private_file;
+use onggi_config::private_file;
 use onggi_import::Counts;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

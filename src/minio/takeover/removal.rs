@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use onggi_base::text::counted;
 use onggi_client::output;
+use onggi_formats::text::counted;
 use onggi_minio_data::ellipses;
 use serde_json::Value;
 

@@ -154,7 +154,7 @@ fn a_directory_that_cannot_be_read_stops_no_other() {
     let fixture = Fixture::new();
     fixture.member("a", 1, 1, None);
     std::fs::create_dir_all(fixture.path("b/peer")).unwrap();
-    onggi_base::private_file::replace(&fixture.path("b/peer/node.json"), "{").unwrap();
+    onggi_config::private_file::replace(&fixture.path("b/peer/node.json"), "{").unwrap();
     let found = classify(&fixture.paths(&["a", "b"]), &[]).unwrap();
     assert_eq!((found.members, found.new), (fixture.paths(&["a"]), vec![]));
     assert!(found.failed[0].1.why.contains("is damaged"), "{:?}", found.failed);

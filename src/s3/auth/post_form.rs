@@ -14,7 +14,7 @@ use futures::{Stream, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use multer::{Field, Multipart};
-use onggi_base::percent::segment;
+use onggi_formats::percent::segment;
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::headers::is_unset;

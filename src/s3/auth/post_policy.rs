@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use onggi_base::admission::ticket;
-use onggi_base::http::timestamp::parse_date;
+use onggi_admission::ticket;
 use onggi_cluster::metadata::expiry::LatestTime;
+use onggi_formats::http::timestamp::parse_date;
 use onggi_services::BucketName;
 use onggi_services::accounts::identity::SESSION_KEY_PREFIX;
 use serde_json::Value;

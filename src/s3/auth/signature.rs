@@ -7,8 +7,8 @@ use std::fmt;
 
 use hmac::{Hmac, KeyInit, Mac};
 use http::header::HOST;
-use onggi_base::http::host_of;
-use onggi_base::percent;
+use onggi_formats::http::host_of;
+use onggi_formats::percent;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use onggi_base::http::timestamp::{parse_date, unix_seconds};
+use onggi_formats::http::timestamp::{parse_date, unix_seconds};
 
 use crate::auth::signature::{hmac_sha1, matches, mismatch};
 use crate::auth::sigv4::expired;

@@ -3,7 +3,7 @@
 
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, DATE};
-use onggi_base::http::timestamp::{iso_8601, parse_date, parse_iso_8601_basic, unix_seconds};
+use onggi_formats::http::timestamp::{iso_8601, parse_date, parse_iso_8601_basic, unix_seconds};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
@@ -35,7 +35,7 @@ impl SignatureV4 {
         if skew > CLOCK_SKEW_MAX.as_secs() {
             return Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
                 .field("RequestTime", date_time)
-                .field("ServerTime", onggi_base::http::timestamp::iso_8601(unix_seconds(request.now) * 1000))
+                .field("ServerTime", onggi_formats::http::timestamp::iso_8601(unix_seconds(request.now) * 1000))
                 .field("MaxAllowedSkewMilliseconds", CLOCK_SKEW_MAX.as_millis().to_string()));
         }
         credential.check(&date_time, options, code)?;

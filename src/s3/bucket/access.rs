@@ -3,9 +3,9 @@
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, StatusCode};
-use onggi_base::http::xml_writer::XmlWriter;
-use onggi_base::text;
 use onggi_cluster::metadata::bucket::{BucketSetting, Ownership, PublicAccessBlock};
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::text;
 use onggi_services::Services;
 
 use crate::error::{ErrorCode, Result, S3Error};

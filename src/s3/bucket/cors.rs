@@ -9,8 +9,8 @@ use http::header::{
     ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::S3Options;

@@ -2,7 +2,7 @@
 //! values with the rest of a bucket's configuration, so they are accepted. The other values answer 501.
 
 use http::StatusCode;
-use onggi_base::http::xml_writer::XmlWriter;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::error::{Result, S3Error};

@@ -8,12 +8,12 @@
 //! with what it sent.
 
 use http::{HeaderMap, HeaderName, StatusCode};
-use onggi_base::http::timestamp::{self, iso_8601, parse_date_rounding_up};
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::lifecycle::{
     Expiration, FilterForm, LifecycleFilter, LifecycleRule, NoncurrentExpiration, SmallObjects,
 };
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::http::timestamp::{self, iso_8601, parse_date_rounding_up};
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::{Error, Expiry, Services};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 

@@ -7,8 +7,8 @@
 use std::collections::HashSet;
 
 use http::StatusCode;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::notification::{NotificationRule, event_names, pattern_matches_event};
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::{ObjectKey, Services};
 
 use crate::bucket::rules::{find_repeated, name_unnamed, parse_id};

@@ -9,8 +9,8 @@
 use std::collections::HashSet;
 
 use http::StatusCode;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::replication::{Destination, ReplicationRule, RuleFilter};
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::access::admission::{RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::encryption::Encryption;

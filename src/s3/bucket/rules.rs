@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::limits;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::ObjectKey;
 
 use crate::error::{Result, S3Error};

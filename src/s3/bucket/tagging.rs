@@ -1,9 +1,9 @@
 //! The tags of a bucket, also as S3 Control reads and writes them.
 
 use http::StatusCode;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_cluster::metadata::object::Pairs;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::bucket;

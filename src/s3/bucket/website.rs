@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, StatusCode, Uri};
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::error::{ErrorCode, Result, S3Error};

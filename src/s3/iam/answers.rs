@@ -1,12 +1,12 @@
 //! XML responses of the IAM and STS calls.
 //! Invariant: documents of policies are percent-encoded, as in AWS.
 
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
-use onggi_base::percent;
 use onggi_cluster::metadata::account::AccessKeyRecord;
 use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, IamUserRecord, IdentityPage};
 use onggi_cluster::metadata::object::Pairs;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::percent;
 use onggi_services::accounts::identity::TemporaryCredentials;
 use onggi_services::accounts::single_sign_on::WebIdentity;
 use onggi_services::{Principal, Secret, account_id, iam_arn, identity_arn};

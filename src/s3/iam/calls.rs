@@ -12,13 +12,13 @@ use sessions::ROLE_SECONDS;
 pub use sessions::SESSION_SECONDS;
 
 use http::StatusCode;
-use onggi_base::observability::access;
-use onggi_base::text::straightened;
 use onggi_cluster::metadata::account::iam::{
     BUILT_IN_POLICY, GROUP, IamChange, IamKind, IamPolicy, IamUpdate, KeyRights, MANAGED_POLICY, ROLE, built_in_policy,
 };
 use onggi_cluster::metadata::limits::BUCKET_TAGS;
 use onggi_cluster::metadata::object::Pairs;
+use onggi_formats::text::straightened;
+use onggi_observability::access;
 use onggi_types::format::Level;
 
 use crate::iam::answers::{Content, ListedIdentity};

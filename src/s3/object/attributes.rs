@@ -3,11 +3,11 @@
 
 use http::HeaderMap;
 use http::header::LAST_MODIFIED;
-use onggi_base::http::xml_writer::XmlWriter;
-use onggi_base::http::{etag, timestamp};
 use onggi_cluster::metadata::bucket::Versioning;
 use onggi_cluster::metadata::object::{Checksum, ETag, StorageClass};
 use onggi_cluster::metadata::upload::PartRecord;
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::http::{etag, timestamp};
 use onggi_services::access::policy::Action;
 use onggi_services::{FoundObject, Services};
 

@@ -5,15 +5,15 @@
 //! wrong status.
 
 use http::{HeaderMap, HeaderName};
-use onggi_base::admission::ticket;
-use onggi_base::http::etag;
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
+use onggi_admission::ticket;
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::Versioning;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{Checksum, ETag};
 use onggi_cluster::metadata::outcome::ObjectWritten;
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::access::admission::{Admission, RestrictedCaller};
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::objects::CopyOptions;

@@ -1,9 +1,9 @@
 //! DeleteObject and DeleteObjects, which takes up to 1,000 keys.
 
 use http::{HeaderValue, StatusCode};
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, Refusal};
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::objects::Deletion;
 use onggi_services::{Error, ObjectKey, Services};
 

@@ -1,10 +1,10 @@
 //! ListObjects and ListObjectsV2.
 
-use onggi_base::http::etag;
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::query::{After, ObjectPage};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::{BucketName, Services};
 
 use crate::error::Result;

@@ -1,11 +1,11 @@
 //! ListMultipartUploads.
 
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, StorageClass};
 use onggi_cluster::metadata::upload::UploadRecord;
 use onggi_cluster::metadata::upload::query::{ListUploads, UploadsAfter};
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::error::{Result, S3Error};

@@ -1,11 +1,11 @@
 //! ListObjectVersions: versions and delete markers, interleaved, newest first within a key.
 
-use onggi_base::http::etag;
-use onggi_base::http::timestamp::iso_8601;
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 
 use crate::bucket::versioning;

@@ -2,12 +2,12 @@
 
 use http::header::ETAG;
 use http::{HeaderName, StatusCode};
-use onggi_base::http::etag;
-use onggi_base::http::timestamp::{iso_8601, parse_date};
-use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, ETag, StorageClass};
 use onggi_cluster::metadata::upload::{PartRecord, PartReference};
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::{iso_8601, parse_date};
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::objects::Written;

@@ -5,11 +5,11 @@
 use std::time::SystemTime;
 
 use http::HeaderMap;
-use onggi_base::http::timestamp::unix_seconds;
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
+use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::Action;
 

@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, ETAG, IF_RANGE, LAST_MODIFIED};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use onggi_base::http::range::{ByteRange, content_range};
-use onggi_base::http::{etag, timestamp};
 use onggi_cluster::metadata::bucket::Versioning;
 use onggi_cluster::metadata::notification::{OBJECT_GET, OBJECT_HEAD};
 use onggi_cluster::metadata::object::Checksum;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::replication::ReplicationState;
+use onggi_formats::http::range::{ByteRange, content_range};
+use onggi_formats::http::{etag, timestamp};
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::Action;
 use onggi_services::{Error, FoundObject, RESOLVE_ATTEMPTS_MAX, Services};

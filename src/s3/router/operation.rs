@@ -6,7 +6,7 @@
 use Marker::{CopySource, ElsewhereOnly, Form, ListType2, Plain, Query, QueryWith, TagsByArn};
 use Support::{AlwaysEmpty, Enforced, NotImplemented};
 use futures::future::BoxFuture;
-use onggi_base::http::xml_writer::XmlWriter;
+use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
 use onggi_services::access::policy::Action;
 

@@ -5,7 +5,7 @@
 //!
 //! Invariant: the tree only contains elements that `request_fields` allows.
 
-use onggi_base::http::xml_reference::resolve;
+use onggi_formats::http::xml_reference::resolve;
 use quick_xml::Reader;
 use quick_xml::events::Event;
 
@@ -122,7 +122,7 @@ mod tests {
 
     use crate::error::ErrorCode;
     use crate::xml::reader::{DOCUMENT_BYTES_MAX, read};
-    use onggi_base::http::xml_writer::XmlWriter;
+    use onggi_formats::http::xml_writer::XmlWriter;
 
     #[test]
     fn text_is_kept_as_written() {

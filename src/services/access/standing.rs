@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use onggi_base::admission::ticket;
-use onggi_base::observability::access;
+use onggi_admission::ticket;
+use onggi_observability::access;
 use parking_lot::Mutex;
 use tokio::task_local;
 

@@ -12,10 +12,10 @@ mod sign_in;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use onggi_base::config::ldap::LdapConfig;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::{self, DIRECTORY, PersonRecord};
+use onggi_config::ldap::LdapConfig;
 use onggi_ldap::{Connection, Directory, Group, Person};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

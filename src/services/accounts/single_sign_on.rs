@@ -15,8 +15,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use onggi_base::config::oidc::OidcConfig;
-use onggi_base::outside::{JsonClient, quoted};
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::{GROUP, MANAGED_POLICY};
@@ -26,6 +24,8 @@ use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_config::oidc::OidcConfig;
+use onggi_outbound::{JsonClient, quoted};
 use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -92,7 +92,7 @@ impl SingleSignOnOptions {
             return Ok(Self::default());
         }
         let http = JsonClient::new(config.ca.as_deref())?;
-        let provider = |issuer: &onggi_base::config::setting::SafeUrl| {
+        let provider = |issuer: &onggi_config::setting::SafeUrl| {
             Arc::new(Provider::new(issuer.0.clone(), http.clone(), config.token_file_of(&issuer.0)))
         };
         let main = config.issuer.as_ref().map(provider);

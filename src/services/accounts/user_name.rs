@@ -9,7 +9,7 @@ use crate::drive::name::folded;
 
 /// Returns the normalized form that all spellings of a name share.
 pub(super) fn key(typed: &str) -> String {
-    if typed.is_ascii() { typed.trim().to_ascii_lowercase() } else { folded(onggi_base::text::plain(typed).trim()) }
+    if typed.is_ascii() { typed.trim().to_ascii_lowercase() } else { folded(onggi_formats::text::plain(typed).trim()) }
 }
 
 pub fn is_same(one: &str, other: &str) -> bool {

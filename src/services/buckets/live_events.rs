@@ -8,11 +8,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use onggi_base::http::etag;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::notification::{EventKind, EventRequest, pattern_matches_event};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten};
+use onggi_formats::http::etag;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

@@ -1,6 +1,5 @@
 //! The user and device that change a tree, and how a renamed entry is named for them.
 
-use onggi_base::observability::access;
 use onggi_cluster::Result as ClusterResult;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::key::TreeSpace;
@@ -8,6 +7,7 @@ use onggi_cluster::metadata::tree::command::{At, AutoRename};
 use onggi_cluster::metadata::tree::query::SharedFolder;
 use onggi_cluster::metadata::tree::{self, Author, EntryName, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_observability::access;
 use onggi_regions::NameRules;
 
 use crate::drive::entries::Entry;

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all, join3};
-use onggi_base::admission::Shares;
+use onggi_admission::Shares;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::UserId;
 use onggi_search::index::{Index, Limits};

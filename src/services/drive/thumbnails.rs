@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_storage_engine::jobs::Jobs;
 use parking_lot::Mutex;

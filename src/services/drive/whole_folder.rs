@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::id::{EntryId, OwnerKey};
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::Refusal;

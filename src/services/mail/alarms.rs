@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use onggi_base::http::timestamp::iso_8601;
 use onggi_cluster::metadata::mail::query::{self, Recipient};
 use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
+use onggi_formats::http::timestamp::iso_8601;
 use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Failure;
 use onggi_types::format::Level;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use onggi_base::observability::access;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::{self, TokenHash};
 use onggi_cluster::metadata::mail::query::{self, Recipient};
@@ -16,6 +15,7 @@ use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage, MailNote
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{LINK_PAGE, Note};
+use onggi_observability::access;
 use onggi_storage_engine::env::spawn;
 use sha2::{Digest, Sha256};
 

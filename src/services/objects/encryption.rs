@@ -6,7 +6,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
-use onggi_base::observability::access;
 use onggi_cluster::DataKey;
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::key_ring::deletion::KeyDeletion;
@@ -19,6 +18,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::replication;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::upload::UploadRecord;
+use onggi_observability::access;
 use onggi_types::format::Level;
 
 use crate::error::{Error, Result};

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::DataClient;
 use onggi_cluster::id::{BucketId, OwnerKey, UploadId, UserId};
 use onggi_cluster::metadata::acl::Acl;

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::{HeaderMap, HeaderName};
-use onggi_base::admission::ticket::{self, Sender};
+use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::actor::Actor;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use axum::{Extension, Json};
-use onggi_base::admission::RequestSlot;
+use onggi_admission::RequestSlot;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::Error;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::compat::dropbox::entries;
 use crate::error::DriveError;
 use crate::text_form;
-use onggi_base::observability::access;
+use onggi_observability::access;
 use onggi_services::Error;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::feed::Item;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: any XML that is written back from a parsed document is well-formed, and declares its own namespaces.
 
-use onggi_base::http::xml_reference::resolve;
+use onggi_formats::http::xml_reference::resolve;
 use onggi_web::html::escaped;
 use quick_xml::NsReader;
 use quick_xml::events::{BytesStart, Event};

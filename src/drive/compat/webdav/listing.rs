@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::response::Response;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
-use onggi_base::percent::segment;
+use onggi_formats::percent::segment;
 use onggi_web::html::escaped;
 
 use crate::compat::webdav::DavRequest;

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
-use onggi_base::http::timestamp::parse_http_date;
+use onggi_formats::http::timestamp::parse_http_date;
 use onggi_services::drive::name;
 
 use crate::compat::webdav::document::{DAV, Node};

@@ -13,7 +13,7 @@ use axum::body::Body;
 use axum::response::Response;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::id::EntryId;
 use onggi_services::Error;
 use onggi_services::drive::activity::has_star;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Uri;
-use onggi_base::config::office::OfficeConfig;
-use onggi_base::config::setting::{Origin, SafeUrl, Setting};
-use onggi_base::outside::{ANSWER_TIME_MAX, JsonClient, root_cause};
-use onggi_base::percent::segment;
+use onggi_config::office::OfficeConfig;
+use onggi_config::setting::{Origin, SafeUrl, Setting};
+use onggi_formats::percent::segment;
+use onggi_outbound::{ANSWER_TIME_MAX, JsonClient, root_cause};
 use onggi_services::BoxError;
 use parking_lot::Mutex;
 use quick_xml::Reader;

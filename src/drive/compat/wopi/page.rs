@@ -8,7 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use http::header::ACCEPT_LANGUAGE;
 use http::request::Parts;
-use onggi_base::observability::access;
+use onggi_observability::access;
 use onggi_web::auth;
 use onggi_web::html::{Page, escaped};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use aws_sigv4::http_request::{
     UriPathNormalizationMode, sign,
 };
 use aws_sigv4::sign::v4;
-use onggi_base::percent;
+use onggi_formats::percent;
 use proptest::prelude::{ProptestConfig, Strategy, any, prop, prop_oneof, proptest};
 
 use crate::auth::auth_test::{ACCESS_KEY, SECRET_KEY, WireRequest};

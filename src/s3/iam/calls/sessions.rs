@@ -7,10 +7,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 use http::StatusCode;
-use onggi_base::observability::access;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamKind, ROLE};
 use onggi_cluster::metadata::object::Pairs;
+use onggi_observability::access;
 use onggi_services::access::admission::RequestSender;
 use onggi_services::access::policy::{Access, AccessTarget, Action, Budget, CLAIM};
 use onggi_services::access::trust::Trust;
@@ -258,7 +258,7 @@ impl Call {
 
     /// Parses the policy and the duration of a session.
     async fn session_terms(&self, services: &Services, seconds_max: u32) -> Result<SessionTerms> {
-        let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(onggi_base::text::straightened);
+        let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(onggi_formats::text::straightened);
         if let Some(policy) = &policy {
             if policy.len() > SESSION_POLICY_BYTES_MAX {
                 return Err(too_large(format!("The policy of a session can have {SESSION_POLICY_BYTES_MAX} bytes")));

@@ -1,8 +1,6 @@
 //! Limited access keys, and the IAM users that may have them (docs/reference/accounts.md).
 //! Owns: looking them up, and what is checked before they are stored. Does not own: what they may do (`key_limits`).
 
-use onggi_base::observability::access;
-use onggi_base::text::straightened;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{
     self, IamChange, IamKind, IamPolicy, IamUserRecord, IdentityPage, KeyRights, LimitedKeyRecord, ListIdentities, Term,
@@ -13,6 +11,8 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_formats::text::straightened;
+use onggi_observability::access;
 use onggi_types::format::Level;
 use serde_json::json;
 

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use onggi_base::config::ldap::LdapConfig;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::person::{DirectoryGroup, PersonChange};
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_config::ldap::LdapConfig;
 use onggi_ldap::{Group, Memberships, Person};
 use onggi_types::format::Level;
 

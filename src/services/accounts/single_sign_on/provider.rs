@@ -10,8 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, StatusCode};
-use onggi_base::config::setting::{SafeUrl, Setting};
-use onggi_base::outside::{JsonClient, quoted, read_secret};
+use onggi_config::setting::{SafeUrl, Setting};
+use onggi_outbound::{JsonClient, quoted, read_secret};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, try_join_all};
-use onggi_base::admission::ticket;
+use onggi_admission::ticket;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use onggi_base::percent::segment;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
+use onggi_formats::percent::segment;
 
 use crate::Result;
 use crate::drive::actor::Actor;

@@ -1,5 +1,5 @@
-// Refusals and diagnoses of the server in Korean. src/base/language.rs explains the list, and reads it by the same rules.
-import list from '../../../../base/language/refusals.ko.json'
+// Refusals and diagnoses of the server in Korean. src/foundation/formats/language.rs explains the list, and reads it by the same rules.
+import list from '../../../../foundation/formats/language/refusals.ko.json'
 
 type Texts = Record<string, string>
 

@@ -1,0 +1,103 @@
+//! Settings of the cluster that this node creates or joins.
+
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use onggi_metadata::membership::text::check_zone;
+use onggi_types::layout::SpreadBuckets;
+
+use crate::section::section;
+use crate::setting::{HostPort, Setting};
+
+section! {
+    /// The cluster. Its name, its number of groups, and the zone and weight of this machine are used at the first start
+    /// only. After that, `onggi admin node` changes the zone and the weight.
+    ClusterConfig in "cluster" {
+        /// Name of a new cluster, as shown by `onggi admin status`.
+        name: String = String::from("onggi"), flag "--cluster-name";
+        /// Members of the cluster that this machine joins at its first start, tried in order. Joining requires a token
+        /// in `ONGGI_JOIN_TOKEN` or `--join-token`. A machine that is already a member ignores this setting.
+        join: Vec<HostPort> = Vec::new(), flag "--join";
+        /// Address for connections from other machines. They use mutual TLS with certificates of the cluster's own
+        /// authority.
+        peer_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9002)), flag "--peer-listen";
+        /// Address (HOST:PORT) at which other machines reach this one, if not `peer_listen`. Its host is also recorded
+        /// for the S3 and web listeners.
+        peer_advertise: Option<HostPort> = None;
+        /// Use this for a start after all machines have got new addresses at once: `OLD=NEW` for the peer address of
+        /// each, like `10.0.0.1:9002=10.7.0.1:9002`. It is ignored once the cluster has this machine's new address on
+        /// record.
+        new_addresses: Vec<AddressChange> = Vec::new();
+        /// Failure domain of this machine, such as a rack or a room. Copies of data are distributed across zones. A
+        /// zone in the join token takes precedence.
+        zone: String = String::new(), flag "--zone";
+        /// Share of the data that each disk of this machine stores, relative to other disks; 100 is normal.
+        weight: NonZeroU32 = NonZeroU32::MIN.saturating_add(99);
+        /// How long a disk may be down before its data is copied to other disks. This must be longer than a machine
+        /// takes to boot.
+        repair_after: Duration = Duration::from_secs(10 * 60);
+        /// Number of Raft groups that share the key space. A single disk has as many, so that it can grow into a larger
+        /// cluster.
+        groups: NonZeroU32 = NonZeroU32::MIN.saturating_add(15);
+        /// Maximum number of object versions, delete markers and uploads in a group. A larger group is split in two,
+        /// between users or spread buckets.
+        group_entries_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(9_999_999);
+        /// Maximum number of operations per minute in a group. A group that exceeds it for `split_after` is split in
+        /// two. Operations are changes, and reads on behalf of disks that have no copy of the group.
+        group_operations_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(299_999);
+        /// How long a group must exceed `group_operations_max` before it is split.
+        split_after: Duration = Duration::from_secs(10 * 60);
+        /// Whether a new bucket can later move to another group than its user: `always`, `never`, or `auto` for clusters
+        /// with several disks. Copies between such buckets rewrite the data.
+        spread_buckets: SpreadBuckets = SpreadBuckets::Auto;
+    }
+    problems: |cluster| {
+        let mut problems = Vec::new();
+        if cluster.name.is_empty() || cluster.name.len() > 64 {
+            problems.push("`cluster.name` must have 1 to 64 characters".into());
+        }
+        if cluster.groups.get() > 4096 {
+            problems.push("`cluster.groups` must be at most 4096".into());
+        }
+        if cluster.weight.get() > 10_000 {
+            problems.push("`cluster.weight` must be at most 10000".into());
+        }
+        if let Err(fix) = check_zone(&cluster.zone) {
+            problems.push(format!("`cluster.zone`: {fix}"));
+        }
+        if cluster.repair_after < REPAIR_AFTER_MIN {
+            problems.push("`cluster.repair_after` must be at least 10s, because otherwise each restart of a node moves its data".into());
+        }
+        if cluster.split_after < Duration::from_secs(1) {
+            problems.push("`cluster.split_after` must be at least 1s".into());
+        }
+        if cluster.peer_listen.ip().is_unspecified() && cluster.peer_advertise.is_none() {
+            problems.push(format!(
+                "`cluster.peer_listen` is {}, which other nodes cannot connect to: set `cluster.peer_advertise` to the \
+                 HOST:PORT at which they reach this node",
+                cluster.peer_listen
+            ));
+        }
+        problems
+    }
+}
+
+const REPAIR_AFTER_MIN: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddressChange {
+    pub old: HostPort,
+    pub new: HostPort,
+}
+
+impl Setting for AddressChange {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (old, new) = text.split_once('=').ok_or("expected OLD=NEW, like `10.0.0.1:9002=10.7.0.1:9002`")?;
+        Ok(Self { old: HostPort::parse(old.trim())?, new: HostPort::parse(new.trim())? })
+    }
+
+    fn text(&self) -> String {
+        format!("{}={}", self.old.0, self.new.0)
+    }
+}

@@ -1,0 +1,152 @@
+//! Settings of how data is stored on the disks of a node.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use onggi_cluster::Tolerance;
+use onggi_metadata::membership::disk_kind::DiskKind;
+use onggi_types::layout::Code;
+
+use crate::section::section;
+use crate::setting::ByteSize;
+
+section! {
+    /// How data is stored on disk.
+    StorageConfig in "storage" {
+        /// Additional data directories, each on a disk of its own. A new one is added to the cluster automatically.
+        /// Repeating `--data-dir` has the same effect.
+        more_data_dirs: Vec<PathBuf> = Vec::new();
+        /// Data directories on fast disks that take only metadata and small objects. A new one is added automatically.
+        metadata_dirs: Vec<PathBuf> = Vec::new(), flag "--metadata-dir";
+        /// Data directories at or below these paths are on hard disks, whatever Linux reports.
+        hdd_dirs: Vec<PathBuf> = Vec::new();
+        /// Data directories at or below these paths are on SSDs, whatever Linux reports. If `hdd_dirs` also covers a
+        /// directory, the longer path decides.
+        ssd_dirs: Vec<PathBuf> = Vec::new();
+        /// Objects and parts up to this size are stored with their metadata instead of in chunks, which saves a sync.
+        inline_bytes_max: ByteSize = ByteSize::kib(32);
+        /// Size of the chunks that larger objects and parts are split into.
+        chunk_bytes: ByteSize = ByteSize::mib(4);
+        /// How many machines, or disks of the only machine, may be lost at once: 1, 2, or `auto`. `auto` means 2 if
+        /// there are at least six, not counting two or more SSDs beside hard disks, or if `code` is set to shards that
+        /// fit. 2 needs four disks or five machines. Use the same value on all machines.
+        failures_to_tolerate: Tolerance = Tolerance::Auto;
+        /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
+        /// shards from `2+2` to `8+2`, which need as many disks or machines. Use the same value on all machines.
+        code: Code = Code::Auto;
+        /// Detect the device of each data directory. The status then counts directories on one device as one disk and
+        /// their free space once, and distinguishes SSDs from hard disks. If off, each directory counts as a disk,
+        /// whose kind is unknown unless it is set.
+        detect_devices: bool = true;
+        /// Encrypt every new object and file. If off, an object is encrypted only if its request or bucket says so.
+        encrypt: bool = false;
+        /// Disk space that is kept free. If less is free, the disk takes no more objects; if less than half of it is
+        /// free, it takes little besides deletes.
+        reserve_bytes: ByteSize = ByteSize::gib(1);
+        /// Size at which an extent (an append-only file of chunks) is closed and a new one is started.
+        extent_bytes_max: ByteSize = ByteSize::gib(1);
+        /// Memory for the block cache of RocksDB.
+        block_cache_bytes: ByteSize = ByteSize::mib(64);
+        /// Memory for the write buffers of RocksDB.
+        write_buffer_bytes: ByteSize = ByteSize::mib(64);
+        /// Rate per second at which extents are compacted, to free the space of small deleted objects. It is four times as
+        /// high while garbage piles up, and has no limit when a disk runs out of space.
+        garbage_bytes_per_second: ByteSize = ByteSize::mib(32);
+        /// Maximum rate per second at which a scrub reads. With 24MiB, it reads 1 TiB in half a day.
+        scrub_bytes_per_second: ByteSize = ByteSize::mib(24);
+        /// Time from the end of one scrub to the start of the next.
+        scrub_interval: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+        /// Maximum rate per second at which a node copies missing data from other nodes, for repairs and for groups
+        /// that move to it, while the cluster serves clients. A higher rate makes small writes slower; with dedicated
+        /// disks and networks, it can be higher. The metadata of a large group may be copied faster, so that it is
+        /// complete within minutes.
+        repair_bytes_per_second: ByteSize = ByteSize::mib(32);
+        /// The repair rate that applies, if it is higher, while no machine has served a client for half a second. If
+        /// only `repair_bytes_per_second` is set, that applies here, too.
+        repair_idle_bytes_per_second: ByteSize = ByteSize::mib(256);
+        /// Lower `repair_bytes_per_second`, down to a quarter, while repairs make writes slower than usual. If off,
+        /// data is safe again sooner.
+        repair_adaptive: bool = true;
+        /// How often each disk compares the metadata of its groups with the chunks that it has, and fetches missing
+        /// ones.
+        repair_interval: Duration = Duration::from_secs(60 * 60);
+        /// How long chunks are kept that never got a reference, as after a crash during an upload. This must be longer than
+        /// any upload takes from its last byte to its response. Deleted objects do not wait for it.
+        sweep_grace: Duration = Duration::from_secs(60 * 60);
+        /// How often each disk is searched for unreferenced chunks.
+        sweep_interval: Duration = Duration::from_secs(6 * 60 * 60);
+    }
+    problems: |storage| {
+        let mut problems = Vec::new();
+        if storage.inline_bytes_max > ByteSize::kib(256) {
+            problems.push("`storage.inline_bytes_max` must be at most 256KiB, because inline objects are written to the Raft log".into());
+        }
+        if !(ByteSize::kib(64)..=ByteSize::mib(64)).contains(&storage.chunk_bytes) {
+            problems.push("`storage.chunk_bytes` must be between 64KiB and 64MiB".into());
+        }
+        if let Code::Shards(data) = storage.code && storage.chunk_bytes < ByteSize::kib(64 * u64::from(data)) {
+            problems.push("`storage.chunk_bytes` must be at least 64KiB for each data shard of `storage.code`".into());
+        }
+        if storage.extent_bytes_max < ByteSize(2 * storage.chunk_bytes.0) {
+            problems.push("`storage.extent_bytes_max` must be at least twice `storage.chunk_bytes`".into());
+        }
+        // Half of the reserve must be enough for two memtable flushes and a compaction.
+        if storage.reserve_bytes < ByteSize::mib(512) {
+            problems.push("`storage.reserve_bytes` must be at least 512MiB, because deletes need free space, too".into());
+        }
+        for (name, value) in [
+            ("garbage_bytes_per_second", storage.garbage_bytes_per_second),
+            ("scrub_bytes_per_second", storage.scrub_bytes_per_second),
+            ("repair_bytes_per_second", storage.repair_bytes_per_second),
+            ("block_cache_bytes", storage.block_cache_bytes),
+            ("write_buffer_bytes", storage.write_buffer_bytes),
+        ] {
+            if value < ByteSize::mib(1) {
+                problems.push(format!("`storage.{name}` must be at least 1MiB"));
+            }
+        }
+        problems
+    }
+}
+
+impl StorageConfig {
+    /// Returns the kind that the operator has set for the disk of a data directory.
+    pub fn kind_of(&self, data_dir: &Path) -> Option<DiskKind> {
+        let data_dir = absolute(data_dir);
+        if self.metadata_dirs.iter().any(|given| absolute(given) == data_dir) {
+            return Some(DiskKind::Metadata);
+        }
+        let longest = |paths: &[PathBuf]| {
+            let above = paths.iter().map(|path| absolute(path)).filter(|path| data_dir.starts_with(path));
+            above.map(|path| path.components().count()).max()
+        };
+        match (longest(&self.hdd_dirs), longest(&self.ssd_dirs)) {
+            (None, None) => None,
+            (hdd, ssd) if hdd > ssd => Some(DiskKind::Hdd),
+            _ => Some(DiskKind::Ssd),
+        }
+    }
+
+    /// Returns a sentence for each path in `hdd_dirs` or `ssd_dirs` that covers no data directory, or is in both.
+    pub(super) fn problems_of_kinds(&self, data_dirs: &[PathBuf]) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (key, paths) in [("hdd_dirs", &self.hdd_dirs), ("ssd_dirs", &self.ssd_dirs)] {
+            for path in paths {
+                if !data_dirs.iter().any(|data_dir| absolute(data_dir).starts_with(absolute(path))) {
+                    problems.push(format!(
+                        "`storage.{key}`: no data directory is at or below {}: list it as a data directory, too, or remove it",
+                        path.display()
+                    ));
+                }
+            }
+        }
+        for path in self.hdd_dirs.iter().filter(|hdd| self.ssd_dirs.iter().any(|ssd| absolute(ssd) == absolute(hdd))) {
+            problems.push(format!("{} is in `storage.hdd_dirs` and `storage.ssd_dirs`: remove one", path.display()));
+        }
+        problems
+    }
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}

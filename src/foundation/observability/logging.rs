@@ -1,0 +1,113 @@
+//! Logging: `tracing` events to standard error, as text or JSON lines.
+
+use std::sync::LazyLock;
+
+use onggi_config::observability::{LogFormat, ObservabilityConfig};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
+
+use crate::audit::{self, AuditLayer};
+use crate::export;
+use crate::text_lines::TextLines;
+
+/// Log levels for openraft. It logs every step at `info`, and `openraft::raft` logs each refused call as an error,
+/// although the caller gets that error anyway. The only error of its heartbeat workers is that their group has stopped.
+const RAFT_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat::worker=off";
+
+/// The log targets of earlier releases, which operators' directives may still name, and their names today. They are
+/// replaced in this order.
+const FORMER_TARGETS: &[(&str, &str)] = &[
+    ("onggi::admin", "onggi_admin"),
+    ("onggi::config", "onggi_config"),
+    ("onggi::files::accounts", "onggi_accounts"),
+    ("onggi::files::auth", "onggi_web::auth"),
+    ("onggi::files", "onggi_drive"),
+    ("onggi::gateway", "onggi_gateway"),
+    ("onggi::node", "onggi_node"),
+    ("onggi::observability", "onggi_observability"),
+    ("onggi::region_api", "onggi_region_api"),
+    ("onggi::s3", "onggi_s3"),
+    ("onggi::services", "onggi_services"),
+    ("onggi::webhooks", "onggi_s3::webhooks"),
+    ("onggi_cluster::regions", "onggi_regions"),
+    ("onggi_base::outside::vault", "onggi_vault"),
+    ("onggi_base::observability", "onggi_observability"),
+    ("onggi_base", "onggi_observability"),
+];
+
+/// Changes the log filter of the running process.
+pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
+
+impl LogFilter {
+    /// Applies the current values of `observability.log` and `observability.access_log`.
+    pub fn change(&self, config: &ObservabilityConfig) -> Result<(), String> {
+        self.0.reload(filter(config)?).map_err(|error| error.to_string())
+    }
+}
+
+/// Initializes logging, once per process and before the first event. Returns an error if `observability.log` does not
+/// parse.
+pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
+    // If standard error fails, reporting that on standard error would panic.
+    let lines = fmt::layer().log_internal_errors(false).with_writer(std::io::stderr);
+    let lines = match config.log_format {
+        LogFormat::Text => lines
+            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .event_format(TextLines::default())
+            .boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    };
+    let (filter, handle) = reload::Layer::new(filter(config)?);
+    let installed = match export::audit() {
+        None => Registry::default().with(lines.and_then(filter)).try_init(),
+        // The audit log does not depend on the log level.
+        Some(log) => {
+            let events = AuditLayer(log).with_filter(Targets::new().with_target(audit::TARGET, LevelFilter::INFO));
+            Registry::default().with(lines.with_filter(filter)).with(events).try_init()
+        }
+    };
+    installed.map_err(|error| format!("cannot initialize logging: {error}"))?;
+    Ok(LogFilter(handle))
+}
+
+/// Checks that `observability.log` parses, and returns the reason if it does not.
+pub fn check(config: &ObservabilityConfig) -> Result<(), String> {
+    filter(config).map(drop)
+}
+
+/// Returns the host name.
+pub fn machine() -> &'static str {
+    static NAME: LazyLock<String> = LazyLock::new(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
+    &NAME
+}
+
+fn filter(config: &ObservabilityConfig) -> Result<EnvFilter, String> {
+    // The operator's directives come last, so they override the default for consensus.
+    let access_log = if config.access_log { "" } else { ",onggi::access=off" };
+    let directives = format!("{RAFT_DIRECTIVES},{}{access_log}", config.log);
+    let directives = FORMER_TARGETS.iter().fold(directives, |text, (former, now)| text.replace(former, now));
+    EnvFilter::try_new(&directives).map_err(|error| {
+        format!(
+            "`observability.log`: `{}` does not parse ({error}); write a level like `info`, or `info,onggi=debug`",
+            config.log
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directives_are_checked_at_start() {
+        let with = |log: &str| ObservabilityConfig { log: log.into(), ..ObservabilityConfig::default() };
+        assert!(filter(&with("info")).is_ok());
+        assert!(filter(&with("warn,onggi::gateway=debug")).is_ok());
+        let former = filter(&with("warn,onggi::files::auth=debug")).unwrap().to_string();
+        assert!(former.contains("onggi_web::auth=debug"), "{former}");
+        let problem = filter(&with("info,onggi=lod")).unwrap_err();
+        assert!(problem.contains("`observability.log`"), "{problem}");
+    }
+}
