@@ -41,11 +41,11 @@ cluster: quick
 quick:
 	@.ci/setup
 	@echo "This is a quick build, for trying Onggi. \`make build\` and \`make packages\` take longer, and give a faster server."
-	@.ci/cargo build --profile quick --locked --bin onggi
+	@.ci/cargo build --profile quick --locked -p onggi --bin onggi
 
 build:
 	@.ci/setup
-	cargo build --release --locked --bin onggi
+	cargo build --release --locked -p onggi --bin onggi
 
 packages:
 	@.ci/setup packages $(ARCHITECTURES)

@@ -37,7 +37,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
-use onggi_client::language;
+use onggi_cli_support::language;
 use onggi_config::reference;
 
 #[derive(Debug, Parser)]
@@ -108,7 +108,7 @@ impl Cli {
     pub fn main() -> ExitCode {
         let runtime = match tokio::runtime::Runtime::new().context("cannot start threads") {
             Ok(runtime) => runtime,
-            Err(error) => return onggi_client::output::fail(&error, false),
+            Err(error) => return onggi_cli_support::output::fail(&error, false),
         };
         let code = runtime.block_on(Self::parse_and_run());
         runtime.shutdown_timeout(THREADS_WAIT_MAX);
@@ -124,12 +124,14 @@ impl Cli {
         let parsed = with_aliases(command).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
         if let Some(start) = onggi_minio::Start::parse(&arguments, parsed.is_ok(), std::env::vars) {
             let served = async { server::run_as_minio(start?).await };
-            return served.await.map_or_else(|error| onggi_client::output::fail(&error, false), |()| ExitCode::SUCCESS);
+            return served
+                .await
+                .map_or_else(|error| onggi_cli_support::output::fail(&error, false), |()| ExitCode::SUCCESS);
         }
         let cli = match parsed {
             Ok(cli) => cli,
             Err(error) if language::is_korean() => return korean::report_usage_error(&error),
-            Err(error) => return onggi_client::output::report_usage_error(&error),
+            Err(error) => return onggi_cli_support::output::report_usage_error(&error),
         };
         let json = match &cli.command {
             Command::Admin(arguments) => arguments.connection.json,
@@ -138,7 +140,7 @@ impl Cli {
         };
         match cli.run().await {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => onggi_client::output::fail(&error, json),
+            Err(error) => onggi_cli_support::output::fail(&error, json),
         }
     }
 

@@ -2,7 +2,7 @@
 
 // This crate's `print!` and `println!` replace the standard macros.
 #[macro_use]
-extern crate onggi_client;
+extern crate onggi_cli_support;
 
 mod cli;
 

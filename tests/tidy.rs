@@ -58,15 +58,15 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("cluster/src/raft/slow_disk.rs", 1),
     ("cluster/src/raft/snapshot_receive.rs", 1),
     ("src/foundation/admission/ticket.rs", 1),
-    ("src/drive/compat/webdav/chunks.rs", 1),
-    ("src/gateway/listener.rs", 1),
-    ("src/gateway/unread_body.rs", 1),
-    ("src/ldap/transport.rs", 1),
-    ("src/minio/takeover.rs", 1),
-    ("src/minio/takeover/offer.rs", 1),
-    ("src/node/closing.rs", 1),
-    ("src/node/host.rs", 3),
-    ("src/node/late_disks.rs", 1),
+    ("src/api/drive/compat/webdav/chunks.rs", 1),
+    ("src/server/gateway/listener.rs", 1),
+    ("src/server/gateway/unread_body.rs", 1),
+    ("src/adapters/ldap/transport.rs", 1),
+    ("src/api/minio/takeover.rs", 1),
+    ("src/api/minio/takeover/offer.rs", 1),
+    ("src/server/node/closing.rs", 1),
+    ("src/server/node/host.rs", 3),
+    ("src/server/node/late_disks.rs", 1),
     ("src/services/accounts/access.rs", 1),
     ("src/services/accounts/handover.rs", 1),
     ("src/services/drive/across.rs", 1),
@@ -238,8 +238,8 @@ fn unsupervised_tasks(source: &Source) -> Option<String> {
     let exempt = [
         "cluster/examples/",
         "cluster/src/simulation",
-        "src/client/",
-        "src/drive-client/",
+        "src/clients/cli-support/",
+        "src/clients/drive/",
         "storage-engine/src/env/",
         "storage-engine/src/jobs.rs",
     ];
@@ -267,15 +267,17 @@ fn unsupervised_tasks(source: &Source) -> Option<String> {
 fn undescribed_routes(source: &Source) -> Vec<String> {
     // Protocols of others are described by them.
     let exempt = [
-        "src/drive/compat/dropbox.rs",
-        "src/drive/compat/google.rs",
-        "src/drive/compat/tus.rs",
-        "src/drive/compat/webdav.rs",
-        "src/drive/compat/webdav/nextcloud.rs",
-        "src/drive/compat/wopi.rs",
-        "src/accounts/login_flow.rs",
+        "src/api/drive/compat/dropbox.rs",
+        "src/api/drive/compat/google.rs",
+        "src/api/drive/compat/tus.rs",
+        "src/api/drive/compat/webdav.rs",
+        "src/api/drive/compat/webdav/nextcloud.rs",
+        "src/api/drive/compat/wopi.rs",
+        "src/api/accounts/login_flow.rs",
     ];
-    let is_api = ["src/drive/", "src/accounts/", "src/console/buckets"].iter().any(|api| source.path.starts_with(api));
+    let is_api = ["src/api/drive/", "src/api/accounts/", "src/api/console/buckets"]
+        .iter()
+        .any(|api| source.path.starts_with(api));
     let is_inside = is_api && !exempt.contains(&source.path.as_str());
     let found = code_lines(source).filter(|(_, line)| is_inside && line.contains(".route("));
     found
@@ -380,7 +382,7 @@ fn read(path: &Path) -> Option<Source> {
 #[test]
 fn every_rule_finds_what_it_is_for() {
     let planted = [
-        ("src/gateway/a.rs", "fn no_header() {}", "header"),
+        ("src/server/gateway/a.rs", "fn no_header() {}", "header"),
         ("cluster/src/data/a.rs", "//! A.\nuse crate::raft::Group;", "data is below raft"),
         ("cluster/metadata/src/a.rs", "//! A.\nuse onggi_storage_engine::rocks::Rocks;", "uses no disk"),
         ("cluster/metadata/src/a.rs", "//! A.\nuse openraft::Vote;", "belongs to cluster/src/raft"),
@@ -388,11 +390,11 @@ fn every_rule_finds_what_it_is_for() {
         ("cluster/src/data/a.rs", "//! A.\ntokio::select! {\n    () = done => {}\n}", "not `biased`"),
         ("src/node.rs", "//! A.\nuse rocksdb::DB;", "belongs to storage-engine/src/rocks"),
         ("storage-engine/src/chunk_store/a.rs", "//! A.\nuse std::time::{Duration, Instant};", "bypasses"),
-        ("src/drive/a.rs", "//! A.\nlet x = router.route(path, get(page));", "not described"),
+        ("src/api/drive/a.rs", "//! A.\nlet x = router.route(path, get(page));", "not described"),
         ("src/services/a.rs", "//! A.\ntokio::spawn(sender.run(stop));", "not supervised"),
         ("cluster/regions/src/a.rs", "//! A.\nspawn(\n    async move { loop {} }\n);", "not supervised"),
         ("src/utils.rs", "//! A.", "does not say"),
-        ("src/gateway/mod.rs", "//! A.", "does not say"),
+        ("src/server/gateway/mod.rs", "//! A.", "does not say"),
         ("src/a.rs", "//! A.\nuse std::io::*;", "hides"),
         ("docs/a.md", "see [the page](no-such-page.md)", "is dead"),
     ];
@@ -408,7 +410,7 @@ fn every_rule_finds_what_it_is_for() {
 fn what_is_fine_passes() {
     let fine = [
         ("cluster/src/data/a.rs", "//! A.\n// like crate::raft\nuse crate::peer::Peers;\nlet x = crate::raft_id;"),
-        ("src/node/a.rs", "//! A.\njobs.spawn(\n    \"name\", state, run);\ncommand.spawn()?;"),
+        ("src/server/node/a.rs", "//! A.\njobs.spawn(\n    \"name\", state, run);\ncommand.spawn()?;"),
         ("cluster/src/raft/a.rs", "//! A.\nuse openraft::Vote;"),
         (
             "cluster/src/data/a.rs",

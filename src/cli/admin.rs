@@ -6,9 +6,9 @@ use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, node,
     notification_target, region, scrub, space, status, team, token, trace, user,
 };
-use onggi_client::connection::ConnectionArguments;
-use onggi_client::https::{AdminClient, working_data_dir};
-use onggi_client::output;
+use onggi_cli_support::connection::ConnectionArguments;
+use onggi_cli_support::https::{AdminClient, working_data_dir};
+use onggi_cli_support::output;
 use onggi_config::tls::authority_path;
 
 #[derive(Debug, Args)]

@@ -6,8 +6,8 @@ use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::{AppliedSetup, ApplySetup};
 use onggi_admin::setup;
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 use onggi_formats::text::counted;
 
 #[derive(Debug, Args)]

@@ -6,8 +6,8 @@ use clap::Subcommand;
 use crate::cli::limit;
 use crate::cli::user::{Quota, parse_quota};
 use onggi_admin::message::{Bucket, Buckets, CreateBucket, RateLimitKind, UpdateBucket};
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use onggi_admin::message::ClusterStatus;
-use onggi_client::https::AdminClient;
-use onggi_client::output;
-use onggi_client::progress::{self, Line, ProgressTracker};
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
+use onggi_cli_support::progress::{self, Line, ProgressTracker};
 
 use crate::cli::node;
 

@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::{CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateEncryptionKey};
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use onggi_admin::message::{GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 
 /// Polling interval and number of polls while a group is split. A split takes at most a second if all nodes are up.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -4,9 +4,9 @@ use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 
 use onggi_admin::message::ldap::{CheckLdap, CheckedLdap, LdapAccess, LdapPerson, LinkLdap};
-use onggi_client::https::AdminClient;
-use onggi_client::language::{self, pick};
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::language::{self, pick};
+use onggi_cli_support::output;
 
 #[derive(Debug, Subcommand)]
 pub enum LdapCommand {

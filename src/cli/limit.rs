@@ -3,9 +3,9 @@
 use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit, Users};
-use onggi_client::https::AdminClient;
-use onggi_client::language::{self, pick};
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::language::{self, pick};
+use onggi_cli_support::output;
 use onggi_services::accounts::user_name;
 
 use crate::cli::user::{Quota, parse_quota};

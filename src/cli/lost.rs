@@ -5,9 +5,9 @@ use clap::Subcommand;
 
 use onggi_admin::message::Users;
 use onggi_admin::message::lost::{DeclareLost, LostItem, LostPage};
-use onggi_client::https::AdminClient;
-use onggi_client::output;
-use onggi_client::store::with_retries;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
+use onggi_cli_support::store::with_retries;
 use onggi_formats::text::counted;
 
 #[derive(Debug, Subcommand)]

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use onggi_admin::message::{ClusterStatus, Moves, Node, Nodes, UpdateNode};
-use onggi_client::https::AdminClient;
-use onggi_client::output;
-use onggi_client::progress::{self, Line, ProgressTracker};
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
+use onggi_cli_support::progress::{self, Line, ProgressTracker};
 
 /// Polling interval of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

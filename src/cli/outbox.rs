@@ -8,9 +8,9 @@ use onggi_admin::message::{
     CompareOutbox, ComparedOutbox, DriveProblem, ObjectVersion, Outbox, Outboxes, RegionDrive, RegionDrives, SendAgain,
     SentAgain,
 };
-use onggi_client::https::AdminClient;
-use onggi_client::output;
-use onggi_client::progress::{self, Line};
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
+use onggi_cli_support::progress::{self, Line};
 use onggi_formats::percent::segment;
 use onggi_formats::text::counted;
 

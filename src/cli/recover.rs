@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use onggi_admin::root_credentials;
-use onggi_client::output;
+use onggi_cli_support::output;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::recovery::{self, DiskReport, Plan};
 use onggi_formats::text::counted;

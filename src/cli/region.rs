@@ -8,8 +8,8 @@ use onggi_admin::message::{
     Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
     UpdateRegion,
 };
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 use onggi_config::setting::Setting;
 use onggi_formats::percent::segment;
 

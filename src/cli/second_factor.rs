@@ -3,9 +3,9 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use onggi_admin::message::second_factor::{RequireFactor, SecondFactors, UserFactors};
-use onggi_client::https::AdminClient;
-use onggi_client::language::pick;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::language::pick;
+use onggi_cli_support::output;
 use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]

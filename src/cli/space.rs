@@ -4,9 +4,9 @@ use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 
 use onggi_admin::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace};
-use onggi_client::https::AdminClient;
-use onggi_client::language::{self, pick};
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::language::{self, pick};
+use onggi_cli_support::output;
 use onggi_config::setting::{ByteSize, Setting};
 use onggi_formats::percent::segment;
 

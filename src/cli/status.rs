@@ -4,8 +4,8 @@ use anyhow::Result;
 
 use crate::cli::scrub;
 use onggi_admin::message::{LocalDisk, Status};
-use onggi_client::https::AdminClient;
-use onggi_client::{output, progress};
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::{output, progress};
 use onggi_formats::text::counted;
 
 pub async fn run(client: &AdminClient, json: bool) -> Result<()> {

@@ -4,9 +4,9 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
-use onggi_client::https::AdminClient;
-use onggi_client::language::pick;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::language::pick;
+use onggi_cli_support::output;
 use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use onggi_admin::message::{CreateToken, CreatedToken, Token, Tokens};
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 use onggi_config::setting::Setting;
 use onggi_formats::percent::segment;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::hosts::Requests;
-use onggi_client::https::AdminClient;
-use onggi_client::output;
+use onggi_cli_support::https::AdminClient;
+use onggi_cli_support::output;
 use onggi_observability::recent::Finished;
 
 const POLL: Duration = Duration::from_millis(500);

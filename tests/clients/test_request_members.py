@@ -13,9 +13,9 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 MODEL = botocore.loaders.Loader().load_service_model("s3", "service-2")
 SHAPES = MODEL["shapes"]
 WHAT_TO_DO = f"""
-botocore {botocore.__version__} has what the server's tables have not. An operation: add it to src/s3/router/operation.rs. A header, a
+botocore {botocore.__version__} has what the server's tables have not. An operation: add it to src/api/s3/router/operation.rs. A header, a
 parameter or an element: let the server do what it says, or refuse it, or find out why it needs neither, and say which in
-src/s3/request_fields.rs, or for an element in the document of the operation. Then `UPDATE_EXPECT=1 cargo test -p onggi-s3 --lib made_from_the_table` writes the pages that are read here:
+src/api/s3/request_fields.rs, or for an element in the document of the operation. Then `UPDATE_EXPECT=1 cargo test -p onggi-s3 --lib made_from_the_table` writes the pages that are read here:
 """
 
 

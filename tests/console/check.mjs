@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { brotliDecompressSync, gunzipSync } from 'node:zlib'
 
 const FIRST_LOAD_BYTES_MAX = 90_000
-const page = join(import.meta.dirname, '../../src/console')
+const page = join(import.meta.dirname, '../../src/api/console')
 const lints = process.argv.includes('--lint')
 // Both checks may run at once.
 const room = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'onggi-console', lints ? 'lint' : '')
@@ -43,12 +43,12 @@ function rebuilt() {
 }
 
 function installed() {
-  const [sources, out] = [join(room, 'console/app'), join(room, 'dist')]
+  const [sources, out] = [join(room, 'api/console/app'), join(room, 'dist')]
   mkdirSync(sources, { recursive: true })
   for (const name of readdirSync(sources)) if (name !== 'node_modules') rmSync(join(sources, name), { recursive: true })
   cpSync(join(page, 'app'), sources, { recursive: true, filter: (file) => !file.includes('node_modules') })
   // The page shares its Korean refusals with the server.
-  cpSync(join(page, '../foundation/formats/language'), join(room, 'foundation/formats/language'), { recursive: true })
+  cpSync(join(page, '../../foundation/formats/language'), join(room, 'foundation/formats/language'), { recursive: true })
   const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', 'ignore', 'inherit'], env: { ...process.env, ONGGI_CONSOLE_OUT: out } })
   npm('ci', '--ignore-scripts')
   return { sources, npm }
@@ -62,7 +62,7 @@ function differences(committed, made) {
     const [one, other] = [join(committed, name), join(made, name)]
     return !existsSync(one) || !existsSync(other) || !readFileSync(one).equals(readFileSync(other))
   }
-  return [...names].filter(differs).map((name) => `dist/${name} is not what the sources make: run \`npm run build\` in src/console/app`)
+  return [...names].filter(differs).map((name) => `dist/${name} is not what the sources make: run \`npm run build\` in src/api/console/app`)
 }
 
 function unequalForms(folder) {

@@ -35,6 +35,7 @@ const FORMER_TARGETS: &[(&str, &str)] = &[
     ("onggi_base::outside::vault", "onggi_vault"),
     ("onggi_base::observability", "onggi_observability"),
     ("onggi_base", "onggi_observability"),
+    ("onggi_web::", "onggi_web_middleware::"),
 ];
 
 /// Changes the log filter of the running process.
@@ -106,7 +107,7 @@ mod tests {
         assert!(filter(&with("info")).is_ok());
         assert!(filter(&with("warn,onggi::gateway=debug")).is_ok());
         let former = filter(&with("warn,onggi::files::auth=debug")).unwrap().to_string();
-        assert!(former.contains("onggi_web::auth=debug"), "{former}");
+        assert!(former.contains("onggi_web_middleware::auth=debug"), "{former}");
         let problem = filter(&with("info,onggi=lod")).unwrap_err();
         assert!(problem.contains("`observability.log`"), "{problem}");
     }

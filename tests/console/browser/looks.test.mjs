@@ -112,12 +112,12 @@ test('the server refuses in Korean, too', async () => {
 
   const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
   const sources = (folder) => readdirSync(join(import.meta.dirname, '../../..', folder), { recursive: true }).filter((name) => name.endsWith('.rs')).map((name) => `${folder}/${name}`)
-  const files = ['cluster/metadata/src/refusal.rs', 'cluster/metadata/src/names.rs', 'src/mail/lib.rs', 'src/drive/operations/search.rs', ...sources('src/services')]
-  files.push('src/drive/operations/search/contents.rs', 'src/drive/operations/members.rs', 'src/foundation/admission/lib.rs', 'src/web/auth.rs')
-  files.push('src/admin/auth.rs', 'src/drive/operations/links.rs', 'src/drive/operations/rewind.rs')
-  files.push(...['authorize', 'login_flow', 'single_sign_on'].map((name) => `src/accounts/${name}.rs`))
-  const admin = sources('src/admin/operations').map((path) => read(path).replaceAll('AdminError::not_found("', '"there is no '))
-  const diagnosing = ['src/mail/smtp.rs', 'src/foundation/outbound/lib.rs', 'src/foundation/formats/text.rs', ...sources('src/ldap'), ...sources('src/services')]
+  const files = ['cluster/metadata/src/refusal.rs', 'cluster/metadata/src/names.rs', 'src/adapters/mail/lib.rs', 'src/api/drive/operations/search.rs', ...sources('src/services')]
+  files.push('src/api/drive/operations/search/contents.rs', 'src/api/drive/operations/members.rs', 'src/foundation/admission/lib.rs', 'src/api/web-middleware/auth.rs')
+  files.push('src/api/admin/auth.rs', 'src/api/drive/operations/links.rs', 'src/api/drive/operations/rewind.rs')
+  files.push(...['authorize', 'login_flow', 'single_sign_on'].map((name) => `src/api/accounts/${name}.rs`))
+  const admin = sources('src/api/admin/operations').map((path) => read(path).replaceAll('AdminError::not_found("', '"there is no '))
+  const diagnosing = ['src/adapters/mail/smtp.rs', 'src/foundation/outbound/lib.rs', 'src/foundation/formats/text.rs', ...sources('src/adapters/ldap'), ...sources('src/services')]
   const { byMessage, diagnoses } = JSON.parse(read('src/foundation/formats/language/refusals.ko.json'))
   for (const [table, texts] of [[byMessage, [...files.map(read), ...admin]], [diagnoses, diagnosing.map(read)]]) {
     const [messages, server] = [Object.keys(table), texts.join().replaceAll(/\{\w+\}/g, '{}')]

@@ -97,7 +97,7 @@ async function keptByWorker(file) {
   let listener, answer
   const cache = { put: async (address, response) => kept.push([address, await response.text()]) }
   const surroundings = { URL, Response, crypto, caches: { open: async () => cache }, addEventListener: (_, given) => (listener = given) }
-  runInNewContext(readFileSync(join(import.meta.dirname, '../../../src/console/dist/worker.js'), 'utf8'), surroundings)
+  runInNewContext(readFileSync(join(import.meta.dirname, '../../../src/api/console/dist/worker.js'), 'utf8'), surroundings)
   const body = new FormData()
   body.append('files', file)
   listener({ request: new Request(`${node.web}/share-target`, { method: 'POST', body }), respondWith: (given) => (answer = given) })

@@ -13,8 +13,8 @@ use super::description::{Operation, operations};
 use crate::accounts::web::form;
 use crate::node::Node;
 
-const DROPBOX: &str = include_str!("../../../src/drive/compat/dropbox.rs");
-const GOOGLE: &str = include_str!("../../../src/drive/compat/google.rs");
+const DROPBOX: &str = include_str!("../../../src/api/drive/compat/dropbox.rs");
+const GOOGLE: &str = include_str!("../../../src/api/drive/compat/google.rs");
 /// Routes without a token: their responses are public, or the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// Operations that cannot name anything of another user.

@@ -1,0 +1,150 @@
+//! `/console/session`: sign-in and sign-out of the web page, and its session.
+//! Invariant: scripts cannot read the cookie. The CSRF token that they get only proves that a request comes from our
+//! page.
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::HeaderMap;
+use http::header::USER_AGENT;
+use onggi_services::Secret;
+use onggi_services::accounts::{AccountError, SignIn};
+use onggi_web_middleware::auth::{PeerAddress, Result, session_cookie};
+use onggi_web_middleware::headers::Origin;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{Accounts, AuthenticatedCaller, mail, request_body, second_factor};
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = OpenConsole)]
+#[serde(deny_unknown_fields)]
+struct Open {
+    user: String,
+    password: String,
+    /// A code of the authenticator app, or a recovery code.
+    otp: Option<String>,
+    /// The JSON text of the browser's answer to `passkey_options`.
+    passkey: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ConsoleSession)]
+struct Session<'a> {
+    user: &'a str,
+    /// Whether the user may use the admin API.
+    admin: bool,
+    /// The value for the `X-Onggi-CSRF` header.
+    csrf: &'a str,
+}
+
+/// Sign in on the web page
+///
+/// If the user has a second factor, repeat the request with `otp` or `passkey`. The errors `second_factor_required` and
+/// `wrong_second_factor` have `authenticator`, which says whether the user has an app, and `passkey_options`, the JSON
+/// text of WebAuthn's request options or `null`. After `enrolment_required`, add a factor.
+#[utoipa::path(
+    post, path = "/console/session", tag = "console", operation_id = "open_console", request_body = Open, security(()),
+    responses((
+        status = 200, description = "The session.", body = Session<'_>,
+        headers(("Set-Cookie" = String, description = "The session cookie, which scripts cannot read.")),
+    )),
+)]
+pub async fn open(
+    State(accounts): State<Accounts>,
+    address: PeerAddress,
+    Origin(origin): Origin,
+    request: Request,
+) -> Result<Response> {
+    request_body::refuse_other_sites(request.headers())?;
+    let device = browser_name(request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok()));
+    let language = mail::language_of_page(request.headers());
+    let Open { user, password, otp, passkey } = request_body::json(request).await?;
+    let password = Secret::new(password);
+    let second = second_factor::second_step(origin, otp, passkey);
+    let sign_in = SignIn { user, password, second, device, client: String::new(), address: address.ip() };
+    let session = accounts.service.open_console(sign_in).await?;
+    mail::sync_mail_language(&accounts, session.user.id, language).await;
+    let body = crate::json(&Session { user: &session.user.name, admin: session.user.admin, csrf: &session.csrf });
+    Ok(crate::with_cookie(body, &session.cookie))
+}
+
+/// Get the session of the web page
+///
+/// The page also requests this when it loads, which renews the cookie, so that it lasts as long as the session.
+#[utoipa::path(
+    get, path = "/console/session", tag = "console", operation_id = "show_console", security(("console" = [])),
+    responses((status = 200, description = "The session.", body = Session<'_>)),
+)]
+pub async fn show(
+    State(accounts): State<Accounts>,
+    AuthenticatedCaller(caller): AuthenticatedCaller,
+    headers: HeaderMap,
+) -> Result<Response> {
+    let cookie = session_cookie(&headers)?
+        .ok_or(AccountError::Invalid("this request requires the session cookie of the web page"))?;
+    let csrf = accounts.service.csrf_token(&cookie)?;
+    let principal = &caller.principal;
+    mail::sync_mail_language(&accounts, principal.user, mail::language_of_page(&headers)).await;
+    let body = crate::json(&Session { user: &principal.name, admin: principal.admin, csrf: &csrf });
+    Ok(crate::with_cookie(body, &Secret::new(cookie)))
+}
+
+/// Sign out
+#[utoipa::path(
+    delete, path = "/console/session", tag = "console", operation_id = "close_console",
+    security(("token" = []), ("console" = [], "csrf" = [])),
+    responses((status = 204, description = "The session was ended.")),
+)]
+pub async fn close(
+    State(accounts): State<Accounts>,
+    AuthenticatedCaller(caller): AuthenticatedCaller,
+) -> Result<Response> {
+    accounts.service.sign_out(&caller).await?;
+    Ok(crate::without_cookie(crate::no_content()))
+}
+
+// Browser: the name of a browser in the list of sign-ins, from its `User-Agent`. For display only.
+
+/// Markers in the `User-Agent`, and browser names. The first match wins, because most browsers also claim to be others.
+const BROWSERS: [(&str, &str); 5] =
+    [("Edg/", "Edge"), ("OPR/", "Opera"), ("Firefox/", "Firefox"), ("Chrome/", "Chrome"), ("Safari/", "Safari")];
+
+const SYSTEMS: [(&str, &str); 6] = [
+    ("iPhone", "iPhone"),
+    ("iPad", "iPad"),
+    ("Android", "Android"),
+    ("Windows", "Windows"),
+    ("Mac OS X", "macOS"),
+    ("Linux", "Linux"),
+];
+
+pub fn browser_name(user_agent: Option<&str>) -> String {
+    let agent = user_agent.unwrap_or("");
+    let find =
+        |known: &[(&str, &'static str)]| known.iter().find(|(mark, _)| agent.contains(mark)).map(|(_, name)| *name);
+    match (find(&BROWSERS), find(&SYSTEMS)) {
+        (Some(browser), Some(system)) => format!("{browser} on {system}"),
+        (Some(only), None) | (None, Some(only)) => only.to_owned(),
+        (None, None) => "web".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::console_session::browser_name;
+
+    #[test]
+    fn names() {
+        let of = |agent| browser_name(Some(agent));
+        assert_eq!(of("Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"), "Firefox on Linux");
+        let edge =
+            "Mozilla/5.0 (Windows NT 10.0) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0 Safari/537.36 Edg/126.0";
+        assert_eq!(of(edge), "Edge on Windows");
+        assert_eq!(
+            of("Mozilla/5.0 (Linux; Android 14) AppleWebKit/537.36 Chrome/126.0 Mobile Safari/537.36"),
+            "Chrome on Android"
+        );
+        assert_eq!(of("curl/8.0"), "web");
+        assert_eq!(browser_name(None), "web");
+    }
+}

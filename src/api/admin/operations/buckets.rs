@@ -1,0 +1,151 @@
+//! `GET /buckets?user=NAME`, `POST /buckets`, `PATCH /buckets/{name}`, `DELETE /buckets/{name}`,
+//! `GET /users/{name}/usage`
+
+use std::collections::HashMap;
+
+use axum::Json;
+use axum::extract::{Path, Query, State};
+use bytes::Bytes;
+use http::StatusCode;
+use onggi_cluster::client::bucket_steps::NewBucket;
+use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::usage::DAYS;
+use onggi_services::{BucketName, Principal};
+use onggi_web_middleware::usage_json::UsageJson;
+use serde::Deserialize;
+
+use crate::AdminApi;
+use crate::error::{AdminError, Result};
+use crate::message::{Bucket, Buckets, CreateBucket, UpdateBucket};
+use crate::operations::wire;
+
+/// The number of buckets that are read at a time. The response contains all buckets.
+const PAGE: usize = 1000;
+
+const GROWTH_DAYS: u64 = 30;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Filter {
+    user: Option<String>,
+}
+
+pub async fn list_buckets(State(api): State<AdminApi>, Query(filter): Query<Filter>) -> Result<Json<Buckets>> {
+    let users = match &filter.user {
+        Some(name) => vec![api.services.identity.user_by_name(name).await?],
+        None => api.services.identity.users().await?,
+    };
+    let mut buckets = Vec::new();
+    for user in users {
+        buckets.extend(list_user_buckets(&api, user).await?);
+    }
+    Ok(Json(Buckets { buckets }))
+}
+
+pub async fn usage(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<UsageJson>> {
+    let owner = Principal::new(api.services.identity.user_by_name(&name).await?, String::new());
+    Ok(Json(api.services.buckets.usage(&owner, DAYS).await?.into()))
+}
+
+/// Creates a bucket on behalf of its owner.
+pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Bucket>> {
+    let CreateBucket { name, owner, location, object_lock } = wire::parse(&body)?;
+    let name = BucketName::parse(&name)?;
+    let owner = Principal::new(api.services.identity.user_by_name(&owner).await?, String::new());
+    let new = NewBucket { location, object_lock, ..NewBucket::default() };
+    api.services.buckets.create(&owner, &name, new).await?;
+    let record = api.services.buckets.get(&owner, &name).await?;
+    Ok(Json(describe_bucket(&api, &owner, record).await?))
+}
+
+/// Sets or removes the quota of a bucket.
+pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Bucket>> {
+    let UpdateBucket { quota_bytes } = wire::parse(&body)?;
+    let name = BucketName::parse(&name)?;
+    let buckets = &api.services.buckets;
+    let owner = api.principal(buckets.owner(&name).await?).await?;
+    if name.is_drive() {
+        return Err(AdminError::conflict(
+            "the bucket is the drive of a user: set the quota of the user, or of the space",
+        ));
+    }
+    buckets.set_quota(&name, quota_bytes).await?;
+    let record = buckets.get(&owner, &name).await?;
+    Ok(Json(describe_bucket(&api, &owner, record).await?))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Deletion {
+    #[serde(default)]
+    with_objects: bool,
+}
+
+/// Deletes an empty bucket, or any bucket with everything in it if `with_objects` is set.
+pub async fn delete_bucket(
+    State(api): State<AdminApi>,
+    Path(name): Path<String>,
+    Query(Deletion { with_objects }): Query<Deletion>,
+) -> Result<StatusCode> {
+    let name = BucketName::parse(&name)?;
+    let buckets = &api.services.buckets;
+    if with_objects {
+        buckets.force_delete(&name).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let owner = buckets.owner(&name).await?;
+    if name.is_drive() {
+        return Err(AdminError::conflict(
+            "the bucket is the drive of a user: it can only be deleted with all files in it",
+        ));
+    }
+    buckets.delete(&api.principal(owner).await?, &name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn list_user_buckets(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
+    // The services only accept requests from owners, so an admin lists the buckets in the name of each user.
+    let owner = Principal::new(user, String::new());
+    let history = api.services.buckets.usage(&owner, GROWTH_DAYS + 1).await?.buckets.into_iter();
+    let before: HashMap<String, u64> = history.filter_map(|(name, bytes)| Some((name, *bytes.first()?))).collect();
+    let mut buckets: Vec<Bucket> = Vec::new();
+    loop {
+        let after = buckets.last().map(|bucket| bucket.name.clone());
+        let page = api.services.buckets.list(&owner, "", after, PAGE).await?;
+        for record in page.buckets {
+            let bucket = describe_bucket(api, &owner, record).await?;
+            let before = before.get(&bucket.name).copied().unwrap_or(0);
+            buckets.push(Bucket { growth_bytes: bucket.bytes as i64 - before as i64, ..bucket });
+        }
+        if !page.is_truncated {
+            return Ok(buckets);
+        }
+    }
+}
+
+async fn describe_bucket(api: &AdminApi, owner: &Principal, record: BucketRecord) -> Result<Bucket> {
+    let counters = api.services.buckets.counters(owner, &BucketName::parse(&record.name)?).await?;
+    Ok(Bucket {
+        name: record.name,
+        owner: owner.name.clone(),
+        created_ms: record.created_ms,
+        versioning: versioning(record.versioning).into(),
+        objects: counters.objects,
+        versions: counters.versions,
+        delete_markers: counters.delete_markers,
+        uploads: counters.uploads,
+        bytes: counters.bytes,
+        quota_bytes: record.quota_bytes,
+        growth_bytes: 0,
+    })
+}
+
+fn versioning(versioning: Versioning) -> &'static str {
+    match versioning {
+        Versioning::Never => "off",
+        Versioning::Enabled => "enabled",
+        Versioning::Suspended => "suspended",
+        Versioning::Revisions => "revisions",
+    }
+}

@@ -1,0 +1,569 @@
+//! The objects of a bucket for the web page: folders, versions, downloads, deletion and restoring. A folder is a common
+//! prefix of keys that ends in a slash.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use http::header::{
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
+    IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,
+};
+use http::{HeaderMap, Method, StatusCode};
+use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
+use onggi_cluster::metadata::object::lock::RetentionMode;
+use onggi_cluster::metadata::object::query::{
+    After, ListObjects, ListVersions, ListedVersion, ObjectPage, VersionPage,
+};
+use onggi_cluster::metadata::object::{ObjectRecord, VersionKind, VersionRecord};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_drive::entry_json::Done;
+use onggi_drive::error::DriveError;
+use onggi_drive::file_bytes::FileBytes;
+use onggi_drive::operations::download::{CACHE_REVALIDATE, add_security_headers, disposition, insert};
+use onggi_drive::request::{Document, Origin};
+use onggi_drive::{file_metadata, text_form};
+use onggi_formats::http::etag;
+use onggi_formats::percent::segment;
+use onggi_s3::api::note_object;
+use onggi_s3::authorize;
+use onggi_s3::bucket::{logging, versioning};
+use onggi_s3::error::ErrorCode;
+use onggi_s3::object::copy::{CopySource, admit_copy};
+use onggi_s3::router::{Operation, Target};
+use onggi_services::access::admission::{Admission, RestrictedCaller};
+use onggi_services::access::policy::Action;
+use onggi_services::objects::{CopyOptions, Deletion};
+use onggi_services::{BucketName, Error, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX};
+use onggi_web_middleware::error_json::ErrorJson;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::buckets::BucketApi;
+use crate::buckets::error::{BucketError, Result};
+use crate::buckets::{PageUser, S3RequestParts};
+
+/// The most objects in a response or a request, as in S3.
+const OBJECTS_MAX: usize = 1000;
+const ETAG_NAME: &str = "ETag";
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ListObjects)]
+#[serde(deny_unknown_fields)]
+pub struct List {
+    /// The prefix of the keys. To list a folder, it must end in a slash.
+    #[serde(default)]
+    prefix: String,
+    /// Lists the objects inside subfolders, instead of the subfolders themselves.
+    #[serde(default)]
+    recursive: bool,
+    /// Lists deleted objects, too, if the bucket keeps versions.
+    #[serde(default)]
+    deleted: bool,
+    /// `next` of the previous page.
+    after: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ObjectPage)]
+pub struct Page {
+    objects: Vec<ObjectJson>,
+    /// The keys of folders, which end in a slash.
+    folders: Vec<String>,
+    /// Set if there are more pages. A page may be empty and still have a `next`.
+    next: Option<String>,
+}
+
+/// A version of an object, or a delete marker. Only the owner of the bucket gets its tags, stored headers and locks.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Object)]
+struct ObjectJson {
+    key: String,
+    /// The version ID. It is the text `null` if the version was written while the bucket kept no versions.
+    version: String,
+    latest: bool,
+    deleted: bool,
+    size: u64,
+    #[schema(format = DateTime)]
+    modified: String,
+    media_type: String,
+    tags: Vec<TagJson>,
+    /// The ETag, the stored headers besides the media type, and the user's metadata, by their names in S3.
+    headers: Vec<TagJson>,
+    /// The time until which nobody can delete the version. In the mode `governance`, the owner can still delete it
+    /// through S3.
+    #[schema(format = DateTime)]
+    retained_until: Option<String>,
+    /// `governance` or `compliance`.
+    retention: Option<&'static str>,
+    /// Whether a legal hold protects the version.
+    held: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ObjectTag)]
+struct TagJson {
+    name: String,
+    value: String,
+}
+
+impl ObjectJson {
+    fn new(key: String, record: VersionRecord, latest: bool) -> Self {
+        let retention = record.lock.retention;
+        let version = record.id_text();
+        let object = match record.kind {
+            VersionKind::Object(object) => Some(object),
+            VersionKind::DeleteMarker => None,
+        };
+        let given = object.as_ref().and_then(|object| object.headers.content_type.as_deref());
+        Self {
+            media_type: file_metadata::media_type(given, &key).to_owned(),
+            headers: object.as_ref().map(header_list).unwrap_or_default(),
+            key,
+            version,
+            latest,
+            deleted: object.is_none(),
+            size: object.as_ref().map_or(0, |object| object.bytes),
+            modified: text_form::time(record.modified_ms),
+            tags: object
+                .map(|object| object.tags)
+                .into_iter()
+                .flatten()
+                .map(|(name, value)| TagJson { name, value })
+                .collect(),
+            retained_until: retention.map(|retention| text_form::time(retention.until_s.saturating_mul(1000))),
+            retention: retention.map(|retention| match retention.mode {
+                RetentionMode::Governance => "governance",
+                RetentionMode::Compliance => "compliance",
+            }),
+            held: record.lock.legal_hold == Some(true),
+        }
+    }
+
+    /// Removes all details that S3's listings do not have, unless the user owns the bucket and may read them.
+    fn redact_for(mut self, admission: &Admission) -> Self {
+        let may_read = |restricted: &RestrictedCaller| {
+            let Ok(key) = ObjectKey::parse(self.key.as_str()) else { return false };
+            let tags = self.tags.iter().map(|tag| (tag.name.clone(), tag.value.clone())).collect();
+            let version = versioning::parse_id(Some(self.version.as_str()).filter(|_| !self.latest));
+            let all = [
+                authorize::READ,
+                authorize::READ_TAGS,
+                [Action::GetObjectRetention; 2],
+                [Action::GetObjectLegalHold; 2],
+            ];
+            let may = |version, actions| {
+                authorize::may(
+                    Some(restricted),
+                    &authorize::version_access(actions, &key, version).with_existing_tags(&tags),
+                )
+            };
+            restricted.is_owner() && version.is_ok_and(|version| all.into_iter().all(|actions| may(version, actions)))
+        };
+        if admission.restricted.as_ref().is_none_or(may_read) {
+            return self;
+        }
+        self.headers.retain(|header| header.name == ETAG_NAME);
+        let media_type = file_metadata::media_type(None, &self.key).to_owned();
+        Self { media_type, tags: Vec::new(), retained_until: None, retention: None, held: false, ..self }
+    }
+}
+
+fn header_list(ObjectRecord { etag, headers, .. }: &ObjectRecord) -> Vec<TagJson> {
+    let stored = [
+        (ETAG_NAME, &Some(etag::bare(etag))),
+        ("Cache-Control", &headers.cache_control),
+        ("Content-Disposition", &headers.content_disposition),
+        ("Content-Encoding", &headers.content_encoding),
+        ("Content-Language", &headers.content_language),
+        ("Expires", &headers.expires),
+    ];
+    let stored = stored.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value.clone()?)));
+    let of_user = headers.user_metadata.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    stored.chain(of_user).map(|(name, value)| TagJson { name, value }).collect()
+}
+
+impl From<ListedVersion> for ObjectJson {
+    fn from(ListedVersion { key, record, is_latest }: ListedVersion) -> Self {
+        Self::new(key, record, is_latest)
+    }
+}
+
+/// List a folder of a bucket
+///
+/// At most 1,000 objects and folders, in the order of their keys.
+#[utoipa::path(
+    post, path = "/account/buckets/{bucket}/list", tag = "buckets", operation_id = "list_objects",
+    params(("bucket" = String, Path)), request_body = List, security(("console" = [], "csrf" = [])),
+    responses((status = 200, description = "A page of objects and folders.", body = Page)),
+)]
+pub async fn list(
+    State(api): State<BucketApi>,
+    user: PageUser,
+    Path(name): Path<String>,
+    Document(asked): Document<List>,
+) -> Result<Json<Page>> {
+    let List { prefix, recursive, deleted, after } = asked;
+    let bucket = BucketName::parse(&name)?;
+    let delimiter = (!recursive).then(|| "/".to_owned());
+    let operation = if deleted { Operation::ListObjectVersions } else { Operation::ListObjectsV2 };
+    let said = [("prefix", prefix.as_str()), ("delimiter", delimiter.as_deref().unwrap_or(""))];
+    let target = Target::Bucket { bucket: bucket.clone() };
+    let admission = user.admit(&api, operation, target, &said[..if recursive { 1 } else { 2 }]).await?;
+    let listing = &api.services().listing;
+    let limit = OBJECTS_MAX;
+    if deleted {
+        // Continuing after a whole key skips its older versions.
+        let after = after.map(|key| (key, VersionSelector::Latest));
+        let list = ListVersions { prefix, delimiter, after: None, limit };
+        let VersionPage { versions, common_prefixes, next } =
+            listing.versions(&admission.principal, &bucket, list, after).await?;
+        let latest = versions.into_iter().filter(|version| version.is_latest);
+        let objects = latest.map(|version| ObjectJson::from(version).redact_for(&admission)).collect();
+        return Ok(Json(Page { objects, folders: common_prefixes, next: next.map(|next| next.key) }));
+    }
+    let list = ListObjects { prefix, delimiter, after: after.map(After::Marker), limit };
+    let ObjectPage { objects, common_prefixes, next } = listing.objects(&admission.principal, &bucket, list).await?;
+    let objects =
+        objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true).redact_for(&admission)).collect();
+    Ok(Json(Page { objects, folders: common_prefixes, next }))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ListObjectVersions)]
+#[serde(deny_unknown_fields)]
+pub struct ListOfKey {
+    key: String,
+    /// The last version of the previous page.
+    before: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ObjectVersions)]
+pub struct VersionsOfKey {
+    /// The versions, newest first.
+    versions: Vec<ObjectJson>,
+    has_more: bool,
+}
+
+/// List the versions of an object
+#[utoipa::path(
+    post, path = "/account/buckets/{bucket}/versions", tag = "buckets", operation_id = "list_object_versions",
+    params(("bucket" = String, Path)), request_body = ListOfKey, security(("console" = [], "csrf" = [])),
+    responses(
+        (status = 200, description = "At most 1,000 versions, with the marks of deletions.", body = VersionsOfKey),
+    ),
+)]
+pub async fn versions(
+    State(api): State<BucketApi>,
+    user: PageUser,
+    Path(name): Path<String>,
+    Document(ListOfKey { key, before }): Document<ListOfKey>,
+) -> Result<Json<VersionsOfKey>> {
+    let bucket = BucketName::parse(&name)?;
+    let target = Target::Bucket { bucket: bucket.clone() };
+    let said = [("prefix", key.as_str())];
+    let admission = user.admit(&api, Operation::ListObjectVersions, target, &said).await?;
+    let after = match before {
+        Some(version) => Some((key.clone(), versioning::parse_id(Some(&version))?)),
+        None => None,
+    };
+    let list = ListVersions { prefix: key.clone(), delimiter: None, after: None, limit: OBJECTS_MAX };
+    let VersionPage { versions, next, .. } =
+        api.services().listing.versions(&admission.principal, &bucket, list, after).await?;
+    let has_more = next.is_some_and(|next| next.key == key);
+    // The key itself sorts before all longer keys with this prefix.
+    let versions = versions.into_iter().take_while(|version| version.key == key);
+    let versions = versions.map(|version| ObjectJson::from(version).redact_for(&admission)).collect();
+    Ok(Json(VersionsOfKey { versions, has_more }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct Download {
+    key: String,
+    /// Default: the latest version.
+    version: Option<String>,
+    /// If present, browsers show the object instead of saving it.
+    inline: Option<String>,
+}
+
+/// Download an object or one of its versions
+#[utoipa::path(
+    get, path = "/account/buckets/{bucket}/object", tag = "buckets", operation_id = "download_object",
+    params(("bucket" = String, Path), Download, FileBytes), security(("console" = [])), responses(FileBytes),
+)]
+pub async fn download(
+    State(api): State<BucketApi>,
+    user: PageUser,
+    Path(bucket): Path<String>,
+    Query(Download { key, version, inline }): Query<Download>,
+    headers: HeaderMap,
+) -> Result<Response> {
+    let conditions = [RANGE, IF_RANGE, IF_NONE_MATCH, IF_MODIFIED_SINCE].into_iter();
+    let conditions = conditions.filter_map(|name| Some((name.clone(), headers.get(&name)?.clone())));
+    let sent = S3RequestParts { headers: conditions.collect(), ..S3RequestParts::default() };
+    let version = version.map(|version| format!("?versionId={}", segment(&version))).unwrap_or_default();
+    // The key is parsed first, because an empty key would turn this into a request for the bucket.
+    let object = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key.as_str())? };
+    let path = format!("/{}/{}{version}", object.bucket, segment(&key));
+    let (head, body) = match user.run_anywhere(&api, Method::GET, &path, sent).await {
+        Ok(reply) => reply.into_parts(),
+        Err(error) => return Err(user.hide_missing(&api, &object, error).await),
+    };
+    let mut response = Response::new(Body::new(body));
+    *response.status_mut() = head.status;
+    for name in [CONTENT_LENGTH, CONTENT_RANGE, CONTENT_ENCODING, ETAG, LAST_MODIFIED] {
+        if let Some(value) = head.headers.get(&name) {
+            response.headers_mut().insert(name, value.clone());
+        }
+    }
+    response.headers_mut().insert(CACHE_CONTROL, CACHE_REVALIDATE);
+    let name = key.rsplit('/').next().unwrap_or_default();
+    add_security_headers(&mut response, name, head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()));
+    if inline.is_some() {
+        insert(response.headers_mut(), CONTENT_DISPOSITION, disposition("inline", name));
+    }
+    Ok(response)
+}
+
+/// An object, or one of its versions.
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ObjectVersion)]
+#[serde(deny_unknown_fields)]
+pub struct Version {
+    key: String,
+    version: Option<String>,
+}
+
+impl Version {
+    fn selector(&self) -> Result<VersionSelector> {
+        Ok(versioning::parse_id(self.version.as_deref())?)
+    }
+}
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = DeleteObjects)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteMany {
+    /// The objects to delete, at most 1,000. If an entry has a `version`, that version is deleted permanently.
+    objects: Vec<Version>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = DeletedObjects)]
+pub struct DeletedMany {
+    /// One result for each object, in the order of the request.
+    results: Vec<DeletedObject>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct DeletedObject {
+    key: String,
+    /// The version ID of the delete marker, if the bucket keeps versions. Deleting the marker restores the object.
+    mark: Option<String>,
+    /// Why the object was not deleted.
+    error: Option<String>,
+}
+
+/// Delete objects, or versions of them
+#[utoipa::path(
+    post, path = "/account/buckets/{bucket}/delete", tag = "buckets", operation_id = "delete_objects",
+    params(("bucket" = String, Path)), request_body = DeleteMany, security(("console" = [], "csrf" = [])),
+    responses((status = 200, description = "The result for each object.", body = DeletedMany)),
+)]
+pub async fn delete(
+    State(api): State<BucketApi>,
+    user: PageUser,
+    Path(name): Path<String>,
+    Document(DeleteMany { objects }): Document<DeleteMany>,
+) -> Result<Json<DeletedMany>> {
+    if objects.len() > OBJECTS_MAX {
+        return Err(DriveError::invalid(format!("`objects` has at most {OBJECTS_MAX} items")).into());
+    }
+    let bucket = BucketName::parse(&name)?;
+    let target = Target::Bucket { bucket: bucket.clone() };
+    let admission = user.admit(&api, Operation::DeleteObjects, target, &[]).await?;
+    let parse = |object: &Version| -> Result<Deletion> {
+        note_object(&bucket, &object.key, object.version.as_deref());
+        let key = ObjectKey::parse(object.key.as_str())?;
+        Ok(Deletion { key, version: object.selector()?, condition: WriteCondition::None })
+    };
+    let mut deletions: Vec<Result<Deletion>> = objects.iter().map(parse).collect();
+    authorize::authorize_deletions(
+        api.services(),
+        (&admission.principal, admission.restricted.as_ref()),
+        &mut deletions,
+        false,
+    )
+    .await;
+    let valid = deletions.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
+    let mut decided =
+        api.services().objects.delete_many(&admission.principal, &bucket, valid, false).await?.into_iter();
+    let results = objects.into_iter().zip(deletions).map(|(Version { key, version }, deletion)| {
+        let deleted = deletion.and_then(|deletion| {
+            let deleted = decided.next().unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
+            Ok(deleted.id_text(deletion.version).filter(|_| deleted.delete_marker))
+        });
+        let code = |error: &BucketError| match error.0.status {
+            StatusCode::FORBIDDEN => ErrorCode::AccessDenied,
+            _ => ErrorCode::InvalidRequest,
+        };
+        logging::note_deletion(&key, version.as_deref(), deleted.as_ref().err().map(code));
+        match deleted {
+            Ok(mark) => DeletedObject { key, mark, error: None },
+            Err(error) => DeletedObject { key, mark: None, error: Some(error.0.message) },
+        }
+    });
+    Ok(Json(DeletedMany { results: results.collect() }))
+}
+
+/// Restore a deleted object, or an older version of an object
+///
+/// Without a `version`, the delete markers that hide the object are removed. With a `version`, that version is copied
+/// and becomes the latest. Only the owner of the bucket can do this.
+#[utoipa::path(
+    post, path = "/account/buckets/{bucket}/restore", tag = "buckets", operation_id = "restore_object",
+    params(("bucket" = String, Path)), request_body = Version, security(("console" = [], "csrf" = [])),
+    responses(
+        (status = 200, description = "The object was restored.", body = Done),
+        (status = 409, description = "`conflict`: the object is not deleted.", body = ErrorJson),
+    ),
+)]
+pub async fn restore(
+    State(api): State<BucketApi>,
+    user: PageUser,
+    Path(name): Path<String>,
+    Document(asked): Document<Version>,
+) -> Result<Json<Done>> {
+    let target = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key.as_str())? };
+    user.require_own(&api, &target.bucket).await?;
+    match &asked.version {
+        Some(version) => restore_version(&api, &user, target, version).await?,
+        None => remove_delete_markers(&api, &user, target).await?,
+    }
+    Ok(Json(Done {}))
+}
+
+async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget, version: &str) -> Result<()> {
+    let target = || Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
+    let reading = user.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
+    let Admission { principal, restricted, .. } = user.admit(api, Operation::CopyObject, target(), &[]).await?;
+    let version = versioning::parse_id(Some(version))?;
+    let objects = &api.services().objects;
+    logging::note_source(&reading, &object, version, false);
+    let named = CopySource { bucket: object.bucket.clone(), key: object.key.to_string(), version };
+    for _ in 0..RESOLVE_ATTEMPTS_MAX {
+        let source = objects.find(&reading.principal, &object, version).await?;
+        let tags = &source.object.tags;
+        let actor = (&principal, restricted.as_ref());
+        if !tags.is_empty() {
+            authorize::require(
+                actor.1,
+                &authorize::version_access(authorize::READ_TAGS, &object.key, version).with_existing_tags(tags),
+            )?;
+        }
+        let redirect = source.object.headers.website_redirect_location.clone();
+        let options = CopyOptions { redirect, ..CopyOptions::default() };
+        admit_copy(api.services(), actor, (&source, &object), &options, named.facts(), &HeaderMap::new()).await?;
+        match objects.copy(&principal, &source, object.clone(), options).await {
+            Err(Error::Vanished) => {}
+            copied => return copied.map(drop).map_err(BucketError::from),
+        }
+    }
+    Err(Error::Vanished.into())
+}
+
+async fn remove_delete_markers(api: &BucketApi, user: &PageUser, object: ObjectTarget) -> Result<()> {
+    let ObjectTarget { bucket, key } = object;
+    let target = Target::Bucket { bucket: bucket.clone() };
+    let Admission { principal, restricted, .. } = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
+    note_object(&bucket, key.as_str(), None);
+    let list = ListVersions { prefix: key.as_str().to_owned(), delimiter: None, after: None, limit: OBJECTS_MAX };
+    let versions = api.services().listing.versions(&principal, &bucket, list, None).await?.versions;
+    let mut of_key =
+        versions.into_iter().take_while(|version| version.key == key.as_str()).map(|version| version.record);
+    let marks: Vec<VersionRecord> =
+        of_key.by_ref().take_while(|record| record.kind == VersionKind::DeleteMarker).collect();
+    if marks.is_empty() {
+        return Err(DriveError::conflict("conflict", "the object is not deleted").into());
+    }
+    let deletion = |mark: &VersionRecord| {
+        let version = if mark.is_null { VersionSelector::Null } else { mark.selector() };
+        Ok(Deletion { key: key.clone(), version, condition: WriteCondition::None })
+    };
+    let mut deletions: Vec<Result<Deletion>> = marks.iter().map(deletion).collect();
+    authorize::authorize_deletions(api.services(), (&principal, restricted.as_ref()), &mut deletions, false).await;
+    let deletions = deletions.into_iter().collect::<Result<_>>()?;
+    let results = api.services().objects.delete_many(&principal, &bucket, deletions, false).await?;
+    for mark in &marks {
+        logging::note_deletion(key.as_str(), Some(&mark.id_text()), None);
+    }
+    results.into_iter().try_for_each(|result| result.map(drop)).map_err(|refusal| Error::Refused(refusal).into())
+}
+
+/// The longest validity of a link, which is the limit of Signature Version 4.
+const LINK_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = LinkToObject)]
+#[serde(deny_unknown_fields)]
+pub struct LinkTo {
+    key: String,
+    /// Default: the latest version at the time of each download.
+    version: Option<String>,
+    /// How long the link works: at most seven days.
+    seconds: u64,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ObjectLink)]
+pub struct LinkJson {
+    url: String,
+}
+
+/// Create a link with which anybody can download an object
+///
+/// It is a presigned URL of S3, with the rights that the user has at each download. It cannot be revoked.
+#[utoipa::path(
+    post, path = "/account/buckets/{bucket}/link", tag = "buckets", operation_id = "link_to_object",
+    params(("bucket" = String, Path)), request_body = LinkTo, security(("console" = [], "csrf" = [])),
+    responses((status = 200, description = "The link.", body = LinkJson)),
+)]
+pub async fn link(
+    State(api): State<BucketApi>,
+    user: PageUser,
+    Path(name): Path<String>,
+    Origin(origin): Origin,
+    Document(asked): Document<LinkTo>,
+) -> Result<Json<LinkJson>> {
+    if !(1..=LINK_SECONDS_MAX).contains(&asked.seconds) {
+        return Err(DriveError::invalid(format!("`seconds` must be from 1 to {LINK_SECONDS_MAX}")).into());
+    }
+    let object = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key)? };
+    let target = Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
+    let version = asked.version.as_deref();
+    let said: Vec<_> = version.map(|version| ("versionId", version)).into_iter().collect();
+    let principal = user.admit(&api, Operation::GetObject, target, &said).await?.principal;
+    if let Err(error) = api.services().objects.find(&principal, &object, versioning::parse_id(version)?).await {
+        return Err(user.hide_missing(&api, &object, error.into()).await);
+    }
+    // The URL is signed with the user's key, not with the key of the owner in whose name the object was found.
+    let base = api.drive.s3_address(&origin);
+    let key = api.drive.drive_key(user.principal.user);
+    let life = Duration::from_secs(asked.seconds);
+    let now = api.services().accounts.latest_time();
+    let signed = api.drive.presigner().download(&base, &key, &object, version, now, life);
+    let url = signed.map_err(|error| {
+        tracing::error!(%error, "cannot presign the URL of an object");
+        DriveError::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal",
+            "an internal error occurred: see the server's log",
+        )
+    })?;
+    Ok(Json(LinkJson { url }))
+}

@@ -1,0 +1,82 @@
+//! The console: the web page, the bucket API that only the page uses, and the description of all APIs on the web port.
+//!
+//! The page is embedded in the binary. Its sources are in `console/app`, and the built files in `console/dist`. This
+//! crate serves the page's paths, with the response headers that restrict it in the browser.
+
+// The futures of requests are nested deeper than the default limit.
+#![recursion_limit = "256"]
+
+mod assets;
+pub mod buckets;
+pub mod description;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::response::Response;
+use http::{HeaderMap, Uri};
+use onggi_web_middleware::routes::get;
+
+use crate::assets::{AssetRequest, Caching};
+
+/// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
+const PAGES: [&str; 23] = [
+    "/",
+    "/drive",
+    "/drive/",
+    "/drive/{*path}",
+    "/buckets",
+    "/buckets/{name}",
+    "/search",
+    "/recent",
+    "/starred",
+    "/photos",
+    "/trash",
+    "/with-me",
+    "/shared",
+    "/devices",
+    "/mail",
+    "/connect",
+    "/access",
+    "/overview",
+    "/server",
+    "/server/teams",
+    "/server/cluster",
+    "/server/requests",
+    "/s/{token}",
+];
+
+/// Files that browsers request under fixed names.
+const FILES: [&str; 3] = ["/favicon.svg", "/manifest.webmanifest", "/worker.js"];
+
+pub fn router() -> Router {
+    let mut router = Router::new().route("/assets/{*file}", get(asset));
+    for path in PAGES {
+        router = router.route(path, get(page));
+    }
+    for path in FILES {
+        router = router.route(path, get(file));
+    }
+    router
+}
+
+/// Returns whether a path belongs to the console, for the access log and metrics.
+pub fn owns(path: &str) -> bool {
+    let rooms = PAGES.into_iter().chain(FILES).chain(["/assets"]).filter(|page| !page.ends_with(['/', '}']));
+    path == "/"
+        || rooms
+            .into_iter()
+            .any(|room| path.strip_prefix(room).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+}
+
+async fn page(headers: HeaderMap) -> Response {
+    AssetRequest { file: "index.html", caching: Caching::Checked }.response(&headers)
+}
+
+async fn file(uri: Uri, headers: HeaderMap) -> Response {
+    AssetRequest { file: uri.path().trim_start_matches('/'), caching: Caching::Checked }.response(&headers)
+}
+
+/// Serves a file whose name contains a hash of its content.
+async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Response {
+    AssetRequest { file: &format!("assets/{file}"), caching: Caching::Immutable }.response(&headers)
+}

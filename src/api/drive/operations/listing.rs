@@ -1,0 +1,259 @@
+//! Lists a folder, and then its changes. One cursor leads through both.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{FromRequestParts, Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use bytes::Bytes;
+use futures::Stream;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::request::Parts;
+use onggi_admission::{RequestSlot, WaitingSlot};
+use onggi_cluster::metadata::tree::command::At;
+use onggi_services::Error;
+use onggi_services::drive::actor::Actor;
+use onggi_services::drive::feed::{Page, Position};
+use onggi_web_middleware::error_json::ErrorJson;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::entry_json::EntryJson;
+use crate::error::Result;
+use crate::long_poll::{self, Waited};
+use crate::request::{self, Document, OwnOrSharedDrive, Root};
+use crate::router::DriveApi;
+
+const PAGE_ENTRIES: usize = 500;
+
+const PAGE_ENTRIES_MAX: usize = 2000;
+
+const WAIT_SECONDS: u64 = 30;
+
+const WAIT_SECONDS_MAX: u64 = 300;
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ListFolder)]
+pub struct List {
+    /// Default: the root.
+    #[serde(default)]
+    path: String,
+    /// Include everything below the folder.
+    #[serde(default)]
+    recursive: bool,
+    #[schema(default = json!(PAGE_ENTRIES))]
+    limit: Option<usize>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct PageJson {
+    entries: Vec<EntryJson>,
+    /// For the next page or, after the last one, for changes.
+    cursor: String,
+    has_more: bool,
+}
+
+/// List a folder
+///
+/// All pages show the state at the time of the first one. Later changes follow after the last page.
+#[utoipa::path(
+    post, path = "/files/list", tag = "listing", operation_id = "list_folder", params(Root), request_body = List,
+    responses((status = 200, description = "A page.", body = PageJson)),
+)]
+pub async fn list(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<List>,
+) -> Result<Json<PageJson>> {
+    let page = api.drive().list(&actor, request::at(&asked.path)?, asked.recursive, entries_max(asked.limit)).await?;
+    Ok(Json(page_json(&api, &actor, &page)))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct Continue {
+    cursor: String,
+    #[schema(default = json!(PAGE_ENTRIES))]
+    limit: Option<usize>,
+}
+
+/// Get the next page of a listing, or changes
+///
+/// Apply entries in order: a file replaces what is at its path, a folder keeps its contents, `removed` deletes
+/// everything at and below the path.
+#[utoipa::path(
+    post, path = "/files/list/continue", tag = "listing", params(Root), request_body = Continue,
+    responses(
+        (status = 200, description = "A page.", body = PageJson),
+        (status = 410, description = "`cursor_reset`: list the folder again.", body = ErrorJson),
+    ),
+)]
+pub async fn list_continue(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<Continue>,
+) -> Result<Json<PageJson>> {
+    let position = open_cursor(&api, &actor, &asked.cursor)?;
+    let page = api.drive().next_page(&actor, position, entries_max(asked.limit)).await?;
+    Ok(Json(page_json(&api, &actor, &page)))
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct LatestCursor {
+    cursor: String,
+}
+
+/// Get a cursor for future changes only
+#[utoipa::path(
+    post, path = "/files/list/latest_cursor", tag = "listing", params(Root), request_body = List,
+    responses((status = 200, description = "The cursor.", body = LatestCursor)),
+)]
+pub async fn latest_cursor(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<List>,
+) -> Result<Json<LatestCursor>> {
+    let position = api.drive().latest_position(&actor, request::at(&asked.path)?, asked.recursive).await?;
+    Ok(Json(LatestCursor { cursor: api.cursors_of(&actor).seal(actor.principal.user, &position) }))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct Wait {
+    cursor: String,
+    /// In seconds.
+    #[schema(default = json!(WAIT_SECONDS))]
+    timeout: Option<u64>,
+}
+
+/// Wait for changes
+///
+/// Answers as soon as there are changes after the cursor, or after the timeout.
+#[utoipa::path(
+    post, path = "/files/wait", tag = "listing", params(Root), request_body = Wait,
+    responses((status = 200, description = "Whether there are changes.", body = Waited)),
+)]
+pub async fn wait(
+    State(api): State<DriveApi>,
+    Extension(slot): Extension<RequestSlot>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<Wait>,
+) -> Result<Response> {
+    let position = open_cursor(&api, &actor, &asked.cursor)?;
+    let seconds = asked.timeout.unwrap_or(WAIT_SECONDS).clamp(1, WAIT_SECONDS_MAX);
+    let drive = api.drive().clone();
+    let slot = slot.wait(actor.user())?;
+    let waiting = async move {
+        let _slot = slot;
+        drive.wait_within(&actor, &position, Duration::from_secs(seconds)).await
+    };
+    Ok(long_poll::respond(waiting).await?)
+}
+
+fn entries_max(limit: Option<usize>) -> usize {
+    limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX)
+}
+
+pub fn open_cursor(api: &DriveApi, actor: &Actor, cursor: &str) -> Result<Position> {
+    api.cursors_of(actor).open_for(actor.principal.user, cursor).ok_or_else(|| Error::CursorReset.into())
+}
+
+fn page_json(api: &DriveApi, actor: &Actor, page: &Page) -> PageJson {
+    PageJson {
+        entries: page.items.iter().map(|item| EntryJson::from_item(actor, item)).collect(),
+        cursor: api.cursors_of(actor).seal(actor.principal.user, &page.next),
+        has_more: page.has_more,
+    }
+}
+
+// `GET /files/events`: server-sent events, with a `change` whenever there are changes after the cursor. A slow client
+// gets one event for many changes, and the stream ends when the client's credentials do.
+
+/// The interval between keep-alive comments. Proxies and phones close connections that are silent for longer.
+const COMMENT_INTERVAL: Duration = Duration::from_secs(25);
+
+/// How often credentials are checked, so that events stop soon after they become invalid.
+const CREDENTIAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest duration of a stream. The client then reconnects, so that connections stay balanced over the nodes.
+const STREAM_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct EventsQuery {
+    cursor: String,
+}
+
+/// Follow changes as server-sent events
+///
+/// `event: change` with `data: {"cursor": …}` is sent whenever there are changes after the cursor. The stream ends
+/// after 15 minutes at most: connect again.
+#[utoipa::path(
+    get, path = "/files/events", tag = "listing", params(Root, EventsQuery),
+    responses((status = 200, description = "Events.", body = String, content_type = "text/event-stream")),
+)]
+pub async fn events(
+    State(api): State<DriveApi>,
+    Extension(slot): Extension<RequestSlot>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    request: Request,
+) -> Result<Response> {
+    let (head, _) = request.into_parts();
+    let EventsQuery { cursor } = request::query(&head.uri)?;
+    let position = open_cursor(&api, &actor, &cursor)?;
+    // A cursor that is not valid is answered with an error, not with a stream that ends.
+    api.drive().latest_position(&actor, At::Entry(position.folder), position.recursive).await?;
+    let now = Instant::now();
+    let slot = slot.wait(actor.user())?;
+    let watching =
+        ChangeEventStream { api, head, actor, position, spoke: now, end: now + STREAM_TIME_MAX, _slot: slot };
+    let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
+    Ok((headers, Body::from_stream(stream(watching))).into_response())
+}
+
+struct ChangeEventStream {
+    api: DriveApi,
+    /// The request's head, which has the caller's credentials.
+    head: Parts,
+    actor: Actor,
+    position: Position,
+    spoke: Instant,
+    end: Instant,
+    _slot: WaitingSlot,
+}
+
+fn stream(watching: ChangeEventStream) -> impl Stream<Item = std::result::Result<Bytes, Infallible>> {
+    futures::stream::unfold(watching, |mut watching| async move {
+        let text = watching.next().await?;
+        watching.spoke = Instant::now();
+        Some((Ok(Bytes::from(text)), watching))
+    })
+}
+
+impl ChangeEventStream {
+    /// Returns the next event or comment, or `None` after the time limit or an error. The client then connects again,
+    /// and receives the error.
+    async fn next(&mut self) -> Option<String> {
+        while Instant::now() < self.end {
+            let has_changed =
+                self.api.drive().wait_within(&self.actor, &self.position, CREDENTIAL_CHECK_INTERVAL).await.ok()?;
+            OwnOrSharedDrive::from_request_parts(&mut self.head, &self.api).await.ok()?;
+            if has_changed {
+                return self.change().await;
+            }
+            if self.spoke.elapsed() >= COMMENT_INTERVAL {
+                return Some(": still here\n\n".to_owned());
+            }
+        }
+        None
+    }
+
+    async fn change(&mut self) -> Option<String> {
+        let cursor = self.api.cursors_of(&self.actor).seal(self.actor.principal.user, &self.position);
+        let at = At::Entry(self.position.folder);
+        self.position = self.api.drive().latest_position(&self.actor, at, self.position.recursive).await.ok()?;
+        Some(format!("event: change\ndata: {}\n\n", json!({ "cursor": cursor })))
+    }
+}

@@ -1,0 +1,223 @@
+//! `onggi admin remove-minio-files`: frees the space of MinIO's files after a takeover.
+//!
+//! Invariants: only MinIO's files are removed, and only from a directory whose own record is complete. No link is
+//! followed. After a kill, the same command continues the removal.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use onggi_cli_support::output;
+use onggi_formats::text::counted;
+use onggi_minio_data::ellipses;
+use serde_json::Value;
+
+use crate::takeover::record::{Record, Trace, own_folders};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files, has_uploads};
+
+/// A file that each disk of a store has.
+const METADATA: &str = "rocks/CURRENT";
+const NAMED_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct RemoveArguments {
+    /// The directories of `minio server`, like /data or /disk{1...4}
+    #[arg(value_name = "DIR", required = true)]
+    pub directories: Vec<String>,
+    /// Remove the files even if something was not taken over, or has changed since; that data is lost
+    #[arg(long)]
+    pub force: bool,
+}
+
+#[derive(Default)]
+struct Removal {
+    bytes: u64,
+    kept: u64,
+    /// The paths of the first files that were kept.
+    named: Vec<String>,
+}
+
+pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
+    output::done(json, &remove(arguments)?)
+}
+
+/// Removes MinIO's files, and returns a sentence for the operator.
+pub fn remove(arguments: &RemoveArguments) -> Result<String> {
+    let mut directories = Vec::new();
+    let mut checked = Vec::new();
+    for pattern in &arguments.directories {
+        for directory in ellipses::expand(pattern)? {
+            directories.push(fs::canonicalize(&directory).with_context(|| directory.clone())?);
+        }
+    }
+    directories.sort();
+    directories.dedup();
+    let disks = own_folders(&directories).filter(|folder| folder.join(METADATA).exists()).count();
+    for directory in directories {
+        let record = check(&directory, disks, arguments.force).with_context(|| directory.display().to_string())?;
+        checked.extend(record.map(|record| (directory, record)));
+    }
+    let had_uploads = checked.iter().any(|(directory, _)| has_uploads(directory));
+    // MinIO's system folder is first renamed on all disks, so that no MinIO can serve half-removed data.
+    for (directory, _) in &checked {
+        retire(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
+    }
+    let mut removal = Removal::default();
+    for (directory, record) in &checked {
+        removal.directory(directory, record).with_context(|| directory.display().to_string())?;
+    }
+    let mut sentence = format!("removed {} of MinIO's files", output::bytes(removal.bytes));
+    if had_uploads {
+        sentence += ", with its unfinished uploads";
+    }
+    if removal.kept > 0 {
+        let kept = counted(removal.kept, "file that is", "files that are");
+        sentence += &format!("; kept {kept} not MinIO's or newer than the takeover: {}", removal.named.join(", "));
+    }
+    Ok(sentence)
+}
+
+/// Checks that MinIO's files may be removed from a directory, and returns its record. Returns `None` if nothing is left
+/// to remove. `disks` is the number of the store's disks that were named and are present.
+fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Record>> {
+    fs::read_dir(directory)?;
+    if !has_files(directory) {
+        return Ok(None);
+    }
+    let alone = [directory.to_owned()];
+    let record = Record::read(&alone).filter(|record| record.is_complete).context(
+        "it has no readable record of a complete takeover: start the server on it, wait until it is ready, and run this \
+         command as the server's user",
+    )?;
+    ensure!(
+        is_forced || record.done.failed == 0,
+        "{} could not be taken over, and would be lost: see {}, or pass --force",
+        counted(record.done.failed, "item", "items"),
+        record.report.display()
+    );
+    ensure!(
+        is_forced || !Trace::read(&alone).is_after(&record.trace),
+        "MinIO has run on it after the takeover, and its changes would be lost: import them, and pass --force"
+    );
+    if is_forced {
+        return Ok(Some(record));
+    }
+    ensure!(
+        disks >= record.disks,
+        "the data was copied to {}, and the store is on {disks} of these directories, so MinIO's files may be the only \
+         copy: name all directories, or pass --force",
+        counted(record.disks, "disk", "disks")
+    );
+    ensure!(
+        record.inherited.is_empty(),
+        "settings of `mc admin config` would be lost: restart the server with {}, or pass --force",
+        record.inherited.join(", ")
+    );
+    // After an interrupted removal, the times of folders are ignored, because the removal itself has changed them.
+    let with_folders = directory.join(SYSTEM).exists();
+    for bucket in &record.buckets {
+        if let Some(path) = first_changed(&directory.join(bucket), &record, with_folders)? {
+            bail!("{} has changed since the takeover began: copy what is new, and pass --force", path.display());
+        }
+    }
+    Ok(Some(record))
+}
+
+/// Returns whether a file has changed since the takeover began. It compares the ctime, which no program can set and
+/// which a move changes too.
+fn is_newer(file: &Metadata, record: &Record) -> bool {
+    i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) > i128::from(record.began_ns)
+}
+
+fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result<Option<PathBuf>> {
+    let found = match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        found => found?,
+    };
+    if found.is_dir() {
+        for entry in fs::read_dir(path)? {
+            if let Some(changed) = first_changed(&entry?.path(), record, with_folders)? {
+                return Ok(Some(changed));
+            }
+        }
+    }
+    Ok(((with_folders || !found.is_dir()) && is_newer(&found, record)).then(|| path.to_owned()))
+}
+
+fn retire(directory: &Path) -> io::Result<()> {
+    let system = directory.join(SYSTEM);
+    let removed = directory.join(SYSTEM_REMOVED);
+    if system.exists() {
+        if removed.exists() {
+            fs::remove_dir_all(&removed)?;
+        }
+        fs::rename(system, removed)?;
+    }
+    File::open(directory)?.sync_all()
+}
+
+impl Removal {
+    fn directory(&mut self, directory: &Path, record: &Record) -> Result<()> {
+        let system = directory.join(SYSTEM_REMOVED);
+        let format = fs::read(system.join("format.json")).ok();
+        let format: Value = format.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        // In the plain-file layout, each file was an object, unless it was added or changed later.
+        let is_plain = format["format"] == "fs";
+        let is_minios = |path: &Path, file: &Metadata| {
+            if is_plain { !is_newer(file, record) } else { is_metadata(path) || is_part(path) }
+        };
+        for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
+            self.tree(&directory.join(bucket), &is_minios).with_context(|| format!("bucket {bucket}"))?;
+        }
+        // This folder is removed last, because it marks the removal as unfinished.
+        fs::remove_dir_all(&system).with_context(|| format!("remove {SYSTEM_REMOVED}"))
+    }
+
+    /// Removes MinIO's files below `path` recursively. The system's longest path limits the depth.
+    fn tree(&mut self, path: &Path, is_minios: &dyn Fn(&Path, &Metadata) -> bool) -> io::Result<()> {
+        let found = match fs::symlink_metadata(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            found => found?,
+        };
+        if found.is_file() && is_minios(path, &found) {
+            self.bytes += found.len();
+            return fs::remove_file(path);
+        }
+        if !found.is_dir() {
+            self.kept += 1;
+            self.named.extend((self.named.len() < NAMED_MAX).then(|| path.display().to_string()));
+            return Ok(());
+        }
+        // `xl.json` is removed last, because it shows that the parts beside it are MinIO's.
+        let mut old_metadata = None;
+        for entry in fs::read_dir(path)? {
+            let inner = entry?.path();
+            if inner.ends_with("xl.json") {
+                old_metadata = Some(inner);
+            } else {
+                self.tree(&inner, is_minios)?
+            }
+        }
+        old_metadata.map_or(Ok(()), |file| self.tree(&file, is_minios))?;
+        match fs::remove_dir(path) {
+            // `ResourceBusy` means that the folder is a mount point.
+            Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::ResourceBusy) => Ok(()),
+            removed => removed,
+        }
+    }
+}
+
+fn is_metadata(file: &Path) -> bool {
+    ["xl.meta", "xl.meta.bkp", "xl.json"].iter().any(|name| file.ends_with(name))
+}
+
+fn is_part(file: &Path) -> bool {
+    let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let has_number = name(file).strip_prefix("part.").is_some_and(|number| number.parse::<u32>().is_ok());
+    let folder = file.parent().map(name).unwrap_or_default();
+    let is_uuid = folder.len() == 36 && folder.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    has_number && (is_uuid || folder == "legacy" || file.with_file_name("xl.json").exists())
+}

@@ -1,0 +1,327 @@
+//! Makes a backup. For each user and team space, it copies the packs of one consistent state and the blobs that they
+//! reference, and then the accounts.
+//!
+//! Invariant: the owners to copy are taken from the backup's own accounts, so that no kind of owner can be left out.
+//! The accounts come last, because an object may be encrypted with a new version of a named key.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use bytes::{Buf, Bytes, BytesMut};
+use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
+use http::Method;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use onggi_admin::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
+use onggi_cli_support::https::{Broken, Refused, whole};
+use onggi_cli_support::store::{PAUSES_S, is_retryable};
+use onggi_cluster::backup::{LEVEL, ReferencedBlob};
+use onggi_cluster::metadata::contents;
+use onggi_cluster::metadata::key::{self, BucketKey, Key};
+use onggi_cluster::metadata::object::Content;
+use onggi_observability::recent::unix_ms;
+use parking_lot::Mutex;
+
+use crate::repository::{Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, pieces};
+use crate::{JOBS, Job};
+
+/// The most passes. A pass is repeated if a blob was freed before it was copied. Each pass is shorter than the last,
+/// since less is left to copy.
+const PASSES_MAX: usize = 8;
+/// The error code of a response when too few disks of a blob are up.
+const UNAVAILABLE: &str = "Unavailable";
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Options {
+    /// Afterwards, delete all backups in the place except this many of the latest
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+    /// Copy everything again, which replaces damaged files
+    #[arg(long)]
+    full: bool,
+    /// Continue the backups of the cluster that this cluster was restored from; needed only once
+    #[arg(long)]
+    take_over: bool,
+}
+
+/// The packs of one user that the backup location already has.
+#[derive(Default)]
+struct Stored {
+    packs: HashSet<String>,
+    /// The blobs of each pack that this run has stored. These blobs may still be missing.
+    unfinished: HashMap<String, Vec<ReferencedBlob>>,
+    /// Whether existing files are written again.
+    is_full: bool,
+}
+
+impl Job<'_> {
+    /// Makes a backup, and returns its name.
+    pub async fn create(&self, options: Options) -> Result<String> {
+        let source: BackupSource = self.admin.get("/backup").await?;
+        ensure!(source.level <= LEVEL.0, "the cluster runs release {}: make its backups with that", source.release);
+        let work = async {
+            let snapshot = self.snapshot(source, options).await?;
+            // If the master key has changed meanwhile, the backup's accounts might need a different key than the backup
+            // names.
+            let now: BackupSource = self.admin.get("/backup").await?;
+            ensure!(
+                now.master_key_check == snapshot.master_key_check,
+                "the master key was changed meanwhile: try again"
+            );
+            self.repository.put_snapshot(&snapshot).await?;
+            // No backups are deleted if data is lost, because an older backup may be the only one that has it.
+            if let Some(keep) = options.keep.filter(|_| snapshot.users.iter().all(|user| user.lost.is_empty())) {
+                let deleted = self.repository.prune(keep as usize).await;
+                self.report.counts.lock().deleted_backups =
+                    deleted.context("the backup is made, but older ones stay")?;
+            }
+            Ok(snapshot.name())
+        };
+        self.repository.with_lock(work).await
+    }
+
+    async fn snapshot(&self, source: BackupSource, options: Options) -> Result<Snapshot> {
+        let BackupSource { cluster, founded_ms, release, level, master_key_check, known_key_checks, .. } = source;
+        let is_full = options.full;
+        let mut time_ms = unix_ms(SystemTime::now());
+        let mut before = HashMap::new();
+        match self.repository.names().await?.last() {
+            None => {
+                eprintln!("a restore needs the master key, which is not in the backup: keep a copy of it elsewhere")
+            }
+            Some(name) => match self.repository.snapshot(name).await {
+                Err(error) if is_full && error.is::<Damaged>() => {}
+                last => {
+                    let last = last?;
+                    let is_same =
+                        last.master_key_check == master_key_check || known_key_checks.contains(&last.master_key_check);
+                    ensure!(is_same, "this place has backups of another cluster, or master key: use a new place");
+                    // Otherwise a new, empty cluster would push out the backups that it is to be restored from.
+                    ensure!(
+                        last.founded_ms == founded_ms || options.take_over,
+                        "this place has backups of another cluster: if this one was restored from them, add --take-over once"
+                    );
+                    // The new backup must sort last by name, whatever the clock says.
+                    time_ms = time_ms.max(last.time_ms + 1);
+                    let whole = last.users.into_iter().filter(|user| user.lost.is_empty() && !is_full);
+                    before.extend(whole.map(|user| (user.id, user.packs)));
+                }
+            },
+        }
+        let (accounts, users) = self.accounts_and_owners(before, is_full).await?;
+        Ok(Snapshot { format: FORMAT, time_ms, cluster, founded_ms, release, level, master_key_check, accounts, users })
+    }
+
+    /// Copies the accounts, then their owners, and repeats that until the accounts have exactly the owners that were
+    /// copied. `known_packs` lists, by owner, the packs that the backup location already has.
+    async fn accounts_and_owners(
+        &self,
+        mut known_packs: HashMap<u64, Vec<String>>,
+        is_full: bool,
+    ) -> Result<(Vec<String>, Vec<UserPacks>)> {
+        let stored_accounts = Mutex::new(Stored { is_full, ..Stored::default() });
+        let mut copied: Vec<UserPacks> = Vec::new();
+        for pass in 0..=PASSES_MAX {
+            let is_last_pass = pass == PASSES_MAX;
+            let accounts = self.packs("", &stored_accounts).await?;
+            let mut owners = self.repository.owners(&accounts).await?;
+            // The files of an owner who was deleted meanwhile may have been handed over to an owner who was read
+            // earlier.
+            if copied.iter().any(|user| !owners.contains_key(&user.id)) {
+                if is_last_pass {
+                    break;
+                }
+                let whole = copied.drain(..).filter(|user| user.lost.is_empty());
+                known_packs.extend(whole.map(|user| (user.id, user.packs)));
+            }
+            for user in &copied {
+                owners.remove(&user.id);
+            }
+            if owners.is_empty() || is_last_pass {
+                // If owners keep being created, the new owners of the last pass are backed up in their initial, empty
+                // state.
+                for (id, Owner { name, is_space }) in owners {
+                    copied.push(UserPacks { id, name, is_space, packs: Vec::new(), lost: Vec::new() });
+                }
+                return Ok((accounts, copied));
+            }
+            for (id, owner) in owners {
+                let packs = known_packs.remove(&id).into_iter().flatten().collect();
+                let stored = Stored { packs, is_full, ..Stored::default() };
+                copied.push(self.user(id, &owner, stored).await.with_context(|| format!("user {}", owner.name))?);
+            }
+        }
+        Err(anyhow::anyhow!("users were still being deleted after {PASSES_MAX} attempts: try again later"))
+    }
+
+    async fn user(&self, id: u64, owner: &Owner, stored: Stored) -> Result<UserPacks> {
+        let is_full = stored.is_full;
+        let stored = Mutex::new(stored);
+        let mut copied = HashSet::new();
+        let mut unreadable = HashSet::new();
+        for _ in 0..PASSES_MAX {
+            let packs = self.packs(&format!("?user={id}"), &stored).await?;
+            let mut blobs: HashMap<String, ReferencedBlob> = HashMap::new();
+            for pack in &packs {
+                let stored = stored.lock();
+                blobs.extend(
+                    stored.unfinished.get(pack).into_iter().flatten().map(|layout| (blob_name(layout), *layout)),
+                );
+            }
+            blobs.retain(|name, _| !copied.contains(name));
+            let failed = self.copy_blobs(&blobs, is_full).await?;
+            // A blob that is still referenced after it could not be read was not freed, so it is lost.
+            if failed.is_subset(&unreadable) {
+                self.report_lost(&owner.name, &packs, &failed).await?;
+                let lost = failed.into_iter().collect();
+                return Ok(UserPacks { id, name: owner.name.clone(), is_space: owner.is_space, packs, lost });
+            }
+            copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
+            unreadable = failed;
+        }
+        Err(anyhow::anyhow!(
+            "objects are replaced faster than they are copied, and the disks are too full to keep the old ones: free some space, or try again later"
+        ))
+    }
+
+    /// Stores the packs of one consistent state, and returns their names. Transient errors are retried.
+    async fn packs(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
+        let mut pauses = PAUSES_S.into_iter();
+        loop {
+            match (self.packs_once(query, stored).await, pauses.next()) {
+                (Err(error), Some(pause)) if is_retryable(&error) => {
+                    tokio::time::sleep(Duration::from_secs(pause)).await
+                }
+                (outcome, _) => return outcome,
+            }
+        }
+    }
+
+    async fn packs_once(&self, query: &str, stored: &Mutex<Stored>) -> Result<Vec<String>> {
+        let known: Vec<u8> = stored.lock().packs.iter().flat_map(hex::decode).flatten().collect();
+        let body =
+            with_timeout(self.admin.stream(Method::POST, &format!("/backup/packs{query}"), whole(known))).await??;
+        let frames = stream::try_unfold((body, BytesMut::new()), async |(mut body, mut buffer)| {
+            let mut head = self.read_exact(&mut body, &mut buffer, PACK_HEAD_BYTES).await?;
+            let name = head.split_to(32);
+            let sizes = [head.get_u32(), head.get_u32()];
+            let records = self.read_exact(&mut body, &mut buffer, sizes[0] as usize).await?;
+            let payloads = self.read_exact(&mut body, &mut buffer, sizes[1] as usize).await?;
+            Ok(name.iter().any(|byte| *byte != 0).then(|| ((hex::encode(name), records, payloads), (body, buffer))))
+        });
+        let store = async |(name, records, payloads): (String, Bytes, Bytes)| {
+            if !records.is_empty() {
+                let blobs = blobs_in(&records)?;
+                let bytes = records.len() + payloads.len();
+                let replace = stored.lock().is_full;
+                if self.repository.put_pack(&name, records, payloads, replace).await? {
+                    self.report.add(bytes);
+                }
+                let mut stored = stored.lock();
+                stored.unfinished.insert(name.clone(), blobs.into_iter().map(|(layout, _)| layout).collect());
+                stored.packs.insert(name.clone());
+            }
+            Ok(name)
+        };
+        frames.map_ok(&store).try_buffered(JOBS).try_collect().await
+    }
+
+    async fn read_exact(&self, body: &mut Incoming, buffer: &mut BytesMut, bytes: usize) -> Result<Bytes> {
+        while buffer.len() < bytes {
+            let frame = with_timeout(body.frame()).await?.ok_or_else(|| Broken("the records broke off".into()))?;
+            buffer
+                .extend_from_slice(&frame.map_err(|error| self.admin.broken(&error))?.into_data().unwrap_or_default());
+        }
+        Ok(buffer.split_to(bytes).freeze())
+    }
+
+    /// Copies the blobs, and returns the names of those that the cluster cannot deliver and the backup location lacks.
+    async fn copy_blobs(&self, blobs: &HashMap<String, ReferencedBlob>, replace: bool) -> Result<HashSet<String>> {
+        let mut ordered: Vec<&ReferencedBlob> = blobs.values().collect();
+        // Blobs are read in the order in which they were written, which is fastest for disks.
+        ordered.sort_by_key(|layout| layout.blob.created_ms());
+        let all = ordered.into_iter().flat_map(|layout| pieces(layout).map(move |piece| (layout, piece)));
+        let is_gone = |refused: &Refused| ["NotFound", "Corrupt", UNAVAILABLE].contains(&refused.code.as_str());
+        let copy = async |(layout, piece): (&ReferencedBlob, u64)| match self.copy_piece(layout, piece, replace).await {
+            Ok(()) => Ok(None),
+            Err(error) if error.downcast_ref().is_some_and(is_gone) => {
+                // An earlier backup may have stored the piece.
+                Ok((!self.repository.has_piece(layout, piece).await?).then(|| blob_name(layout)))
+            }
+            Err(error) => Err(error),
+        };
+        let outcomes = stream::iter(all).map(|piece| copy(piece)).buffer_unordered(JOBS);
+        outcomes.try_filter_map(async |failed| Ok(failed)).try_collect().await
+    }
+
+    async fn copy_piece(&self, layout: &ReferencedBlob, piece: u64, replace: bool) -> Result<()> {
+        if !replace && self.repository.has_piece(layout, piece).await? {
+            return Ok(());
+        }
+        let ReferencedBlob { blob, bytes, chunk_bytes } = *layout;
+        let path = format!("/backup/blobs/{}?bytes={bytes}&chunk_bytes={chunk_bytes}&piece={piece}", blob_text(blob));
+        let stored = self.read_piece(&path).await?;
+        let expected = (layout.stored_bytes() - piece * PIECE_BYTES).min(PIECE_BYTES);
+        ensure!(stored.len() as u64 == expected, "a piece has {} bytes instead of {expected}", stored.len());
+        self.report.add(stored.len());
+        self.repository.put_piece(layout, piece, stored).await
+    }
+
+    /// Reads one piece of a blob. It waits only once per backup for disks that are down, because there may be millions
+    /// of blobs on them.
+    async fn read_piece(&self, path: &str) -> Result<Bytes> {
+        let is_unavailable = |read: &Result<Bytes>| {
+            let refused = read.as_ref().err().and_then(|error| error.downcast_ref::<Refused>());
+            refused.is_some_and(|refused| refused.code == UNAVAILABLE)
+        };
+        if self.report.has_waited_for_disks.load(Ordering::Relaxed) {
+            let once =
+                async { self.admin.collect(self.admin.stream(Method::GET, path, whole(Bytes::new())).await?).await };
+            let read = with_timeout(once).await.and_then(|read| read);
+            if read.is_ok() || is_unavailable(&read) {
+                return read;
+            }
+        }
+        let read = self.call(Method::GET, path, Bytes::new()).await;
+        self.report.has_waited_for_disks.fetch_or(is_unavailable(&read), Ordering::Relaxed);
+        read
+    }
+
+    async fn report_lost(&self, user: &str, packs: &[String], lost: &HashSet<String>) -> Result<()> {
+        let mut uploads = BTreeMap::new();
+        let packs = if lost.is_empty() { &[][..] } else { packs };
+        let tell =
+            |key: &[u8]| self.report.problem(format!("{user}: the cluster has lost the bytes of {}", describe(key)));
+        for pack in packs {
+            let blobs = self.repository.pack_blobs(pack).await?;
+            for (_, key) in blobs.into_iter().filter(|(layout, _)| lost.contains(&blob_name(layout))) {
+                match key::parse(&key)? {
+                    Key::Bucket(_, BucketKey::Part { upload, .. }) => drop(uploads.insert(upload, Some(key))),
+                    _ => tell(&key),
+                }
+            }
+        }
+        // A lost part is reported as the object that it belongs to, unless its upload is unfinished.
+        for pack in if uploads.is_empty() { &[] } else { packs } {
+            for row in self.repository.pack_rows(pack).await? {
+                if let Some((Content::Parts { upload, .. }, _)) = contents::referenced_by(&row.key, &row.value)?
+                    && let Some(part) = uploads.get_mut(&upload)
+                {
+                    *part = None;
+                    tell(&row.key);
+                }
+            }
+        }
+        uploads.into_values().flatten().for_each(|part| tell(&part));
+        Ok(())
+    }
+}
+
+async fn with_timeout<T>(answer: impl Future<Output = T>) -> Result<T> {
+    let silent = |_| Broken(format!("the node sent nothing for {} s", SILENCE_MAX.as_secs())).into();
+    tokio::time::timeout(SILENCE_MAX, answer).await.map_err(silent)
+}

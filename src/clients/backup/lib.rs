@@ -1,0 +1,265 @@
+//! `onggi admin backup`: makes, lists, checks and restores backups (docs/operate/backup.md). This module has the
+//! commands and their output. `repository` handles the files, and `create` and `restore` have the steps.
+
+// This crate's `print!` and `println!` replace the standard macros.
+#[macro_use]
+extern crate onggi_cli_support;
+
+mod create;
+mod place;
+mod repository;
+mod restore;
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use clap::{Args, Subcommand};
+use futures::future::LocalBoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
+use http::Method;
+use onggi_cli_support::connection::ConnectionArguments;
+use onggi_cli_support::https::{AdminClient, whole};
+use onggi_cli_support::output;
+use onggi_cli_support::progress::Line;
+use onggi_cli_support::store::with_retries;
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::place::BackupLocation;
+use crate::repository::{Damaged, Repository, Snapshot, describe, pieces};
+
+/// The number of concurrent requests. Each holds a piece of 8 MiB in memory.
+const JOBS: usize = 8;
+/// The most problems that the JSON output lists. All problems are printed.
+const LISTED_MAX: usize = 1000;
+
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
+    /// Add a backup of everything; only what is new since the last one is copied
+    Create {
+        #[command(flatten)]
+        place: PlaceArguments,
+        #[command(flatten)]
+        options: create::Options,
+    },
+    /// List the backups in a place
+    List {
+        #[command(flatten)]
+        place: PlaceArguments,
+    },
+    /// Read a whole backup, and verify its checksums; needs no cluster
+    Check(Which),
+    /// Restore a backup into a new cluster of any shape; if it is interrupted, run it again
+    Restore {
+        #[command(flatten)]
+        which: Which,
+        #[command(flatten)]
+        options: restore::Options,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct PlaceArguments {
+    /// A folder, or https://HOST/BUCKET[/PREFIX] of an S3 store, whose key is read from BACKUP_ACCESS_KEY and
+    /// BACKUP_SECRET_KEY
+    place: String,
+    /// Region of the S3 store
+    #[arg(long, value_name = "NAME", default_value = "us-east-1")]
+    place_region: String,
+    /// PEM file with a certificate authority to trust for the S3 store
+    #[arg(long, value_name = "FILE")]
+    place_ca: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct Which {
+    #[command(flatten)]
+    place: PlaceArguments,
+    /// Use the latest backup whose name begins with NAME, like 2026-12-24 [default: the latest of all]
+    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+    at: String,
+}
+
+impl PlaceArguments {
+    fn open(&self) -> Result<Repository> {
+        BackupLocation::new(&self.place, &self.place_region, self.place_ca.as_deref()).map(Repository::new)
+    }
+}
+
+#[inline(never)]
+pub fn run(connection: &ConnectionArguments, command: BackupCommand) -> LocalBoxFuture<'_, Result<()>> {
+    Box::pin(execute(connection, command))
+}
+
+async fn execute(connection: &ConnectionArguments, command: BackupCommand) -> Result<()> {
+    let report = Report::default();
+    let (done, name) = match command {
+        BackupCommand::List { place } => return list(&place.open()?, connection.json).await,
+        BackupCommand::Create { place, options } => {
+            let job = Job { admin: AdminClient::new(connection)?, repository: place.open()?, report: &report };
+            ("copied", job.create(options).await?)
+        }
+        BackupCommand::Check(Which { place, at }) => {
+            let repository = place.open()?;
+            let snapshot = repository.latest(&at).await?;
+            check(&repository, &snapshot, &report).await?;
+            ("verified", snapshot.name())
+        }
+        BackupCommand::Restore { which, options } => {
+            let job = Job { admin: AdminClient::new(connection)?, repository: which.place.open()?, report: &report };
+            let snapshot = job.repository.latest(&which.at).await?;
+            job.restore(&snapshot, options).await?;
+            ("restored", snapshot.name())
+        }
+    };
+    report.end(&name, done, connection.json)
+}
+
+async fn list(repository: &Repository, json: bool) -> Result<()> {
+    let mut backups = Vec::new();
+    for name in repository.names().await? {
+        let Snapshot { cluster, release, users, .. } = repository.snapshot(&name).await?;
+        let lost: usize = users.iter().map(|user| user.lost.len()).sum();
+        let spaces = users.iter().filter(|user| user.is_space).count();
+        let users = users.len() - spaces;
+        backups.push(
+            json!({ "name": name, "cluster": cluster, "release": release, "users": users, "spaces": spaces, "lost": lost }),
+        );
+    }
+    if json {
+        return output::print_json(&json!({ "backups": backups }));
+    }
+    ensure!(!backups.is_empty(), "there is no complete backup in this place");
+    let cell = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let row = |backup: &serde_json::Value| {
+        ["name", "cluster", "release", "users", "lost", "spaces"].map(|key| cell(&backup[key])).into()
+    };
+    print!(
+        "{}",
+        output::table(
+            &["NAME", "CLUSTER", "RELEASE", "USERS", "LOST", "SPACES"],
+            &backups.iter().map(row).collect::<Vec<_>>()
+        )
+    );
+    Ok(())
+}
+
+async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) -> Result<()> {
+    let noted = |what: &str, outcome: Result<usize>| {
+        match outcome {
+            Ok(bytes) => report.add(bytes),
+            Err(error) if error.is::<Damaged>() => report.problem(format!("{what}: {error}")),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    };
+    let of_users = snapshot.users.iter().map(|user| (user.name.as_str(), &user.packs, &user.lost[..]));
+    for (user, packs, lost) in of_users.chain([("accounts", &snapshot.accounts, &[][..])]) {
+        let mut seen = HashSet::new();
+        for pack in packs {
+            let files = repository.pack_files(pack).await;
+            let is_whole = files.is_ok();
+            noted(user, files.map(|(records, payloads)| records.len() + payloads.len()))?;
+            let mut blobs = if is_whole { repository.pack_blobs(pack).await? } else { Vec::new() };
+            blobs.retain(|(layout, _)| seen.insert(layout.blob));
+            let of_blobs = blobs.iter().flat_map(|(layout, key)| pieces(layout).map(move |piece| (layout, key, piece)));
+            let verify =
+                stream::iter(of_blobs).map(Ok).try_for_each_concurrent(JOBS, |(layout, key, piece)| async move {
+                    let read = repository.piece(layout, piece).await.map(|stored| stored.len());
+                    let was_lost = lost.contains(&repository::blob_name(layout));
+                    noted(&format!("{user}: {}{}", describe(key), if was_lost { ", lost before" } else { "" }), read)
+                });
+            verify.await?;
+        }
+    }
+    match report_missing_spaces(repository, snapshot, report).await {
+        // The damaged accounts were reported above.
+        Err(error) if error.is::<Damaged>() => Ok(()),
+        reported => reported,
+    }
+}
+
+async fn report_missing_spaces(repository: &Repository, snapshot: &Snapshot, report: &Report) -> Result<()> {
+    for space in repository.missing_spaces(snapshot).await? {
+        report.problem(format!(
+            "{space}: the files and members of this team space are not in the backup, because the release that made it \
+             left spaces out: make a new backup while the cluster still has them"
+        ));
+    }
+    Ok(())
+}
+
+/// A backup or a restore.
+struct Job<'a> {
+    admin: AdminClient,
+    repository: Repository,
+    report: &'a Report,
+}
+
+impl Job<'_> {
+    /// Sends an idempotent request, and retries it after transient errors.
+    async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
+        let once =
+            async || self.admin.collect(self.admin.stream(method.clone(), path, whole(body.clone())).await?).await;
+        with_retries(body.len() as u64, once).await
+    }
+}
+
+#[derive(Default)]
+struct Report {
+    counts: Mutex<Counts>,
+    line: Mutex<Line>,
+    /// Whether a blob has stayed unavailable through all attempts, so that later blobs do not wait again.
+    has_waited_for_disks: AtomicBool,
+}
+
+#[derive(Default, Serialize)]
+struct Counts {
+    backup: String,
+    /// The bytes that were copied, verified or restored in this run.
+    bytes: u64,
+    deleted_backups: usize,
+    problem_count: usize,
+    problems: Vec<String>,
+}
+
+impl Report {
+    fn add(&self, bytes: usize) {
+        let mut counts = self.counts.lock();
+        let mut line = self.line.lock();
+        counts.bytes += bytes as u64;
+        if line.is_in_place() {
+            line.show(output::bytes(counts.bytes));
+        }
+    }
+
+    /// Prints and counts a problem. Object names in it must not be able to control the terminal.
+    fn problem(&self, text: String) {
+        eprintln!("{text}");
+        let mut counts = self.counts.lock();
+        counts.problem_count += 1;
+        if counts.problems.len() < LISTED_MAX {
+            counts.problems.push(text);
+        }
+    }
+
+    fn end(self, name: &str, done: &str, json: bool) -> Result<()> {
+        drop(self.line);
+        let counts = Counts { backup: name.to_owned(), ..self.counts.into_inner() };
+        match (json, counts.deleted_backups) {
+            (true, _) => output::print_json(&counts)?,
+            (false, 0) => println!("backup {name}: {} {done}", output::bytes(counts.bytes)),
+            (false, old) => println!("backup {name}: {} {done}, {old} older ones deleted", output::bytes(counts.bytes)),
+        }
+        ensure!(
+            counts.problem_count == 0,
+            "everything else is {done}, but not the {} named above",
+            counts.problem_count
+        );
+        Ok(())
+    }
+}

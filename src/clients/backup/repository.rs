@@ -1,0 +1,353 @@
+//! The files of the backups in one location (docs/internals/backup.md): their paths and checksums, the lock, and the
+//! deletion of files that no backup needs.
+//!
+//! Invariant: a snapshot is written after all files that it names, and deleted before them.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_admin::message::backup::{PIECE_BYTES, blob_text};
+use onggi_cli_support::output;
+use onggi_cluster::backup::{LEVEL, ReferencedBlob};
+use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::backup::{Pack, StoredRow};
+use onggi_cluster::metadata::key::{self, BucketKey, Key, SystemKey, TreeKey};
+use onggi_observability::logging::machine;
+use onggi_observability::recent::unix_ms;
+use onggi_storage_engine::env::spawn_blocking;
+use onggi_types::format::Record;
+use rustix::process::{Pid, test_kill_process};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::JOBS;
+use crate::place::{BackupLocation, PART};
+
+pub const FORMAT: u32 = 1;
+const RECORDS: &str = "records";
+const PAYLOADS: &str = "small";
+const PIECES: &str = "large";
+const SNAPSHOTS: &str = "snapshots";
+const LOCKS: &str = "locks";
+const LOCK_RENEWAL: Duration = Duration::from_secs(60);
+/// After this time without renewal, the lock of another machine counts as stale.
+const LOCK_LIFE_MS: u64 = 30 * 60_000;
+
+/// One backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Snapshot {
+    pub format: u32,
+    pub time_ms: u64,
+    pub cluster: String,
+    pub founded_ms: u64,
+    pub release: String,
+    pub level: u8,
+    pub master_key_check: String,
+    /// The names of the accounts' packs, in hex.
+    pub accounts: Vec<String>,
+    /// Every user and team space that the accounts have.
+    pub users: Vec<UserPacks>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct UserPacks {
+    pub id: u64,
+    pub name: String,
+    #[serde(default)]
+    pub is_space: bool,
+    pub packs: Vec<String>,
+    /// Blobs that the cluster could not read.
+    pub lost: Vec<String>,
+}
+
+/// A user or a team space.
+#[derive(Debug, Default)]
+pub struct Owner {
+    pub name: String,
+    pub is_space: bool,
+}
+
+impl Snapshot {
+    pub fn name(&self) -> String {
+        backup_name(self.time_ms)
+    }
+}
+
+/// Returns the name of a backup, like `2026-12-24T03-00-00.123Z`. Names sort in the order of time.
+pub fn backup_name(time_ms: u64) -> String {
+    let time = output::time(time_ms).replace(' ', "T").replace(':', "-");
+    format!("{}.{:03}Z", time.trim_end_matches('Z'), time_ms % 1000)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is missing or damaged in the backup")]
+pub struct Damaged(String);
+
+#[derive(Serialize, Deserialize)]
+struct Lock {
+    machine: String,
+    process: u32,
+    renewed_ms: u64,
+}
+
+pub struct Repository {
+    place: BackupLocation,
+}
+
+/// Returns the name of a blob in a backup. It stays the same after a restore, so the new cluster can reuse the same
+/// files.
+pub fn blob_name(layout: &ReferencedBlob) -> String {
+    blob_text(layout.blob.without_volume())
+}
+
+pub fn pieces(layout: &ReferencedBlob) -> std::ops::Range<u64> {
+    0..layout.stored_bytes().div_ceil(PIECE_BYTES)
+}
+
+/// Describes for the operator what a record is about, as far as its key reveals.
+pub fn describe(key: &[u8]) -> String {
+    match key::parse(key) {
+        Ok(Key::Bucket(_, BucketKey::Object { key })) => format!("the object `{key}`"),
+        Ok(Key::Bucket(_, BucketKey::Version { key, .. })) => format!("an older version of `{key}`"),
+        Ok(Key::Bucket(_, BucketKey::Part { upload, number })) => format!("part {number} of the upload {upload}"),
+        Ok(Key::Bucket(_, BucketKey::Tree(TreeKey::Entry { name, .. }))) => format!("the file `{name}`"),
+        _ => "a revision of a file, or one in the trash".to_owned(),
+    }
+}
+
+/// Returns the path of a file. Files are spread over 256 folders by the last two digits of their name.
+fn path(kind: &str, name: &str) -> String {
+    format!("{kind}/{}/{name}", name.get(name.len().saturating_sub(2)..).unwrap_or(""))
+}
+
+fn piece_path(layout: &ReferencedBlob, piece: u64) -> String {
+    format!("{}.{piece}", path(PIECES, &blob_name(layout)))
+}
+
+/// Returns the checksum of a file. It covers the path, so that swapped files are detected.
+fn checksum(path: &str, bytes: &[u8]) -> [u8; 32] {
+    Sha256::new().chain_update(path).chain_update(bytes).finalize().into()
+}
+
+impl Repository {
+    pub fn new(place: BackupLocation) -> Self {
+        Self { place }
+    }
+
+    async fn put(&self, path: String, bytes: Bytes) -> Result<()> {
+        let seal = move || ([&bytes[..], &checksum(&path, &bytes)].concat(), path);
+        let (sealed, path) = spawn_blocking(seal).await?;
+        self.place.put(&path, sealed.into()).await
+    }
+
+    async fn get(&self, path: String) -> Result<Bytes> {
+        let sealed = self.place.get(&path).await?.unwrap_or_default();
+        let verify = move || match sealed.split_last_chunk() {
+            Some((bytes, sum)) if checksum(&path, bytes) == *sum => Ok(sealed.slice(..bytes.len())),
+            _ => Err(Damaged(path).into()),
+        };
+        spawn_blocking(verify).await?
+    }
+
+    /// Stores the two files of a pack, and returns whether they were written. Existing files are only written again
+    /// with `replace`.
+    pub async fn put_pack(&self, name: &str, records: Bytes, payloads: Bytes, replace: bool) -> Result<bool> {
+        if !replace && self.place.has(&path(RECORDS, name)).await? && self.place.has(&path(PAYLOADS, name)).await? {
+            return Ok(false);
+        }
+        tokio::try_join!(self.put(path(PAYLOADS, name), payloads), self.put(path(RECORDS, name), records))?;
+        Ok(true)
+    }
+
+    /// Reads the two files of a pack: the records and the payloads.
+    pub async fn pack_files(&self, name: &str) -> Result<(Bytes, Bytes)> {
+        tokio::try_join!(self.get(path(RECORDS, name)), self.get(path(PAYLOADS, name)))
+    }
+
+    /// Returns the blobs that a pack references, each with the key of its record.
+    pub async fn pack_blobs(&self, pack: &str) -> Result<Vec<(ReferencedBlob, Bytes)>> {
+        blobs_in(&self.get(path(RECORDS, pack)).await?)
+    }
+
+    pub async fn pack_rows(&self, pack: &str) -> Result<Vec<StoredRow>> {
+        Ok(Pack::from_bytes(&self.get(path(RECORDS, pack)).await?)?.rows)
+    }
+
+    /// Returns the owners in the accounts' packs, by their ids.
+    pub async fn owners(&self, accounts: &[String]) -> Result<BTreeMap<u64, Owner>> {
+        let mut owners: BTreeMap<u64, Owner> = BTreeMap::new();
+        for pack in accounts {
+            for row in self.pack_rows(pack).await? {
+                match key::parse(&row.key)? {
+                    Key::System(SystemKey::User(user)) => {
+                        owners.entry(user.0).or_default().name = UserRecord::from_bytes(&row.value)?.name;
+                    }
+                    Key::System(SystemKey::TeamSpace(space)) => owners.entry(space.0).or_default().is_space = true,
+                    _ => {}
+                }
+            }
+        }
+        Ok(owners)
+    }
+
+    /// Returns the names of the team spaces that a backup has no records of. Releases up to format level 3 copied none.
+    pub async fn missing_spaces(&self, snapshot: &Snapshot) -> Result<Vec<String>> {
+        let mut owners = self.owners(&snapshot.accounts).await?;
+        for user in &snapshot.users {
+            owners.remove(&user.id);
+        }
+        Ok(owners.into_values().filter(|owner| owner.is_space).map(|owner| owner.name).collect())
+    }
+
+    pub async fn has_piece(&self, layout: &ReferencedBlob, piece: u64) -> Result<bool> {
+        self.place.has(&piece_path(layout, piece)).await
+    }
+
+    pub async fn put_piece(&self, layout: &ReferencedBlob, piece: u64, stored: Bytes) -> Result<()> {
+        self.put(piece_path(layout, piece), stored).await
+    }
+
+    pub async fn piece(&self, layout: &ReferencedBlob, piece: u64) -> Result<Bytes> {
+        self.get(piece_path(layout, piece)).await
+    }
+
+    /// Returns the names of all backups, oldest first.
+    pub async fn names(&self) -> Result<Vec<String>> {
+        let files = self.place.list(SNAPSHOTS).await?;
+        let mut names: Vec<String> =
+            files.iter().filter_map(|file| file.strip_suffix(".json")).map(str::to_owned).collect();
+        names.sort();
+        Ok(names)
+    }
+
+    pub async fn snapshot(&self, name: &str) -> Result<Snapshot> {
+        let file = self.get(format!("{SNAPSHOTS}/{name}.json")).await?;
+        let newer = || anyhow!("the backup {name} was made by a later release: install that");
+        let snapshot: Snapshot = serde_json::from_slice(&file).with_context(newer)?;
+        if snapshot.format > FORMAT || snapshot.level > LEVEL.0 { Err(newer()) } else { Ok(snapshot) }
+    }
+
+    pub async fn latest(&self, prefix: &str) -> Result<Snapshot> {
+        let names = self.names().await?;
+        ensure!(!names.is_empty(), "there is no complete backup in this place");
+        let name = names.iter().rfind(|name| name.starts_with(prefix));
+        self.snapshot(name.with_context(|| format!("no backup begins with `{prefix}`: see `onggi admin backup list`"))?)
+            .await
+    }
+
+    pub async fn put_snapshot(&self, snapshot: &Snapshot) -> Result<()> {
+        self.place.sync().await?;
+        self.put(format!("{SNAPSHOTS}/{}.json", snapshot.name()), serde_json::to_vec(snapshot)?.into()).await?;
+        self.place.sync().await
+    }
+
+    /// Deletes all but the `latest` backups, and then the files that the remaining backups do not need. Returns the
+    /// number of deleted backups.
+    pub async fn prune(&self, latest: usize) -> Result<usize> {
+        let names = self.names().await?;
+        let (old, kept) = names.split_at(names.len().saturating_sub(latest));
+        if old.is_empty() {
+            return Ok(0);
+        }
+        let mut packs = HashSet::new();
+        let mut blobs = HashSet::new();
+        for name in kept {
+            let Snapshot { accounts, users, .. } = self.snapshot(name).await?;
+            packs.extend(users.into_iter().flat_map(|user| user.packs).chain(accounts));
+        }
+        let mut of_packs = stream::iter(&packs).map(|pack| self.pack_blobs(pack)).buffer_unordered(JOBS);
+        while let Some(of_pack) = of_packs.try_next().await? {
+            blobs.extend(of_pack.iter().map(|(layout, _)| blob_name(layout)));
+        }
+        for name in old {
+            self.place.delete(&format!("{SNAPSHOTS}/{name}.json")).await?;
+        }
+        self.place.sync().await?;
+        let kinds = [(RECORDS, &packs), (PAYLOADS, &packs), (PIECES, &blobs)].into_iter();
+        let folders =
+            kinds.flat_map(|(kind, needed)| (0..=u8::MAX).map(move |digits| (format!("{kind}/{digits:02x}"), needed)));
+        let clear = |(folder, needed): (String, _)| async move { self.clear(&folder, needed).await };
+        stream::iter(folders).map(Ok).try_for_each_concurrent(JOBS, clear).await?;
+        Ok(old.len())
+    }
+
+    /// Deletes the unneeded and unfinished files in a folder. Files of other programs are left alone.
+    async fn clear(&self, folder: &str, needed: &HashSet<String>) -> Result<()> {
+        for file in self.place.list(folder).await? {
+            let name = file.split('.').next().unwrap_or("");
+            let is_ours = matches!(name.len(), 44 | 64) && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if is_ours && (file.ends_with(PART) || !needed.contains(name)) {
+                self.place.delete(&format!("{folder}/{file}")).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs `work` while no other process writes to this location. Each process writes its own lock first and then
+    /// looks for other locks, so two processes that start together may both give up, but never both continue.
+    pub async fn with_lock<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        self.place.prepare()?;
+        let own = format!("{:016x}.json", rand::random::<u64>());
+        let path = format!("{LOCKS}/{own}");
+        let renew = async || {
+            let lock = Lock {
+                machine: machine().to_owned(),
+                process: std::process::id(),
+                renewed_ms: unix_ms(SystemTime::now()),
+            };
+            self.place.put(&path, serde_json::to_vec(&lock)?.into()).await
+        };
+        renew().await?;
+        let renewing = async {
+            loop {
+                tokio::time::sleep(LOCK_RENEWAL).await;
+                ensure!(
+                    self.place.has(&path).await?,
+                    "this backup stood still for so long that another one took its lock"
+                );
+                renew().await?;
+            }
+        };
+        let alone = async {
+            self.check_other_locks(&own).await?;
+            work.await
+        };
+        let outcome = tokio::select! {
+            outcome = alone => outcome,
+            failed = renewing => failed,
+        };
+        let unlocked = self.place.delete(&path).await;
+        outcome.and_then(|done| unlocked.map(|()| done))
+    }
+
+    async fn check_other_locks(&self, own: &str) -> Result<()> {
+        for file in self.place.list(LOCKS).await?.into_iter().filter(|file| file != own && file.ends_with(".json")) {
+            let path = format!("{LOCKS}/{file}");
+            let lock = self.place.get(&path).await?.and_then(|lock| serde_json::from_slice::<Lock>(&lock).ok());
+            if let Some(Lock { machine, process, .. }) = lock.filter(Lock::is_held) {
+                bail!("another backup is writing to this place: process {process} on {machine}");
+            }
+            self.place.delete(&path).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Lock {
+    fn is_held(&self) -> bool {
+        let has_ended = |process| test_kill_process(process) == Err(rustix::io::Errno::SRCH);
+        let is_left = self.machine == machine() && Pid::from_raw(self.process as i32).is_some_and(has_ended);
+        !is_left && unix_ms(SystemTime::now()) < self.renewed_ms + LOCK_LIFE_MS
+    }
+}
+
+pub fn blobs_in(records: &[u8]) -> Result<Vec<(ReferencedBlob, Bytes)>> {
+    let mut blobs = Vec::new();
+    for row in Pack::from_bytes(records)?.rows {
+        blobs.extend(ReferencedBlob::from_row(&row)?.map(|layout| (layout, row.key)));
+    }
+    Ok(blobs)
+}

@@ -1,0 +1,165 @@
+//! Restores a backup: for each user the blobs and then the records, then the accounts, and last the names of the
+//! buckets.
+//!
+//! Invariant: the cluster records the progress, so the same command continues an interrupted restore.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use clap::Args;
+use futures::channel::mpsc;
+use futures::{SinkExt, StreamExt, TryStreamExt, stream};
+use http::Method;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use onggi_admin::message::backup::{BackupSource, RestoreBegun, blob_text};
+use onggi_cli_support::store::with_retries;
+use onggi_cluster::backup::ReferencedBlob;
+use onggi_services::BoxError;
+
+use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
+use crate::{JOBS, Job, report_missing_spaces};
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Options {
+    /// The master key is lost: restore without access keys, and with encrypted objects unreadable
+    #[arg(long)]
+    without_master_key: bool,
+    /// Continue even if the data of some objects is damaged in the backup; those objects will be unreadable
+    #[arg(long)]
+    skip_damaged: bool,
+}
+
+impl Job<'_> {
+    pub async fn restore(&self, snapshot: &Snapshot, options: Options) -> Result<()> {
+        let here: BackupSource = self.admin.get("/backup").await?;
+        ensure!(snapshot.level <= here.level, "the backup is of release {}: upgrade all nodes first", snapshot.release);
+        let lacks_key = here.master_key_check != snapshot.master_key_check;
+        ensure!(
+            !lacks_key || options.without_master_key,
+            "this cluster has another master key than the backup: found a new one with the key of that time in ONGGI_MASTER_KEY. If \
+             the key is lost, --without-master-key restores all but access keys and encrypted objects"
+        );
+        match here.restoring_ms {
+            // The packs are verified first, because once a restore has begun, no other backup can be restored into this
+            // cluster.
+            None => {
+                let packs = snapshot.users.iter().flat_map(|user| &user.packs).chain(&snapshot.accounts);
+                let verify = async |pack: &String| self.repository.pack_files(pack).await.map(drop);
+                stream::iter(packs).map(Ok).try_for_each_concurrent(JOBS, &verify).await?;
+            }
+            Some(begun) => {
+                let name = backup_name(begun);
+                ensure!(
+                    begun == snapshot.time_ms,
+                    "another backup is half restored: go on with --at {name}, or found a new cluster"
+                );
+            }
+        }
+        report_missing_spaces(&self.repository, snapshot, self.report).await?;
+        let base = format!("/restores/{}", snapshot.time_ms);
+        let begun: RestoreBegun = serde_json::from_slice(&self.call(Method::PUT, &base, Bytes::new()).await?)?;
+        for user in snapshot.users.iter().filter(|_| !begun.has_accounts) {
+            let restored = async {
+                self.put_blobs(&base, user, options).await?;
+                self.put_packs(&format!("{base}/packs?user={}", user.id), &user.packs, JOBS / 2).await
+            };
+            restored.await.with_context(|| format!("user {}", user.name))?;
+        }
+        self.put_packs(&format!("{base}/packs?without_master_key={lacks_key}"), &snapshot.accounts, 1).await?;
+        for user in &snapshot.users {
+            if begun.has_accounts && !user.lost.is_empty() {
+                self.report.problem(format!("{}: {} bodies were lost before the backup", user.name, user.lost.len()));
+            }
+            let taken = self.call(Method::POST, &format!("{base}/buckets?user={}", user.id), Bytes::new()).await?;
+            for bucket in serde_json::from_slice::<Vec<String>>(&taken)? {
+                let why = "its name went to another user while the backup was made";
+                self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {why}", user.name));
+            }
+        }
+        match self.call(Method::DELETE, &base, Bytes::new()).await {
+            // The restore has finished, and only the response was lost.
+            Err(_) if self.admin.get::<BackupSource>("/backup").await?.restoring_ms.is_none() => Ok(()),
+            finished => finished.map(drop),
+        }
+    }
+
+    async fn put_packs(&self, path: &str, packs: &[String], jobs: usize) -> Result<()> {
+        let put = async |pack: &String| {
+            let (records, payloads) = self.repository.pack_files(pack).await?;
+            let body = [&(records.len() as u32).to_be_bytes()[..], &records, &payloads].concat();
+            self.report.add(body.len());
+            self.call(Method::POST, path, body.into()).await.map(drop)
+        };
+        stream::iter(packs).map(Ok).try_for_each_concurrent(jobs, &put).await
+    }
+
+    async fn put_blobs(&self, base: &str, user: &UserPacks, options: Options) -> Result<()> {
+        let mut seen = HashSet::new();
+        let missing = stream::iter(&user.packs).map(|pack| self.missing(base, user, pack)).buffered(2);
+        let missing = missing.map_ok(|blobs| stream::iter(blobs).map(Ok)).try_flatten();
+        let put = async |(layout, key): (ReferencedBlob, Bytes)| {
+            let what = describe(&key);
+            if user.lost.contains(&blob_name(&layout)) {
+                self.report.problem(format!("{}: the bytes of {what} were lost before the backup", user.name));
+                return Ok(());
+            }
+            let counted = AtomicUsize::new(0);
+            match with_retries(layout.bytes, async || self.put_blob(base, &layout, &counted).await).await {
+                Err(error) if error.is::<Damaged>() && options.skip_damaged => {
+                    self.report.problem(format!("{}: {what}: {error}", user.name));
+                    Ok(())
+                }
+                Err(error) if error.is::<Damaged>() => {
+                    Err(error.context(format!("{what} (--skip-damaged goes on without it)")))
+                }
+                outcome => outcome,
+            }
+        };
+        let new =
+            missing.try_filter(|(layout, _): &(ReferencedBlob, Bytes)| std::future::ready(seen.insert(layout.blob)));
+        new.try_for_each_concurrent(JOBS, &put).await
+    }
+
+    async fn missing(&self, base: &str, user: &UserPacks, pack: &str) -> Result<Vec<(ReferencedBlob, Bytes)>> {
+        let mut blobs = self.repository.pack_blobs(pack).await?;
+        if !blobs.is_empty() {
+            let asked =
+                serde_json::to_vec(&blobs.iter().map(|(layout, _)| blob_text(layout.blob)).collect::<Vec<_>>())?;
+            let answer = self.call(Method::POST, &format!("{base}/missing?user={}", user.id), asked.into()).await?;
+            let missing: HashSet<String> = serde_json::from_slice(&answer)?;
+            blobs.retain(|(layout, _)| missing.contains(&blob_text(layout.blob)));
+        }
+        Ok(blobs)
+    }
+
+    /// Uploads one blob. A piece that cannot be read ends the body early, and the node refuses a blob that is too
+    /// short. `counted` holds the bytes of this blob that earlier attempts have added to the report.
+    async fn put_blob(&self, base: &str, layout: &ReferencedBlob, counted: &AtomicUsize) -> Result<()> {
+        let path = format!(
+            "{base}/blobs/{}?bytes={}&chunk_bytes={}",
+            blob_text(layout.blob),
+            layout.bytes,
+            layout.chunk_bytes
+        );
+        let (mut sender, frames) = mpsc::channel::<Result<Frame<Bytes>, BoxError>>(0);
+        let send = async move {
+            let mut read = 0;
+            for piece in pieces(layout) {
+                let stored = self.repository.piece(layout, piece).await?;
+                read += stored.len();
+                self.report.add(read.saturating_sub(counted.fetch_max(read, Ordering::Relaxed)));
+                if sender.send(Ok(Frame::data(stored))).await.is_err() {
+                    // The node has stopped reading, and its response says why.
+                    break;
+                }
+            }
+            anyhow::Ok(())
+        };
+        let (sent, answer) =
+            tokio::join!(send, self.admin.stream(Method::PUT, &path, StreamBody::new(frames).boxed_unsync()));
+        sent.and(answer.map(drop))
+    }
+}

@@ -1,0 +1,219 @@
+//! `onggi drive`: access to a user's drive from the terminal, through the drive API. This file defines the commands and
+//! their flags. Each command is a function in one of the modules below.
+
+// The `print!` and `println!` macros of this crate replace the standard ones.
+#[macro_use]
+extern crate onggi_cli_support;
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use client::DriveClient;
+use futures::future::LocalBoxFuture;
+
+mod account;
+mod attributes;
+mod client;
+mod comments;
+mod download;
+mod entries;
+mod hashed_file;
+mod mail;
+mod mail_link;
+mod parallel_upload;
+mod report;
+mod rewind;
+mod search;
+mod second_factor;
+mod session;
+mod sharing;
+mod sync;
+mod transfers;
+mod upload;
+
+#[derive(Debug, Args)]
+pub struct DriveArguments {
+    /// Directory for the sign-in and the state of unfinished uploads [default: onggi-drive in the user's
+    /// configuration directory]
+    #[arg(long, global = true, value_name = "DIR", env = "ONGGI_DRIVE_HOME")]
+    home: Option<PathBuf>,
+    /// Print JSON instead of tables, and errors as one line of JSON on standard error
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// Work in a team space, or in a shared folder or file, named as `shared` lists it. All paths are relative to it
+    #[arg(long = "in", global = true, value_name = "OWNER/FOLDER")]
+    shared_folder: Option<String>,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Sign in to a drive
+    Login(account::LoginArguments),
+    /// List or change your second factors
+    SecondFactor(second_factor::FactorArguments),
+    /// Ask for a mail with a link that sets a new password
+    ForgotPassword(account::UserAtServer),
+    /// Use a mailed link: accept an invitation, set a new password or confirm an address
+    UseLink(mail_link::LinkArguments),
+    #[command(flatten)]
+    SignedIn(SignedIn),
+}
+
+/// Commands that require a sign-in.
+#[derive(Debug, Subcommand)]
+enum SignedIn {
+    /// Sign out and revoke the tokens
+    Logout,
+    /// Show the signed-in user and the used storage
+    Account,
+    /// Show or change your mail address, and which mail you get
+    Mail(mail::MailArguments),
+    /// List the contents of a folder
+    Ls {
+        #[arg(default_value = "/")]
+        path: String,
+        /// Also list the contents of all subfolders
+        #[arg(short, long)]
+        recursive: bool,
+    },
+    /// Find files by the words in them, also among those that others share with you
+    Search(search::SearchArguments),
+    /// Upload files and folders
+    Put(upload::PutArguments),
+    /// Download a file or folder
+    Get(download::GetArguments),
+    /// Create a folder
+    Mkdir { path: String },
+    /// Move or rename a file or folder
+    Mv { from: String, to: String },
+    /// Copy a file or folder
+    Cp { from: String, to: String },
+    /// Give a folder to another user, with its history, links and members
+    Give {
+        path: String,
+        /// The new owner: a team space, or a user, who must accept unless you are an admin. If you are only an editor
+        /// of the space, the links and members end
+        #[arg(long, value_name = "USER")]
+        to: String,
+    },
+    /// List the folders that you give or are offered
+    Transfers,
+    /// Accept a folder, by the ID that `transfers` shows
+    Accept { transfer: String },
+    /// Decline a folder, by the ID that `transfers` shows
+    Decline { transfer: String },
+    /// Cancel an offer or a running transfer, by the ID that `transfers` shows
+    Cancel { transfer: String },
+    /// Move a file or folder to the trash
+    Rm { path: String },
+    /// List the trash
+    Trash,
+    /// Restore an item from the trash, by the number that `trash` shows
+    Undelete {
+        item: String,
+        /// Restore the item to this path instead of its previous one
+        #[arg(long)]
+        to: Option<String>,
+    },
+    /// List the revisions of a file
+    Versions {
+        path: String,
+        #[arg(long, default_value_t = 20)]
+        limit: u32,
+    },
+    /// Share a file or folder by link, or with another user or a team
+    Share(sharing::ShareArguments),
+    /// List your team spaces, and the folders and files that other users share with you
+    Shared,
+    /// List the users and teams that a folder or file is shared with
+    Members { path: String },
+    /// List share links of a file or folder, or all of them
+    Links { path: Option<String> },
+    /// Revoke a link, by the ID that `links` shows, or stop sharing a folder with a user or a team
+    Unshare {
+        #[arg(value_name = "LINK|FOLDER")]
+        shared: String,
+        #[arg(long, value_name = "USER")]
+        with: Option<String>,
+        #[arg(long, value_name = "TEAM", conflicts_with = "with")]
+        with_team: Option<String>,
+    },
+    /// Comment on a file, or edit a comment
+    Comment(comments::CommentArguments),
+    /// List the comments of a file
+    Comments { path: String },
+    /// Delete a comment, by the number that `comments` shows
+    Uncomment { path: String, number: String },
+    /// Sync a local folder with a folder in the drive
+    Sync(sync::SyncArguments),
+    /// Restore a folder as it was at an earlier time
+    Rewind(rewind::RewindArguments),
+    /// Restore an earlier revision of a file
+    Restore { path: String, rev: String },
+}
+
+#[inline(never)]
+pub fn run(arguments: DriveArguments) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(execute(arguments))
+}
+
+async fn execute(arguments: DriveArguments) -> Result<()> {
+    let DriveArguments { home, json, shared_folder, verb } = arguments;
+    let home = account::home(home)?;
+    let verb = match verb {
+        Verb::Login(login) => return account::login(&home, login, json).await,
+        Verb::SecondFactor(arguments) => return second_factor::run(&home, arguments, json).await,
+        Verb::ForgotPassword(who) => return mail_link::ask_for_link(&home, who, json).await,
+        Verb::UseLink(arguments) => return mail_link::use_link(&home, arguments, json).await,
+        Verb::SignedIn(verb) => verb,
+    };
+    let mut client = DriveClient::signed_in(&home)?;
+    if let Some(folder) = shared_folder {
+        let root = match &verb {
+            SignedIn::Sync(arguments) if !arguments.once => sync::wait_for_root(&client, &folder).await?,
+            _ => sharing::resolve_root(&client, &folder).await?,
+        };
+        client.set_root(root);
+    }
+    match verb {
+        SignedIn::Logout => account::logout(&client, json).await,
+        SignedIn::Account => account::show(&client, json).await,
+        SignedIn::Mail(arguments) => mail::run(&client, arguments, json).await,
+        SignedIn::Ls { path, recursive } => entries::list(&client, &path, recursive, json).await,
+        SignedIn::Search(arguments) => search::search(&client, arguments, json).await,
+        SignedIn::Put(put) => upload::put(&client, &home, put, json).await,
+        SignedIn::Get(get) => download::get(&client, get, json).await,
+        SignedIn::Mkdir { path } => entries::create_folder(&client, &path, json).await,
+        SignedIn::Mv { from, to } => entries::relocate(&client, &from, &to, json).await,
+        SignedIn::Cp { from, to } => entries::copy(&client, &from, &to, json).await,
+        SignedIn::Give { path, to } => transfers::give(&client, &path, &to, json).await,
+        SignedIn::Transfers => transfers::list(&client, json).await,
+        SignedIn::Accept { transfer } => transfers::answer(&client, "accept", &transfer, json).await,
+        SignedIn::Decline { transfer } => transfers::answer(&client, "decline", &transfer, json).await,
+        SignedIn::Cancel { transfer } => transfers::answer(&client, "cancel", &transfer, json).await,
+        SignedIn::Rm { path } => entries::delete(&client, &path, json).await,
+        SignedIn::Trash => entries::trash(&client, json).await,
+        SignedIn::Undelete { item, to } => entries::undelete(&client, &item, to, json).await,
+        SignedIn::Versions { path, limit } => entries::list_revisions(&client, &path, limit, json).await,
+        SignedIn::Rewind(arguments) => rewind::rewind(&client, arguments, json).await,
+        SignedIn::Share(share) => sharing::share(&client, share, json).await,
+        SignedIn::Links { path } => sharing::list_links(&client, path, json).await,
+        SignedIn::Shared => sharing::shared(&client, json).await,
+        SignedIn::Members { path } => sharing::list_members(&client, &path, json).await,
+        SignedIn::Unshare { shared, with_team: Some(team), .. } => {
+            sharing::remove_team(&client, &shared, &team, json).await
+        }
+        SignedIn::Unshare { shared, with: None, .. } => sharing::revoke_link(&client, &shared, json).await,
+        SignedIn::Unshare { shared, with: Some(user), .. } => {
+            sharing::remove_member(&client, &shared, &user, json).await
+        }
+        SignedIn::Comment(arguments) => comments::write(&client, arguments, json).await,
+        SignedIn::Comments { path } => comments::list(&client, &path, json).await,
+        SignedIn::Uncomment { path, number } => comments::delete(&client, &path, &number, json).await,
+        SignedIn::Sync(arguments) => sync::sync(client, arguments, json).await,
+        SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,
+    }
+}

@@ -1,0 +1,232 @@
+//! Lists the versions of a bucket key by key, and matches the versions of two stores.
+//!
+//! This module also defines the id of an imported version: the first half is its time, and the second a hash of its id
+//! in the source. If the source id is a UUID, it is also kept as an alias.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use http::Method;
+use onggi_cli_support::store::{Call, Store};
+use onggi_cluster::id::VersionId;
+use onggi_cluster::metadata::object::alias::VersionAlias;
+use onggi_cluster::metadata::object::import::{Origin, OriginId};
+use onggi_s3::xml::reader::Element;
+use percent_encoding::percent_decode_str;
+use sha2::{Digest, Sha256};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+pub const NULL: &str = "null";
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    pub key: String,
+    pub id: String,
+    pub modified_ms: u64,
+    pub bytes: u64,
+    /// The ETag without quotes. `None` for a delete marker.
+    pub etag: Option<String>,
+    pub is_latest: bool,
+    /// Set if the source is a directory.
+    pub stored: Option<Arc<onggi_minio_data::Version>>,
+}
+
+pub struct Listing<'a> {
+    store: &'a Store,
+    first: Call,
+    has_versions: bool,
+    /// The markers for the next page. `None` after the last page.
+    next: Option<Vec<(&'static str, String)>>,
+    entries: VecDeque<Entry>,
+}
+
+impl<'a> Listing<'a> {
+    /// Lists objects instead of versions unless `has_versions` is set, because not every store can list the versions of
+    /// an unversioned bucket.
+    pub fn new(store: &'a Store, bucket: &str, has_versions: bool) -> Self {
+        let (name, value) = if has_versions { ("versions", "") } else { ("list-type", "2") };
+        let first = Call::bucket(Method::GET, bucket).query(name, value).query("encoding-type", "url");
+        Self { store, first, has_versions, next: Some(Vec::new()), entries: VecDeque::new() }
+    }
+
+    /// Returns the versions of one key.
+    pub async fn versions_of_key(mut self, key: &str) -> Result<Vec<Entry>> {
+        self.first = self.first.query("prefix", key);
+        self.take(key).await
+    }
+
+    /// Returns the next key.
+    pub async fn peek(&mut self) -> Result<Option<String>> {
+        while self.entries.is_empty()
+            && let Some(markers) = self.next.take()
+        {
+            let call = markers.iter().fold(self.first.clone(), |call, (name, value)| call.query(name, value));
+            self.add_page(&self.store.document(call).await?)?;
+            ensure!(self.next.as_ref() != Some(&markers), "the listing of {} does not go on", self.store.endpoint);
+        }
+        Ok(self.entries.front().map(|entry| entry.key.clone()))
+    }
+
+    /// Returns the versions of a key, the oldest first, if it is the next one.
+    pub async fn take(&mut self, key: &str) -> Result<Vec<Entry>> {
+        let mut versions = Vec::new();
+        while self.peek().await?.is_some_and(|next| next == key) {
+            versions.extend(self.entries.pop_front());
+        }
+        versions.reverse();
+        versions.sort_by_key(|entry| (entry.is_latest, entry.modified_ms));
+        Ok(versions)
+    }
+
+    fn add_page(&mut self, page: &Element) -> Result<()> {
+        ensure!(matches!(&*page.name, "ListVersionsResult" | "ListBucketResult"), "the answer is no listing");
+        let key_in = |element: &Element, name| {
+            let text = element.child(name).map_or("", |key| &key.text);
+            anyhow::Ok(match page.text("EncodingType") {
+                Some("url") => percent_decode_str(&text.replace('+', " ")).decode_utf8()?.into_owned(),
+                _ => text.to_owned(),
+            })
+        };
+        let mut entries = Vec::new();
+        for listed in
+            page.children.iter().filter(|child| matches!(&*child.name, "Version" | "DeleteMarker" | "Contents"))
+        {
+            let time = OffsetDateTime::parse(listed.text("LastModified").unwrap_or(""), &Rfc3339);
+            let etag = listed.text("ETag").unwrap_or("").trim_matches('"').to_owned();
+            entries.push(Entry {
+                key: key_in(listed, "Key")?,
+                id: listed.text("VersionId").filter(|id| !id.is_empty()).unwrap_or(NULL).to_owned(),
+                modified_ms: (time.context("a listed time")?.unix_timestamp_nanos() / 1_000_000)
+                    .try_into()
+                    .unwrap_or(0),
+                bytes: listed.text("Size").unwrap_or("0").parse().context("a listed size")?,
+                etag: (listed.name != "DeleteMarker").then_some(etag),
+                is_latest: listed.text("IsLatest") != Some("false"),
+                stored: None,
+            });
+        }
+        // Some stores list the delete markers of a page apart from its objects.
+        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        self.entries.extend(entries);
+        if page.text("IsTruncated") == Some("true") {
+            let text = |name| page.text(name).unwrap_or("").to_owned();
+            // Ceph encodes the keys, but not this marker, which is the last of them.
+            let key_marker = match page.child("NextKeyMarker").map(|marker| &marker.text) {
+                Some(plain) if self.entries.back().is_some_and(|last| last.key == *plain) => plain.clone(),
+                _ => key_in(page, "NextKeyMarker")?,
+            };
+            let mut markers = if self.has_versions {
+                vec![("key-marker", key_marker), ("version-id-marker", text("NextVersionIdMarker"))]
+            } else {
+                vec![("continuation-token", text("NextContinuationToken"))]
+            };
+            markers.retain(|(_, value)| !value.is_empty());
+            ensure!(!markers.is_empty(), "a listing does not say where it goes on");
+            self.next = Some(markers);
+        }
+        Ok(())
+    }
+}
+
+/// A version in the source, and the id and state that it has in this cluster.
+#[derive(Debug)]
+pub struct Pair<'a> {
+    pub entry: &'a Entry,
+    pub origin: Origin,
+    pub is_here: bool,
+    /// Whether this cluster has a null version that was modified in the same second.
+    pub may_be_here: bool,
+}
+
+/// Returns a pair for each version of a key in the source, and the versions here that match none of them.
+pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec<&'a Entry>) {
+    let id_of = |entry: &Entry| VersionId::parse(&entry.id);
+    // Null versions have the map key `None`.
+    let hash_of = |entry: &Entry| entry.alias().map(|_| entry.hash()).or_else(|| id_of(entry).map(VersionId::random));
+    let mut unpaired: HashMap<_, _> = here.iter().map(|entry| (hash_of(entry), entry)).collect();
+    let mut pairs = Vec::new();
+    let mut next_clock = 0;
+    for entry in there {
+        let is_null = entry.id == NULL;
+        let hash = entry.hash();
+        let found = unpaired.remove(&(!is_null).then_some(hash));
+        let new_id = VersionId::new(next_clock.max(entry.modified_ms << 16), hash);
+        let version = found.and_then(id_of).unwrap_or(new_id);
+        next_clock = version.clock().saturating_add(1);
+        // Onggi's listings have a resolution of whole seconds.
+        let alike = found.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
+        let is_here = if is_null { alike.is_some_and(|alike| alike.etag == entry.etag) } else { found.is_some() };
+        // Versions that an earlier release imported have no alias.
+        let id = match found.unwrap_or(entry).alias() {
+            Some(alias) => OriginId::Alias(alias),
+            None if is_null => OriginId::Null,
+            None => OriginId::Own,
+        };
+        let origin = Origin { version, modified_ms: entry.modified_ms, id };
+        pairs.push(Pair { entry, origin, is_here, may_be_here: alike.is_some() });
+    }
+    (pairs, unpaired.into_values().collect())
+}
+
+impl Entry {
+    pub fn alias(&self) -> Option<VersionAlias> {
+        VersionAlias::parse(&self.id)
+    }
+
+    /// Hashes the version id. All null versions have the same id, so their hash also includes the time and the ETag.
+    fn hash(&self) -> u64 {
+        let more = if self.id == NULL { format!(" {} {:?}", self.modified_ms, self.etag) } else { String::new() };
+        let [a, b, c, d, e, f, g, h, ..] = <[u8; 32]>::from(Sha256::digest(format!("{}{more}", self.id)));
+        u64::from_be_bytes([a, b, c, d, e, f, g, h])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(id: &str, modified_ms: u64) -> Entry {
+        Entry {
+            key: "k".into(),
+            id: id.into(),
+            modified_ms,
+            bytes: 1,
+            etag: Some("e".into()),
+            is_latest: false,
+            stored: None,
+        }
+    }
+
+    #[test]
+    fn versions_of_one_millisecond_keep_their_order_and_are_known_again() {
+        let there = ["c", "a", "b"].map(|id| entry(id, 5000));
+        let ids: Vec<_> = pair_up(&there, &[]).0.iter().map(|pair| pair.origin.version).collect();
+        assert!(ids.is_sorted());
+        let here: Vec<_> = ids.iter().map(|id| entry(&id.to_string(), 5000)).collect();
+        let later = [entry("b", 5000), entry("d", 5000)];
+        let (pairs, surplus) = pair_up(&later, &here);
+        assert_eq!((pairs[0].is_here, pairs[1].is_here, surplus.len()), (true, false, 2));
+        assert!(pairs[1].origin.version > ids[2]);
+    }
+
+    #[test]
+    fn a_uuid_stays_and_is_known_again_also_from_an_earlier_release() {
+        let there = [entry("0f1e2d3c-4b5a-4978-8796-a5b4c3d2e1f0", 5000)];
+        let origin = pair_up(&there, &[]).0[0].origin;
+        assert_eq!(origin.alias().unwrap().to_string(), there[0].id);
+        for (id, known) in [(there[0].id.clone(), origin.id), (origin.version.to_string(), OriginId::Own)] {
+            let here = [entry(&id, 5000)];
+            let (pairs, surplus) = pair_up(&there, &here);
+            assert_eq!((pairs[0].is_here, pairs[0].origin.id, surplus.len()), (true, known, 0));
+        }
+    }
+
+    #[test]
+    fn a_null_version_is_the_same_with_its_second_and_etag() {
+        let is_here = |there| pair_up(&[there], &[entry(NULL, 5000)]).0[0].is_here;
+        let changed = Entry { etag: Some("f".into()), ..entry(NULL, 5000) };
+        assert_eq!([entry(NULL, 5999), entry(NULL, 6000), changed].map(is_here), [true, false, false]);
+    }
+}

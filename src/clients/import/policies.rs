@@ -1,0 +1,223 @@
+//! Imports MinIO's policies as managed policies, stored in the same way as by `mc admin policy create`.
+//!
+//! An existing policy of the same name is used only if it allows no more and denies no less. A built-in policy that
+//! nobody has changed here is replaced by MinIO's redefinition.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, bail};
+use onggi_cli_support::store::{Call, Store, has_code};
+use onggi_minio_data::policy::{built_in, list, to_original, to_stored};
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use crate::users::text_at_path;
+
+/// How the existing policy of the same name compares with MinIO's.
+#[derive(Debug, PartialEq)]
+enum PolicyComparison {
+    Same,
+    /// An earlier release imported the policy without its admin statements and with narrower denials, or it is a
+    /// built-in policy that MinIO has redefined.
+    Outdated,
+    Other,
+}
+
+/// Creates or updates a policy. `document` is in the stored form. Fails if a different policy has the name.
+pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result<()> {
+    match to.bytes(Call::iam("CreatePolicy", &[("PolicyName", name), ("PolicyDocument", document)])).await {
+        Err(error) if has_code(&error, "EntityAlreadyExists") => {}
+        created => return created.map(drop),
+    }
+    let versions = to.document(Call::iam("GetPolicy", &[("PolicyArn", arn)])).await?;
+    let id = text_at_path(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
+    let here = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", id)])).await?;
+    let here = text_at_path(&here, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
+    match compare_with_existing(name, &percent_decode_str(here).decode_utf8()?, document)? {
+        PolicyComparison::Same => Ok(()),
+        PolicyComparison::Outdated => {
+            let fields = [("PolicyArn", arn), ("PolicyDocument", document), ("SetAsDefault", "true")];
+            to.bytes(Call::iam("CreatePolicyVersion", &fields)).await.map(drop).context("cannot update it")
+        }
+        PolicyComparison::Other => bail!("it says something else here"),
+    }
+}
+
+/// Returns whether `document` differs from the built-in policy of this name, or there is no such built-in policy.
+pub fn is_custom(name: &str, document: &str) -> Result<bool> {
+    let Some(built_in) = stored_built_in(name) else { return Ok(true) };
+    let usual = parse_rules(&built_in)?;
+    let wanted = parse_rules(document)?;
+    // The admin actions differ between MinIO's releases. Converting to the stored form adds some to every policy.
+    let varies = rules(&to_original(&built_in)).iter().any(|rule| rule.is_of_admin);
+    Ok(if varies { compare(&built_in, document)? != PolicyComparison::Same } else { usual != wanted })
+}
+
+fn stored_built_in(name: &str) -> Option<String> {
+    to_stored(&built_in(name)?)
+}
+
+fn compare_with_existing(name: &str, here: &str, wanted: &str) -> Result<PolicyComparison> {
+    match stored_built_in(name) {
+        Some(built_in) if parse_rules(&built_in)? == parse_rules(here)? && is_custom(name, wanted)? => {
+            Ok(PolicyComparison::Outdated)
+        }
+        _ => compare(here, wanted),
+    }
+}
+
+fn parse_rules(document: &str) -> Result<BTreeSet<Rule>> {
+    Ok(rules(&serde_json::from_str::<Value>(document)?))
+}
+
+fn compare(here: &str, wanted: &str) -> Result<PolicyComparison> {
+    let mut standing: Value = serde_json::from_str(here)?;
+    let mark = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
+    let is_of_earlier_release = list(&standing["Statement"]).any(|statement| *statement == mark);
+    if is_of_earlier_release {
+        // Converting to the stored form also changes statements, such as those with `NotAction`.
+        standing = to_original(&to_stored(&standing).unwrap_or_default());
+    }
+    let written = to_original(wanted);
+    let here = rules(&standing);
+    let wanted = parse_rules(wanted)?;
+    Ok(if !here.is_subset(&wanted) {
+        PolicyComparison::Other
+    } else if is_of_earlier_release && rules(&written).difference(&here).all(|rule| rule.is_of_admin) {
+        PolicyComparison::Outdated
+    } else if wanted.difference(&here).all(|rule| rule.is_of_admin && rule.is_allow) {
+        // The built-in `diagnostics` has fewer actions than MinIO's.
+        PolicyComparison::Same
+    } else {
+        PolicyComparison::Other
+    })
+}
+
+/// A statement, reduced to one of its actions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rule {
+    text: String,
+    is_allow: bool,
+    /// Whether the action is an `admin:`, `kms:` or `sts:` action, not an S3 action.
+    is_of_admin: bool,
+}
+
+/// Normalizes a policy for comparison. MinIO writes lists in a different order each time, and its releases group
+/// actions differently.
+fn rules(policy: &Value) -> BTreeSet<Rule> {
+    let mut rules = BTreeSet::new();
+    for statement in list(&policy["Statement"]) {
+        let mut actions: Vec<&Value> = list(&statement["Action"]).collect();
+        if actions.is_empty() {
+            actions.push(&Value::Null);
+        }
+        for action in actions {
+            let name = action.as_str().unwrap_or("");
+            let is_of_admin = ["admin:", "kms:", "sts:"].into_iter().any(|kind| name.starts_with(kind));
+            let is_allow = statement["Effect"] == "Allow";
+            let mut rule = statement.as_object().cloned().unwrap_or_default();
+            rule.remove("Sid");
+            if is_of_admin && is_allow {
+                rule.remove("Resource");
+            }
+            rule.insert("Action".to_owned(), action.clone());
+            let mut rule = Value::Object(rule);
+            sort(&mut rule);
+            rules.insert(Rule { text: rule.to_string(), is_allow, is_of_admin });
+        }
+    }
+    rules
+}
+
+fn sort(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.sort_by_cached_key(Value::to_string),
+        Value::Object(fields) => {
+            fields.sort_keys();
+            fields.values_mut().for_each(sort);
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_minio_data::policy::{built_in, to_stored};
+    use serde_json::{Value, json};
+
+    use super::{PolicyComparison, compare, compare_with_existing, is_custom, stored_built_in};
+
+    fn of(effect: &str, actions: &[&str]) -> Value {
+        json!({ "Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::jars/*"] })
+    }
+
+    fn as_stored(statements: &[Value]) -> String {
+        to_stored(&json!({ "Statement": statements })).unwrap()
+    }
+
+    #[test]
+    fn the_order_and_the_grouping_of_actions_do_not_matter() {
+        let here = as_stored(&[of("Allow", &["s3:GetObject", "s3:PutObject"])]);
+        let wanted = as_stored(&[of("Allow", &["s3:PutObject"]), of("Allow", &["s3:GetObject"])]);
+        assert_eq!(compare(&here, &wanted).unwrap(), PolicyComparison::Same);
+        let exported = as_stored(&[
+            json!({ "Effect": "Allow", "Action": ["admin:*"] }),
+            json!({ "Effect": "Allow", "Action": ["kms:*"] }),
+            json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"] }),
+        ]);
+        assert_eq!(
+            compare(&to_stored(&built_in("consoleAdmin").unwrap()).unwrap(), &exported).unwrap(),
+            PolicyComparison::Same
+        );
+    }
+
+    #[test]
+    fn a_policy_that_allows_more_or_denies_less_is_another() {
+        let read = of("Allow", &["s3:GetObject"]);
+        let plain = as_stored(std::slice::from_ref(&read));
+        assert_eq!(
+            compare(&as_stored(&[read.clone(), of("Allow", &["admin:*"])]), &plain).unwrap(),
+            PolicyComparison::Other
+        );
+        for denied in ["admin:CreateUser", "s3:PutObject"] {
+            assert_eq!(
+                compare(&plain, &as_stored(&[read.clone(), of("Deny", &[denied])])).unwrap(),
+                PolicyComparison::Other
+            );
+        }
+    }
+
+    #[test]
+    fn a_redefinition_replaces_a_built_in_policy_that_nobody_has_changed() {
+        let usual = stored_built_in("readwrite").unwrap();
+        let narrow = as_stored(&[of("Allow", &["s3:*"])]);
+        let changed = as_stored(&[of("Allow", &["s3:GetObject"])]);
+        assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &usual).unwrap());
+        let standings =
+            [&usual, &narrow, &changed].map(|here| compare_with_existing("readwrite", here, &narrow).unwrap());
+        assert_eq!(standings, [PolicyComparison::Outdated, PolicyComparison::Same, PolicyComparison::Other]);
+        assert_eq!(compare_with_existing("potters", &usual, &narrow).unwrap(), PolicyComparison::Other);
+    }
+
+    #[test]
+    fn a_redefinition_that_only_adds_administration_holds() {
+        let with = |name: &str| {
+            let usual = built_in(name).unwrap()["Statement"][0].clone();
+            as_stored(&[usual, json!({ "Effect": "Allow", "Action": ["admin:ServerTrace"] })])
+        };
+        let here = stored_built_in("readonly").unwrap();
+        assert_eq!(compare_with_existing("readonly", &here, &with("readonly")).unwrap(), PolicyComparison::Outdated);
+        assert!(!is_custom("diagnostics", &with("diagnostics")).unwrap(), "MinIO's own has more actions");
+    }
+
+    #[test]
+    fn what_an_earlier_release_imported_is_updated() {
+        let keys = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
+        let denial = of("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
+        let here = json!({ "Statement": [keys, of("Allow", &["s3:*"]), denial] }).to_string();
+        let mut written = vec![of("Allow", &["s3:*"]), of("Deny", &["s3:DeleteObject"]), of("Deny", &["admin:*"])];
+        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Outdated);
+        written.push(of("Deny", &["s3:PutObject"]));
+        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Other);
+    }
+}

@@ -1,0 +1,102 @@
+//! Where an import reads buckets and their settings: an S3 store, or the directories of a MinIO that is not running.
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use http::Method;
+use onggi_cli_support::store::{Call, Store, unless_missing};
+use onggi_s3::xml::reader::Element;
+
+use crate::directory::{Directory, Walk};
+use crate::listing::{Entry, Listing};
+use crate::{Bucket, parse_xml};
+
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
+    Store(&'a Store),
+    Directory(&'a Directory),
+}
+
+/// The keys of a bucket, in sorted order.
+pub enum Keys<'a> {
+    Store(Box<Listing<'a>>),
+    Directory(Walk),
+}
+
+impl<'a> Source<'a> {
+    pub async fn buckets(self) -> Result<Vec<String>> {
+        match self {
+            Self::Store(store) => {
+                let listed = store.document(Call::new(Method::GET, "/")).await?;
+                let buckets = listed.children("Buckets").flat_map(|buckets| buckets.children("Bucket"));
+                Ok(buckets.filter_map(|bucket| bucket.text("Name")).map(str::to_owned).collect())
+            }
+            Self::Directory(directory) => Ok(directory.data.buckets().to_vec()),
+        }
+    }
+
+    /// Returns the versioning configuration. Fails if there is no such bucket.
+    pub async fn versioning(self, bucket: &str) -> Result<Element> {
+        match self {
+            Self::Store(store) => store.document(get(bucket, "versioning")).await,
+            Self::Directory(_) => Ok(self.document(bucket, "versioning").await?.unwrap_or_default()),
+        }
+    }
+
+    /// Returns the document of a setting, or `None` if the bucket does not have the setting.
+    pub async fn setting(self, bucket: &str, name: &str) -> Result<Option<Bytes>> {
+        match self {
+            Self::Store(store) => unless_missing(store.bytes(get(bucket, name)).await),
+            Self::Directory(directory) => Ok(directory.settings(bucket).await?.documents.remove(name).map(Bytes::from)),
+        }
+    }
+
+    /// Detects MinIO from the response headers. Requests the policy of `bucket`, which must have one, because the key
+    /// may be allowed little else.
+    pub async fn is_minio(self, bucket: &str) -> Result<bool> {
+        let Self::Store(store) = self else { return Ok(true) };
+        let headers = store.headers(get(bucket, "policy")).await?;
+        let is_named = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
+        // A proxy may have replaced the `Server` header.
+        Ok(is_named || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining")))
+    }
+
+    /// Returns a setting that is in XML, parsed.
+    pub async fn document(self, bucket: &str, name: &str) -> Result<Option<Element>> {
+        match self {
+            Self::Store(store) => unless_missing(store.document(get(bucket, name)).await),
+            Self::Directory(_) => {
+                let setting = self.setting(bucket, name).await?;
+                setting.map(|setting| parse_xml(&setting).with_context(|| format!("its {name} is no XML"))).transpose()
+            }
+        }
+    }
+
+    pub fn keys(self, bucket: Bucket<'_>) -> Keys<'a> {
+        match self {
+            Self::Store(store) => Keys::Store(Box::new(Listing::new(store, bucket.source, bucket.has_versions))),
+            Self::Directory(directory) => Keys::Directory(directory.walk(bucket.source)),
+        }
+    }
+}
+
+impl Keys<'_> {
+    /// Returns the next key.
+    pub async fn peek(&mut self) -> Result<Option<String>> {
+        match self {
+            Self::Store(listing) => listing.peek().await,
+            Self::Directory(walk) => walk.peek().await,
+        }
+    }
+
+    /// Returns the versions of a key, the oldest first, if it is the next one.
+    pub async fn take(&mut self, key: &str) -> Result<Vec<Entry>> {
+        match self {
+            Self::Store(listing) => listing.take(key).await,
+            Self::Directory(walk) => walk.take(key).await,
+        }
+    }
+}
+
+fn get(bucket: &str, setting: &str) -> Call {
+    Call::bucket(Method::GET, bucket).query(setting, "")
+}

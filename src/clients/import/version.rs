@@ -1,0 +1,335 @@
+//! Imports one version: its bytes, headers, tags and lock.
+//!
+//! Bytes are kept if their MD5s match the source's ETag. Otherwise they are read again from both stores, and the copy
+//! is removed if they differ.
+
+use anyhow::{Context, Result, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::{HeaderMap, Method};
+use md5::{Digest, Md5};
+use onggi_cli_support::store::{Call, has_code, status_of, unless_missing, with_retries};
+use onggi_cluster::metadata::object::alias::id_text;
+use onggi_cluster::metadata::object::import::{Origin, OriginId};
+use onggi_cluster::metadata::object::{ETag, Pairs};
+use onggi_formats::http::etag;
+use onggi_formats::http::timestamp::iso_8601;
+use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::percent::segment;
+use onggi_s3::object::origin;
+
+use crate::listing::{Entry, NULL};
+use crate::original::{EtagUnverified, Lock, Opened, SourceVersion, Span, digest, tags_in, text};
+use crate::{Bucket, Import};
+
+/// The headers that are copied in addition to the user metadata.
+const KEPT_HEADERS: [&str; 9] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+    "x-amz-server-side-encryption",
+    "x-amz-server-side-encryption-aws-kms-key-id",
+    "x-amz-website-redirect-location",
+];
+
+/// The part size for an object whose parts are not known, unless that would give more than `PARTS_MAX` parts.
+const RANGE_BYTES: u64 = 256 << 20;
+const PARTS_MAX: u64 = 10_000;
+const PUT_BYTES_MAX: u64 = 5 << 30;
+
+pub struct Version<'a> {
+    pub import: &'a Import<'a>,
+    pub bucket: Bucket<'a>,
+    pub entry: &'a Entry,
+    pub origin: Origin,
+}
+
+impl Version<'_> {
+    pub fn original(&self) -> SourceVersion<'_> {
+        SourceVersion { from: self.import.from, bucket: self.bucket, entry: self.entry }
+    }
+
+    fn target_call(&self, method: Method) -> Call {
+        match self.origin.id {
+            OriginId::Null => self.key(method).query("versionId", NULL),
+            OriginId::Own | OriginId::Alias(_) => self.imported_call(method),
+        }
+    }
+
+    /// Returns a request for the imported version. Unlike `here`, it never addresses a null version that a program has
+    /// written since.
+    pub fn imported_call(&self, method: Method) -> Call {
+        self.key(method).query("versionId", &id_text(self.origin.version, false, self.origin.alias()))
+    }
+
+    fn key(&self, method: Method) -> Call {
+        Call::object(method, self.bucket.name, &self.entry.key)
+    }
+
+    /// Copies the version. `may_be_here` means that it may have been imported already, with another ETag.
+    pub async fn copy(&self, may_be_here: bool) -> Result<()> {
+        let report = &self.import.report;
+        let to = self.bucket.to;
+        if may_be_here && to.headers(self.imported_call(Method::HEAD)).await.is_ok() {
+            return self.update_existing().await;
+        }
+        let written = match &self.entry.etag {
+            None => {
+                to.bytes(self.key(Method::DELETE).header(origin::HEADER, origin::to_text(self.origin))).await.map(drop)
+            }
+            Some(etag) => self.copy_object(etag, &self.original().head().await?).await,
+        };
+        match written {
+            Ok(()) => report.count(|counts| {
+                counts.copied += 1;
+                counts.copied_bytes += self.entry.bytes;
+            }),
+            // A response was lost, or a program has written the key here since the listing.
+            Err(error) if to.has_refused(&error, "PreconditionFailed") => report.count(|counts| counts.unchanged += 1),
+            Err(error) => return Err(error),
+        }
+        self.sync_lock().await
+    }
+
+    /// Brings a version that was imported earlier up to date with the source.
+    pub async fn update_existing(&self) -> Result<()> {
+        let arguments = &self.import.arguments;
+        let is_object = self.entry.etag.is_some();
+        if is_object && arguments.check {
+            ensure!(
+                self.has_same_bytes(self.target_call(Method::GET)).await?,
+                "version {} has other bytes here",
+                self.entry.id
+            );
+        }
+        // Lifecycle rules can delete by tag, so the tags must be current.
+        if is_object && (arguments.check || arguments.with_lifecycle) {
+            self.sync_tags().await?;
+        }
+        self.sync_lock().await?;
+        self.import.report.count(|counts| {
+            counts.unchanged += 1;
+            counts.unchanged_bytes += self.entry.bytes;
+        });
+        Ok(())
+    }
+
+    async fn copy_object(&self, etag: &str, head: &HeaderMap) -> Result<()> {
+        let tags = self.original().tags(&self.import.report).await?.unwrap_or_default();
+        let begin = |method| self.with_headers(self.key(method), head, &tags);
+        let known_parts = self.original().parts();
+        let proven = match etag::parse(etag).filter(|_| text(head, "x-amz-server-side-encryption") != Some("aws:kms")) {
+            Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
+                let put = begin(Method::PUT).header("content-md5", STANDARD.encode(md5));
+                self.copy_span(Span::Whole, put).await.map(drop)
+            }
+            Some(ETag { parts: Some(parts), md5 }) => {
+                let by_number = (1..=parts.min(PARTS_MAX as u32)).map(Span::Part).collect();
+                let outcome = self.copy_multipart(begin(Method::POST), by_number, Some(md5)).await;
+                match likely_part_bytes(self.entry.bytes, parts) {
+                    Some(step) if known_parts.is_none() && outcome.as_ref().is_err_and(needs_fallback) => {
+                        self.copy_multipart(begin(Method::POST), self.ranges(step), Some(md5)).await
+                    }
+                    _ => outcome,
+                }
+            }
+            _ => Err(EtagUnverified.into()),
+        };
+        if !proven.as_ref().is_err_and(needs_fallback) {
+            return proven;
+        }
+        let bytes = self.entry.bytes;
+        let step = RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX));
+        let is_in_directory = known_parts.is_some();
+        match known_parts.filter(|parts| parts.len() > 1) {
+            Some(parts) => {
+                self.copy_multipart(begin(Method::POST), parts.into_iter().map(Span::Range).collect(), None).await?
+            }
+            None if bytes <= step => self.copy_span(Span::Whole, begin(Method::PUT)).await.map(drop)?,
+            None => self.copy_multipart(begin(Method::POST), self.ranges(step), None).await?,
+        }
+        let compared = self.has_same_bytes(self.imported_call(Method::GET)).await;
+        if !matches!(compared, Ok(true)) {
+            self.bucket
+                .to
+                .bytes(self.imported_call(Method::DELETE))
+                .await
+                .context("cannot remove a copy that was not verified")?;
+        }
+        ensure!(compared?, "the source returns other bytes each time");
+        // For an unencrypted file, a mismatched ETag is the only sign of damage.
+        if is_in_directory && !etag.is_empty() && !head.contains_key("x-amz-server-side-encryption") {
+            let what = format!("{}/{}", self.bucket.source, self.entry.key);
+            self.import.report.note(&what, "it is copied, but its ETag could not be verified, and changes");
+        }
+        Ok(())
+    }
+
+    /// Returns parts that have `step` bytes, except the last one.
+    fn ranges(&self, step: u64) -> Vec<Span> {
+        let range = |number: u64| Span::Range(number * step..self.entry.bytes.min((number + 1) * step));
+        (0..self.entry.bytes.div_ceil(step)).map(range).collect()
+    }
+
+    fn with_headers(&self, mut call: Call, head: &HeaderMap, tags: &Pairs) -> Call {
+        let is_kept = |name: &&str| name.starts_with("x-amz-meta-") || KEPT_HEADERS.contains(name);
+        for name in head.keys().map(|name| name.as_str()).filter(is_kept) {
+            let values: Vec<_> = head.get_all(name).iter().map(|value| value.as_bytes()).collect();
+            call = call.header(name, values.join(&b','));
+        }
+        let tags: Vec<_> = tags.iter().map(|(name, value)| format!("{}={}", segment(name), segment(value))).collect();
+        if !tags.is_empty() {
+            call = call.header("x-amz-tagging", tags.join("&"));
+        }
+        call.header(origin::HEADER, origin::to_text(self.origin))
+    }
+
+    /// Streams a span from the source into the request `write`. Returns its size, and the ETag that it has here.
+    async fn copy_span(&self, span: Span, write: Call) -> Result<(u64, String)> {
+        let expected_bytes = match &span {
+            Span::Whole => Some(self.entry.bytes),
+            Span::Part(_) => None,
+            Span::Range(range) => Some(range.end - range.start),
+        };
+        with_retries(expected_bytes.unwrap_or(self.entry.bytes).min(PUT_BYTES_MAX), async || {
+            let Opened { bytes, body, failure } = self.original().open(&span).await?;
+            ensure!(
+                expected_bytes.is_none_or(|expected| bytes == expected),
+                "the source sends another size than it lists"
+            );
+            let written =
+                self.bucket.to.send(write.clone().header("content-length", bytes.to_string()), Some(body)).await;
+            if let Some(why) = failure.get() {
+                bail!("{why}");
+            }
+            Ok((bytes, text(written?.headers(), "etag").unwrap_or("").to_owned()))
+        })
+        .await
+    }
+
+    /// Copies the version as a multipart upload, with one part for each of `spans`. `proof` is the expected MD5 of the
+    /// parts' MD5s.
+    async fn copy_multipart(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
+        let to = self.bucket.to;
+        self.abort_earlier_uploads().await?;
+        let begun = to.document(begin.query("uploads", "")).await?;
+        let of_upload = |method| self.key(method).query("uploadId", begun.text("UploadId").unwrap_or(""));
+        let upload = async {
+            let mut etags = Vec::new();
+            let mut md5s = Md5::new();
+            let mut bytes = 0;
+            for (number, span) in (1_u32..).zip(spans) {
+                let write = of_upload(Method::PUT).query("partNumber", &number.to_string());
+                let (more, etag) = self.copy_span(span, write).await?;
+                md5s.update(etag::parse(&etag).context("a part has no ETag")?.md5);
+                etags.push((number, etag));
+                bytes += more;
+            }
+            ensure!(bytes == self.entry.bytes && proof.is_none_or(|md5| md5s.finalize() == md5), EtagUnverified);
+            let parts = XmlWriter::root("CompleteMultipartUpload", |xml| {
+                for (number, etag) in &etags {
+                    xml.nest("Part", |xml| {
+                        xml.number("PartNumber", number);
+                        xml.text("ETag", etag);
+                    });
+                }
+            });
+            to.document(of_upload(Method::POST).body(parts)).await.map(drop)
+        };
+        let outcome = upload.await;
+        if outcome.is_err() {
+            // If the abort fails, the next run aborts the upload.
+            let _ = to.bytes(of_upload(Method::DELETE)).await;
+        }
+        outcome
+    }
+
+    /// Aborts the uploads that an interrupted run left behind, because their parts count towards the quota.
+    async fn abort_earlier_uploads(&self) -> Result<()> {
+        let to = self.bucket.to;
+        let key = &self.entry.key;
+        let uploads =
+            to.document(Call::bucket(Method::GET, self.bucket.name).query("uploads", "").query("prefix", key)).await?;
+        for upload in
+            uploads.children("Upload").filter(|upload| upload.child("Key").is_some_and(|listed| listed.text == *key))
+        {
+            unless_missing(
+                to.bytes(self.key(Method::DELETE).query("uploadId", upload.text("UploadId").unwrap_or(""))).await,
+            )?;
+        }
+        Ok(())
+    }
+
+    async fn has_same_bytes(&self, here: Call) -> Result<bool> {
+        let there = with_retries(self.entry.bytes, async || self.original().digest().await);
+        let here = with_retries(self.entry.bytes, async || digest(self.bucket.to, here.clone()).await);
+        let (there, here) = tokio::try_join!(there, here)?;
+        Ok(there == here)
+    }
+
+    async fn sync_tags(&self) -> Result<()> {
+        let to = self.bucket.to;
+        let Some(wanted) = self.original().tags(&self.import.report).await? else { return Ok(()) };
+        if wanted != tags_in(&to.document(self.target_call(Method::GET).query("tagging", "")).await?) {
+            let write_tag = |xml: &mut XmlWriter, (name, value): &(String, String)| {
+                xml.nest("Tag", |xml| {
+                    [("Key", name), ("Value", value)].iter().for_each(|(name, text)| xml.text(name, text))
+                });
+            };
+            let document = XmlWriter::root("Tagging", |xml| {
+                xml.nest("TagSet", |xml| wanted.iter().for_each(|tag| write_tag(xml, tag)))
+            });
+            to.bytes(self.target_call(Method::PUT).query("tagging", "").body(document)).await?;
+        }
+        Ok(())
+    }
+
+    /// Copies the retention and the legal hold. Each run compares them, because backup programs keep extending locks.
+    /// Only `--delete` weakens a lock.
+    async fn sync_lock(&self) -> Result<()> {
+        if !self.bucket.has_locks || self.entry.etag.is_none() {
+            return Ok(());
+        }
+        let arguments = &self.import.arguments;
+        let original = self.original();
+        let to = self.bucket.to;
+        let (there, here) = tokio::try_join!(original.lock(), Lock::fetch(to, self.target_call(Method::GET)))?;
+        if there.retention != here.retention && (arguments.delete || there.retention > here.retention) {
+            let document = XmlWriter::root("Retention", |xml| {
+                if let Some((until_s, mode)) = &there.retention {
+                    xml.text("Mode", mode);
+                    xml.text("RetainUntilDate", &iso_8601(until_s * 1000));
+                }
+            });
+            let put = self.target_call(Method::PUT).query("retention", "");
+            let put = put.header("x-amz-bypass-governance-retention", "true");
+            to.bytes(put.body(document)).await.context("its retention")?;
+        }
+        if there.is_held != here.is_held && (arguments.delete || there.is_held) {
+            let document =
+                XmlWriter::root("LegalHold", |xml| xml.text("Status", if there.is_held { "ON" } else { "OFF" }));
+            to.bytes(self.target_call(Method::PUT).query("legal-hold", "").body(document))
+                .await
+                .context("its legal hold")?;
+        }
+        Ok(())
+    }
+}
+
+fn needs_fallback(error: &anyhow::Error) -> bool {
+    let codes = ["BadDigest", "EntityTooSmall", "EntityTooLarge", "InvalidPartNumber", "InvalidPart"];
+    error.is::<EtagUnverified>()
+        || codes.iter().any(|code| has_code(error, code))
+        || matches!(status_of(error), Some(416 | 501))
+}
+
+/// Guesses the part size, which Ceph 16 does not report. Clients use whole MiB, and most use one of the defaults listed
+/// here.
+fn likely_part_bytes(bytes: u64, parts: u32) -> Option<u64> {
+    let parts = Some(u64::from(parts)).filter(|parts| (2..=PARTS_MAX).contains(parts))?;
+    let sizes = [8, 5, 16, 15, 64, 100, bytes.div_ceil(parts << 20).max(5)].map(|mib| mib << 20);
+    sizes.into_iter().find(|size| *size <= PUT_BYTES_MAX && bytes.div_ceil(*size) == parts)
+}
