@@ -78,8 +78,10 @@ mod tests {
     /// Hosts report alarms by name, so only their source lists them all.
     #[test]
     fn every_alarm_has_korean_advice() {
-        let source =
-            concat!(include_str!("../../server/node/alarms.rs"), include_str!("../../server/node/alarm_mail.rs"));
+        let source = concat!(
+            include_str!("../../server/node/status/alarms.rs"),
+            include_str!("../../server/node/status/alarm_mail.rs")
+        );
         let mut raised: BTreeSet<&str> = source.split('"').filter(|text| text.starts_with("Onggi")).collect();
         // Only the beginning of two names.
         raised.remove("OnggiDrive");

@@ -38,6 +38,15 @@ const FORMER_TARGETS: &[(&str, &str)] = &[
     ("onggi_web::", "onggi_web_middleware::"),
 ];
 
+/// The modules of `onggi_node`, by the folder that each is in. Earlier releases had no folders in their log targets.
+const NODE_MODULES: &[(&str, &str)] = &[
+    ("disks", "any_node closing devices host local_node master_key peers registration roster"),
+    ("recovery", "copies damage_log database healer small_files spare_copies takeover witness"),
+    ("resources", "descriptors memory_release shares"),
+    ("startup", "directories first_start identity import join late_disks member mounts options setup welcome"),
+    ("status", "alarm_mail alarms clock engine_metrics host_reports job_failures system waiting"),
+];
+
 /// Changes the log filter of the running process.
 pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
 
@@ -88,7 +97,7 @@ fn filter(config: &ObservabilityConfig) -> Result<EnvFilter, String> {
     // The operator's directives come last, so they override the default for consensus.
     let access_log = if config.access_log { "" } else { ",onggi::access=off" };
     let directives = format!("{RAFT_DIRECTIVES},{}{access_log}", config.log);
-    let directives = FORMER_TARGETS.iter().fold(directives, |text, (former, now)| text.replace(former, now));
+    let directives = with_current_targets(directives);
     EnvFilter::try_new(&directives).map_err(|error| {
         format!(
             "`observability.log`: `{}` does not parse ({error}); write a level like `info`, or `info,onggi=debug`",
@@ -97,9 +106,37 @@ fn filter(config: &ObservabilityConfig) -> Result<EnvFilter, String> {
     })
 }
 
+/// Replaces the log targets of earlier releases in an operator's directives.
+fn with_current_targets(mut directives: String) -> String {
+    for (former, current) in FORMER_TARGETS {
+        directives = directives.replace(former, current);
+    }
+    let mut parts = directives.split("onggi_node::");
+    let mut current = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let module = part.split([':', '=', ',', '[']).next().unwrap_or_default();
+        match NODE_MODULES.iter().find(|(_, modules)| modules.split(' ').any(|name| name == module)) {
+            Some((folder, _)) => current.push_str(&format!("onggi_node::{folder}::{part}")),
+            None => current.push_str(&format!("onggi_node::{part}")),
+        }
+    }
+    current
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_targets_of_earlier_releases_keep_working() {
+        let current = |directives: &str| with_current_targets(directives.to_owned());
+        assert_eq!(current("onggi::node::healer=debug"), "onggi_node::recovery::healer=debug");
+        assert_eq!(current("onggi_node::host_reports=off"), "onggi_node::status::host_reports=off");
+        assert_eq!(current("onggi_node::host::split_brain"), "onggi_node::disks::host::split_brain");
+        assert_eq!(current("onggi_base::observability::export=off"), "onggi_observability::export=off");
+        let today = "info,onggi_node::recovery::healer=debug,onggi_web_middleware::auth=off";
+        assert_eq!(current(today), today);
+    }
 
     #[test]
     fn directives_are_checked_at_start() {

@@ -1,0 +1,575 @@
+//! The disks of this process, each of which runs as a node of its own.
+//!
+//! This module decides which disks start and in which order, adds new disks, marks failed ones, and writes the files
+//! that every disk has. `directories` classifies the directories, and `local_node` starts a single node.
+//!
+//! Invariants: a disk that fails does not stop the others. The process has at least one node, or does not start.
+
+mod split_brain;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use onggi_admin::root_credentials;
+use onggi_cluster::ThisHost;
+use onggi_cluster::id::{HostId, NodeId};
+use onggi_cluster::metadata::master_keys::MasterKeys;
+use onggi_cluster::metadata::membership::{NodeState, NodeUpdate};
+use onggi_cluster::peer::LocalNodes;
+use onggi_cluster::recovery::DiskReport;
+use onggi_config::Config;
+use onggi_drive::router::DriveOptions;
+use onggi_gateway::tls::AuthorityFiles;
+use onggi_observability::metrics::Metrics;
+use onggi_storage_engine::EngineOptions;
+use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use onggi_types::error::DiskFault;
+use parking_lot::RwLock;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::disks::local_node::{LocalNode, OpenDisk, StartingNode};
+use crate::disks::roster::Roster;
+use crate::disks::roster::idle::{self, IdleReason};
+use crate::disks::{closing, master_key};
+use crate::recovery::takeover;
+use crate::recovery::takeover::Outdated;
+use crate::recovery::witness::Witness;
+use crate::resources::descriptors::Budget;
+use crate::startup::directories::{Directories, HostFile, KnownDisk};
+use crate::startup::late_disks::{self, LateDisk};
+use crate::startup::options::{Bound, SharedMemory};
+use crate::startup::{join, member, options};
+use crate::status::system::HostSystem;
+
+/// How often the host file is compared with the disks in use. A failed disk is noticed at once, regardless of this
+/// interval.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Replaces `WATCH_INTERVAL` if there is only one disk. That disk is never marked failed, so only the host file may
+/// change.
+const WATCH_ALONE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long startup waits for the other nodes of this process once one of them is ready to serve requests.
+const OTHERS_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Pause between attempts to add a disk.
+const ADD_RETRY: Duration = Duration::from_secs(2);
+
+/// How often to check whether the node of a disk that was declared lost can be removed from the cluster.
+const REMOVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Space that is reserved for the log, in case another program fills the disk. A delete request takes a few hundred
+/// bytes.
+const JOURNAL_BYTES: u64 = 16 << 20;
+
+/// Components that all nodes of the process use.
+pub struct HostParts {
+    pub config: Config,
+    pub bound: Bound,
+    pub nodes: LocalNodes,
+    pub this_host: ThisHost,
+    pub memory: SharedMemory,
+    pub descriptors: Budget,
+    pub drive: DriveOptions,
+    pub system: Arc<HostSystem>,
+    pub metrics: Arc<Metrics>,
+    pub roster: Roster,
+    /// The local certificate authority, or `None` if the operator has configured a certificate.
+    pub authority: Option<AuthorityFiles>,
+    /// The master keys, which are set when the first disk is open.
+    pub key: OnceLock<MasterKeys>,
+    /// A lock that is held while deciding whether to close a damaged disk, so that two damaged disks do not each rely
+    /// on the other.
+    pub healing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl HostParts {
+    pub fn engine_options(&self, data_dir: &Path) -> EngineOptions {
+        let mut options = options::engine(&self.config, data_dir, &self.memory);
+        options.rocks.journal_bytes = JOURNAL_BYTES;
+        options.rocks.open_files_max = self.descriptors.tables;
+        options.chunk_store.open_files_max = self.descriptors.extents;
+        options
+    }
+
+    pub fn master_key(&self) -> Result<&MasterKeys> {
+        self.key.get().context("the master key is not read before the first disk is open")
+    }
+}
+
+/// The handle to all disks of this process. It is cheap to clone.
+#[derive(Clone)]
+pub struct Host {
+    parts: Arc<HostParts>,
+    directories: Arc<Directories>,
+    /// The nodes that must stay closed because the other disks are taking over from them.
+    closed: Arc<RwLock<BTreeSet<NodeId>>>,
+    outdated: Arc<RwLock<Outdated>>,
+}
+
+impl Host {
+    /// Opens the directories of members. If there are none, opens the first new one, which creates a cluster or has
+    /// just joined one. Disks that take too long are added to `late`.
+    pub async fn open(
+        parts: HostParts,
+        directories: Directories,
+        late: &mut Vec<LateDisk>,
+    ) -> Result<(Self, Vec<StartingNode>)> {
+        let (closed, outdated) = Default::default();
+        let host = Self { parts: Arc::new(parts), directories: Arc::new(directories), closed, outdated };
+        for (data_dir, why) in &host.directories.failed {
+            host.leave_out(data_dir, why.clone());
+        }
+        let directories = host.directories.clone();
+        let first: Vec<PathBuf> = if directories.members.is_empty() {
+            directories.new.iter().take(1).cloned().collect()
+        } else {
+            directories.members.clone()
+        };
+        let mut failures = Vec::new();
+        let mut opened = Vec::new();
+        for (data_dir, disk) in late_disks::open(&host.parts, &directories, &first, late).await? {
+            match disk {
+                Ok(disk) => opened.push(disk),
+                Err(error) => failures.push((data_dir, error)),
+            }
+        }
+        if opened.is_empty()
+            && let Some((_, error)) = failures.pop()
+        {
+            return Err(error);
+        }
+        let mut answering = directories.members.clone();
+        for disk in late.iter() {
+            answering.retain(|data_dir| *data_dir != disk.data_dir);
+            if failures.iter().all(|(data_dir, _)| *data_dir != disk.data_dir) {
+                host.report_idle(&disk.data_dir, IdleReason::new(late_disks::IDLE_REASON));
+            }
+        }
+        let key = master_key::load(&answering, &opened)?;
+        let _first = host.parts.key.set(key);
+        let is_majority = 2 * opened.len() > directories.disks.len();
+        let reason = |(data_dir, error): (PathBuf, anyhow::Error)| match idle::fault_of(&error) {
+            // Without a majority, the other disks take over rather than wait for free space, so this disk must stay
+            // closed.
+            Some(DiskFault::NoSpace) if !is_majority => (data_dir, IdleReason::new(format!("{error:#}"))),
+            _ => (data_dir, IdleReason::from(&error)),
+        };
+        let failures: Vec<(PathBuf, IdleReason)> = failures.into_iter().map(reason).collect();
+        let closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
+        for disk in opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| closed.contains(&node))) {
+            let why = "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
+            host.leave_out(&disk.data_dir, IdleReason::new(why));
+        }
+        let open = |disk: OpenDisk| {
+            let parts = host.parts.clone();
+            let data_dir = disk.data_dir.clone();
+            async move { (data_dir, LocalNode::open(&parts, disk).await) }
+        };
+        let mut arriving = Vec::new();
+        let mut last_error = None;
+        for (data_dir, node) in join_all(opened.into_iter().map(open)).await {
+            match node {
+                Ok(node) => arriving.push(node),
+                Err(error) => {
+                    host.leave_out(&data_dir, IdleReason::from(&error));
+                    last_error = Some(error);
+                }
+            }
+        }
+        for (data_dir, idle) in failures {
+            host.leave_out(&data_dir, idle);
+        }
+        match last_error {
+            Some(error) if arriving.is_empty() => Err(error),
+            _ => {
+                arriving.iter().for_each(|arriving| host.parts.roster.add(arriving.node.clone()));
+                *host.closed.write() = closed;
+                Ok((host, arriving))
+            }
+        }
+    }
+
+    /// Lets the disks that could be opened take over from the missing disks, if a takeover is due. Returns the nodes
+    /// that must stay closed.
+    async fn take_over(
+        &self,
+        opened: &[OpenDisk],
+        failures: &[(PathBuf, IdleReason)],
+        has_late_disks: bool,
+    ) -> Result<BTreeSet<NodeId>> {
+        let Directories { host, disks, declared_lost, .. } = &*self.directories;
+        let (Some(host), Some(first), true) = (*host, opened.first(), disks.len() > 1 || !declared_lost.is_empty())
+        else {
+            return Ok(BTreeSet::new());
+        };
+        let witness = Witness::new(first.engine.disk().identity().cluster, host);
+        let reports = takeover::reports(opened).await;
+        split_brain::check(opened, &reports).await?;
+        self.compare_logs(reports.clone());
+        // A locked disk counts as one that may return, because the process that holds it might use it for a takeover of
+        // its own.
+        let may_return = |idle: &IdleReason| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
+        if !has_late_disks && !failures.iter().any(|(_, idle)| may_return(idle)) {
+            let here: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
+            let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !here.contains(node));
+            let missing: BTreeSet<NodeId> = missing.collect();
+            if !missing.is_subset(declared_lost) {
+                takeover::record_missing(opened, &reports, &missing, disks, &witness)?;
+            }
+        }
+        takeover::execute(opened, reports, declared_lost, &witness).await
+    }
+
+    /// Finds the disks that have missed a takeover, so that they do not begin a takeover before they have caught up.
+    pub fn compare_logs(&self, reports: Vec<DiskReport>) {
+        self.outdated.write().add(reports);
+    }
+
+    /// Waits until one node can serve requests, and the other nodes either can too or have taken too long. The nodes
+    /// start concurrently, because each may wait for the others.
+    pub async fn wait_until_ready(&self, arriving: Vec<StartingNode>) -> Result<()> {
+        let mut arrivals = JoinSet::new();
+        for node in arriving {
+            let host = self.clone();
+            arrivals.spawn(async move { host.make_ready(node).await });
+        }
+        let mut last_error = None;
+        let mut placed = false;
+        loop {
+            let patience = if placed { OTHERS_WAIT_MAX } else { Duration::MAX };
+            match timeout(patience, arrivals.join_next()).await {
+                Ok(Some(Ok(Ok(())))) => placed = true,
+                Ok(Some(Ok(Err(error)))) => last_error = Some(error),
+                Ok(Some(Err(panic))) => last_error = Some(panic.into()),
+                Ok(None) => break,
+                Err(_elapsed) => {
+                    arrivals.detach_all();
+                    break;
+                }
+            }
+        }
+        match last_error {
+            Some(error) if !placed => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn make_ready(&self, arriving: StartingNode) -> Result<()> {
+        let node = arriving.node.clone();
+        arriving.become_ready(&self.parts.nodes).await.inspect_err(|error| {
+            if self.parts.roster.remove(&node) {
+                self.report_idle(&node.data_dir, IdleReason::from(error));
+            }
+        })
+    }
+
+    /// Opens a member's disk that is not in use, and starts its node.
+    pub async fn reopen(&self, data_dir: &Path) -> Result<()> {
+        // Opening an empty directory would create a new cluster.
+        ensure!(join::is_member(data_dir)?, "it is empty: is the disk mounted?");
+        let disk = OpenDisk::open(&self.parts, data_dir).await?;
+        self.start_node(disk).await
+    }
+
+    /// Starts the node of a member's disk. The node becomes ready in the background, as it does at startup.
+    pub async fn start_node(&self, disk: OpenDisk) -> Result<()> {
+        let host = self.clone();
+        let arriving = LocalNode::open(&self.parts, disk).await?;
+        self.parts.this_host.note_returned(arriving.node.number());
+        self.parts.roster.add(arriving.node.clone());
+        spawn(async move { host.make_ready(arriving).await });
+        Ok(())
+    }
+
+    pub fn parts(&self) -> &HostParts {
+        &self.parts
+    }
+
+    pub fn roster(&self) -> &Roster {
+        &self.parts.roster
+    }
+
+    /// Returns the directories in use, in the order given.
+    pub fn data_dirs(&self) -> Result<Vec<PathBuf>> {
+        let in_use = self.parts.roster.in_use();
+        let given = self.parts.config.data_dirs().into_iter();
+        let mut data_dirs = given.map(std::path::absolute).collect::<std::io::Result<Vec<_>>>()?;
+        data_dirs.retain(|data_dir| in_use.iter().any(|node| node.data_dir == *data_dir));
+        ensure!(!data_dirs.is_empty(), "no disk is in use");
+        Ok(data_dirs)
+    }
+
+    /// Returns whether only one of several disks is still in use.
+    pub fn has_one_disk_left(&self) -> bool {
+        self.parts.roster.in_use().len() == 1 && self.directories.disks.len() > 1
+    }
+
+    pub fn primary_data_dir(&self) -> Result<PathBuf> {
+        Ok(self.data_dirs()?.swap_remove(0))
+    }
+
+    /// Returns whether a new directory is not in use yet.
+    pub fn is_adding_disks(&self) -> bool {
+        self.directories.new.iter().any(|data_dir| self.parts.roster.find(data_dir).is_none())
+    }
+
+    /// Adds new directories to this host one after the other, each as soon as the cluster answers.
+    pub async fn add_disks(self, stop: CancellationToken) {
+        let known = usize::from(self.directories.members.is_empty());
+        for data_dir in self.directories.new.iter().skip(known).chain(self.in_place_of_removed()) {
+            self.report_idle(data_dir, IdleReason::new("it is being added to the cluster"));
+            while let Some(added) = stop.run_until_cancelled(self.add_disk(data_dir)).await {
+                let Err(error) = added else { break };
+                self.report_idle(
+                    data_dir,
+                    IdleReason::new(format!("it could not be added to the cluster yet: {error:#}")),
+                );
+                if stop.run_until_cancelled(sleep(ADD_RETRY)).await.is_none() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns the empty directories whose node was removed while this process was not running, so that the host file
+    /// still lists it. Call it only at startup: after a later removal, the new disk is not mounted yet.
+    fn in_place_of_removed(&self) -> Vec<&PathBuf> {
+        let Some(serving) = self.parts.roster.serving() else { return Vec::new() };
+        let removed = self.directories.emptied.iter().filter(|(_, node)| is_removed(&serving, *node));
+        removed.map(|(data_dir, _)| data_dir).collect()
+    }
+
+    /// Removes the nodes of disks that the operator has declared lost, each when nothing needs it any more.
+    pub async fn remove_declared_lost(self, stop: CancellationToken) {
+        let mut left = self.directories.declared_lost.clone();
+        while !left.is_empty() && stop.run_until_cancelled(sleep(REMOVE_INTERVAL)).await.is_some() {
+            for node in left.clone() {
+                match stop.run_until_cancelled(self.remove(node)).await {
+                    Some(Ok(true)) => drop(left.remove(&node)),
+                    Some(Ok(false)) => {}
+                    Some(Err(error)) => {
+                        tracing::debug!(node = node.0, error = format!("{error:#}"), "a node cannot leave yet");
+                    }
+                    None => return,
+                }
+            }
+        }
+    }
+
+    /// Takes the next step of a removal. Returns whether the node has left.
+    async fn remove(&self, node: NodeId) -> Result<bool> {
+        let serving = self.parts.roster.serving().context("no node of this process is running")?;
+        let placement = serving.cluster.placement();
+        let Some(record) = placement.nodes.get(&node) else { return Ok(false) };
+        let is_needed = placement.groups.values().any(|group| group.nodes().contains(&node))
+            || placement.volumes.values().any(|volume| volume.nodes().any(|other| other == node));
+        let state = match record.state {
+            NodeState::Removed => return Ok(true),
+            // The node is up, so its disk is in another machine.
+            _ if serving.cluster.is_up(node) => return Ok(false),
+            NodeState::Active => NodeState::Draining,
+            NodeState::Draining if is_needed => return Ok(false),
+            NodeState::Draining => NodeState::Removed,
+        };
+        serving.services.cluster.update_node(node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await?;
+        tracing::info!(node = node.0, ?state, "the disk of this node was replaced");
+        Ok(state == NodeState::Removed)
+    }
+
+    async fn add_disk(&self, data_dir: &Path) -> Result<()> {
+        if !join::is_member(data_dir)? {
+            let beside = self.parts.roster.serving().context("no node of this process is running")?;
+            let membership = beside.cluster.membership().context("the node is not a member of a cluster")?;
+            let config = &self.parts.config;
+            let bound = self.parts.bound;
+            if let Some(file) = self.host_file() {
+                // The next start must know that the disk belongs to this host, even if the process ends before every
+                // host file lists it.
+                file.save(data_dir)?;
+            }
+            let node =
+                member::add_disk(config, data_dir, bound, &beside.identity, membership, &self.parts.this_host).await?;
+            self.parts.nodes.announce(node);
+        }
+        let disk = OpenDisk::open(&self.parts, data_dir).await?;
+        let arriving = LocalNode::open(&self.parts, disk).await?;
+        let node = arriving.node.clone();
+        arriving.become_ready(&self.parts.nodes).await?;
+        self.parts.roster.add(node);
+        Ok(())
+    }
+
+    /// Until `stop`, marks disks as failed as long as another disk works, and keeps the host's files on all disks.
+    pub async fn watch(self, stop: CancellationToken) {
+        let mut kept = None;
+        let mut writing: Option<Task<()>> = None;
+        loop {
+            let in_use = self.parts.roster.in_use();
+            let working: Vec<&LocalNode> =
+                in_use.iter().map(Arc::as_ref).filter(|node| node.failure().is_none()).collect();
+            self.mark_failed_disks();
+            let file = self.host_file();
+            // Written in a separate task, because access to a lost disk may block.
+            if file != kept && writing.as_ref().is_none_or(Task::is_finished) {
+                let data_dirs = self.data_dirs_in_use();
+                let authority = self.parts.authority.clone();
+                kept = file.clone();
+                writing = Some(spawn_blocking(move || save_on_all_disks(file, authority, &data_dirs)));
+            }
+            let pause = if in_use.len() == 1 { WATCH_ALONE_INTERVAL } else { WATCH_INTERVAL };
+            // Until a disk is marked failed, uploads are sent to it, and clients use up their retries.
+            if stop.run_until_cancelled(timeout(pause, first_failure(&working))).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    fn mark_failed_disks(&self) {
+        let in_use = self.parts.roster.in_use();
+        let works = in_use.iter().any(|node| node.failure().is_none());
+        for node in in_use.into_iter().filter(|_| works) {
+            let Some(why) = node.failure().filter(|_| !node.is_recovering()) else { continue };
+            let number = node.number().0;
+            let disk = node.data_dir.display().to_string();
+            tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
+            node.mark_failed(&self.parts.nodes, why);
+            let nodes = self.parts.nodes.clone();
+            let lost = node.number();
+            // After a hang, the process must not restart yet: the kernel does not let it while one of its threads waits
+            // for a disk, and meanwhile it would answer nothing. So `healer` decides once the pending calls have ended.
+            if !node.has_only_hung() {
+                self.take_over_from(lost);
+            }
+            spawn(async move { node.stop(&nodes).await });
+        }
+    }
+
+    /// Restarts the process if the remaining disks have to take over from the `failed` node.
+    pub fn take_over_from(&self, failed: NodeId) {
+        let survivors = self.up_to_date();
+        let Some(lost) = takeover::lost_half(&survivors, failed) else { return };
+        match takeover::record_loss(survivors.iter().map(|node| node.data_dir.as_path()), &lost) {
+            Ok(()) => {
+                tracing::warn!(
+                    disks = survivors.len(),
+                    "the process starts again, to go on with the disks that are left"
+                );
+                self.parts.system.request_restart();
+            }
+            Err(error) => tracing::error!(error = format!("{error:#}"), "cannot go on with the disks that are left"),
+        }
+    }
+
+    /// Returns the working nodes that hold everything that they have acknowledged, and have missed no takeover.
+    fn up_to_date(&self) -> Vec<Arc<LocalNode>> {
+        let mut nodes = self.parts.roster.in_use();
+        let outdated = self.outdated.read();
+        nodes.retain(|node| node.failure().is_none() && !node.is_catching_up() && outdated.has_caught_up(node));
+        nodes
+    }
+
+    /// Keeps the witness up to date while the host has two to four disks, until `stop`.
+    pub async fn maintain_witness(self, stop: CancellationToken) {
+        let mut kept = BTreeSet::new();
+        while stop.run_until_cancelled(sleep(WATCH_INTERVAL)).await.is_some() {
+            // A node only becomes ready with the help of a majority, so a ready node is current.
+            let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.is_ready()).collect();
+            let current: BTreeSet<NodeId> = nodes.iter().map(|node| node.number()).collect();
+            let Some(first) = nodes.first().filter(|_| current != kept) else { continue };
+            kept = current.clone();
+            let Some(file) = self.host_file().filter(|file| (2..=4).contains(&file.disks.len())) else { continue };
+            let witness = Witness::new(first.identity.cluster, file.host());
+            if let Ok(Err(error)) = spawn_blocking(move || witness.record(&current)).await {
+                let effect =
+                    "if half of the disks are lost while the process is stopped, its start needs `--replace-drive`";
+                tracing::info!(error = format!("{error:#}"), "there is no witness: {effect}");
+            }
+        }
+    }
+
+    /// Completes a takeover once that is safe, so that the next start can use the disks that this start has left
+    /// closed.
+    pub async fn finish_takeover(self, stop: CancellationToken) {
+        let closed = self.closed.read().clone();
+        if !closed.is_empty() {
+            stop.run_until_cancelled(takeover::finish(self.parts.roster.all(), closed)).await;
+        }
+    }
+
+    pub async fn stop(&self) {
+        closing::stop_all(&self.parts.roster, &self.parts.nodes).await;
+    }
+
+    /// Returns the host file, which is the same on every disk. It includes disks that could not be opened, but not
+    /// those whose node was removed.
+    fn host_file(&self) -> Option<HostFile> {
+        let nodes = self.parts.roster.all();
+        let first = nodes.iter().find(|node| node.is_in_use())?;
+        let here = nodes.iter().map(|node| KnownDisk::new(node.number(), node.identity.disk, &node.data_dir));
+        let mut disks: Vec<KnownDisk> = here.collect();
+        for known in &self.directories.disks {
+            if !disks.iter().any(|disk| disk.node == known.node || disk.path == known.path) {
+                disks.push(known.clone());
+            }
+        }
+        disks.retain(|disk| !is_removed(first, NodeId(disk.node)));
+        let declared_lost = self.directories.declared_lost.iter().copied().filter(|node| !is_removed(first, *node));
+        let recorded = nodes.iter().find_map(|node| node.host());
+        let host = self.directories.host.or(recorded).unwrap_or(HostId::from_first_node(first.number()));
+        Some(HostFile::new(host, disks, declared_lost))
+    }
+
+    fn data_dirs_in_use(&self) -> Vec<PathBuf> {
+        self.parts.roster.in_use().iter().map(|node| node.data_dir.clone()).collect()
+    }
+
+    /// Reports a disk that cannot be opened. Unless `healer` can bring it back, it is marked failed until the next
+    /// start, so that nothing waits for it.
+    pub fn leave_out(&self, data_dir: &Path, idle: IdleReason) {
+        if !idle.is_recoverable() {
+            let known = self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir);
+            known.for_each(|disk| self.parts.this_host.note_failed(NodeId(disk.node)));
+        }
+        self.report_idle(data_dir, idle);
+    }
+
+    pub fn report_idle(&self, data_dir: &Path, idle: IdleReason) {
+        tracing::warn!(disk = %data_dir.display(), why = idle.why, "a disk is not in use");
+        self.parts.roster.set_idle(data_dir, idle);
+    }
+}
+
+async fn first_failure(nodes: &[&LocalNode]) {
+    let mut failures: FuturesUnordered<_> = nodes.iter().map(|node| node.wait_for_failure()).collect();
+    if failures.next().await.is_none() {
+        std::future::pending::<()>().await;
+    }
+}
+
+fn is_removed(seen_by: &LocalNode, node: NodeId) -> bool {
+    seen_by.cluster.placement().nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed)
+}
+
+/// Stores the host's files on each disk, so that any disk may be lost.
+fn save_on_all_disks(file: Option<HostFile>, authority: Option<AuthorityFiles>, data_dirs: &[PathBuf]) {
+    let Some(file) = file else { return };
+    for data_dir in data_dirs {
+        let kept = [
+            ("the local certificate authority", authority.as_ref().map_or(Ok(()), |files| files.ensure_on(data_dir))),
+            ("the root credentials", root_credentials::copy_if_missing(data_dirs, data_dir)),
+            ("the list of this host's disks", file.save(data_dir)),
+        ];
+        for (what, error) in kept.into_iter().filter_map(|(what, kept)| Some((what, kept.err()?))) {
+            tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot save {what}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Connections between the nodes of this process and the other nodes of their cluster, on one common peer port. A node
+//! begins to answer there after the groups on its disk are open, but before it waits for any other node.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use onggi_admission::memory::MemoryPlan;
+use onggi_cluster::ClusterNetwork;
+use onggi_cluster::id::NodeId;
+use onggi_cluster::membership::NodeIdentity;
+use onggi_cluster::peer::{
+    AddressBook, Handler, Handlers, LocalNodes, Mesh, MeshOptions, Method, Neighbours, PeerEntry, PeerLimits,
+};
+use onggi_config::cluster::AddressChange;
+use onggi_storage_engine::jobs::Jobs;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::startup::identity::{EstablishedIdentity, PeerFiles};
+
+pub struct PeerPort {
+    listener: TcpListener,
+}
+
+pub struct OpenPeers {
+    /// The cluster's access to the connections.
+    pub network: ClusterNetwork,
+    /// The connections themselves, which present the node's certificate.
+    pub mesh: Mesh,
+    /// Jobs that serve the connections. They stop last.
+    pub jobs: Jobs,
+}
+
+impl PeerPort {
+    pub async fn bind(address: SocketAddr) -> Result<Self> {
+        let listener = TcpListener::bind(address).await.with_context(|| {
+            format!("cannot listen on {address}: if another process uses it, choose another address with --peer-listen")
+        })?;
+        Ok(Self { listener })
+    }
+
+    pub fn address(&self) -> Result<SocketAddr> {
+        self.listener.local_addr().context("address of the peer port")
+    }
+
+    /// Accepts connections for all nodes of this process. Each node is reachable as soon as it is open.
+    pub fn listen(self, nodes: LocalNodes) -> Jobs {
+        let jobs = Jobs::default();
+        let handshake = PeerLimits::default().handshake;
+        jobs.spawn_vital("peer listener", |stop| nodes.listen(self.listener, handshake, stop));
+        jobs
+    }
+}
+
+/// Returns the addresses of the other nodes. `moves` apply only until the cluster has recorded `own_address`, so that a
+/// leftover setting does no harm.
+pub fn address_book(established: &EstablishedIdentity, own_address: &str, moves: &[AddressChange]) -> AddressBook {
+    let mut entries = established.peers.clone();
+    let mut moved = Vec::new();
+    if established.recorded_address.as_deref() != Some(own_address) {
+        for (node, entry) in &mut entries {
+            // An earlier start may have saved the new address, while the records still have the old one.
+            let by_new = || moves.iter().find(|change| change.new.0 == entry.address);
+            if let Some(change) = moves.iter().find(|change| change.old.0 == entry.address).or_else(by_new) {
+                entry.address.clone_from(&change.old.0);
+                moved.push((*node, &change.new.0));
+            }
+        }
+    }
+    let book = AddressBook::new(entries);
+    moved.into_iter().for_each(|(node, address)| book.announce(node, address));
+    book
+}
+
+pub fn mesh(identity: &NodeIdentity, book: AddressBook, limits: PeerLimits) -> Result<Mesh> {
+    Ok(Mesh::new(MeshOptions {
+        node: identity.node,
+        cluster: identity.cluster,
+        disk: identity.disk,
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        credentials: identity.credentials.clone(),
+        book,
+        limits,
+    })?)
+}
+
+/// Opens the connections of one node of this process.
+pub fn open(
+    data_dir: &Path,
+    identity: &NodeIdentity,
+    addresses: AddressBook,
+    nodes: &LocalNodes,
+    reports: impl Handler,
+    memory: &MemoryPlan,
+) -> Result<OpenPeers> {
+    let usual = PeerLimits::default();
+    let limits = PeerLimits { bulk_bytes_max: memory.for_peers(usual.bulk_bytes_max), ..usual };
+    let mesh = mesh(identity, addresses.clone(), limits)?;
+    let jobs = Jobs::default();
+    let mut changes = addresses.subscribe();
+    let files = PeerFiles::new(data_dir);
+    // `cluster.new_addresses` has changed the book already.
+    if files.nodes().is_ok_and(|saved| !saved.is_empty() && saved != *changes.borrow()) {
+        changes.mark_changed();
+    }
+    jobs.spawn("address book", changes, move |changes, stop| save_addresses(files.clone(), changes, stop));
+    jobs.spawn("peer connections", mesh.clone(), Mesh::run);
+    let answers = mesh.clone();
+    let here = nodes.clone();
+    let stop = jobs.stop_token().clone();
+    let serve = Box::new(move |handlers: Handlers| {
+        here.open(&answers, handlers.with(Method::HOST_REPORT, reports), stop);
+        Ok(())
+    });
+    let peers = Arc::new(Neighbours::new(mesh.clone(), nodes.clone()));
+    Ok(OpenPeers { network: ClusterNetwork { peers, addresses, serve }, mesh, jobs })
+}
+
+/// Saves the addresses of the other nodes whenever they change. After a crash, a node must know which nodes to admit,
+/// and the records on its disk may predate their joining.
+async fn save_addresses(
+    files: PeerFiles,
+    mut changes: watch::Receiver<BTreeMap<NodeId, PeerEntry>>,
+    stop: CancellationToken,
+) {
+    while let Some(Ok(())) = stop.run_until_cancelled(changes.changed()).await {
+        let nodes = changes.borrow_and_update().clone();
+        // A blocking write is acceptable, because the file is small and changes rarely.
+        if let Err(error) = files.save_nodes(nodes.into_iter()) {
+            tracing::error!(error = format!("{error:#}"), "cannot save the addresses of the other nodes");
+        }
+    }
+}

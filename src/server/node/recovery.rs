@@ -1,0 +1,11 @@
+//! Recovery without an operator: from damaged databases and files, from disks that failed or hung, and from the loss
+//! of half of the disks.
+
+pub(crate) mod copies;
+pub(crate) mod damage_log;
+pub(crate) mod database;
+pub(crate) mod healer;
+pub(crate) mod small_files;
+pub(crate) mod spare_copies;
+pub(crate) mod takeover;
+pub(crate) mod witness;

@@ -1,0 +1,247 @@
+//! Takeover: when a process with two or four disks loses half of them, the remaining disks continue alone
+//! (docs/internals/consensus.md).
+//!
+//! Each group has a voter on every disk, so any half has everything that was acknowledged, but no majority. The process
+//! records the loss on the remaining disks, restarts, and gives each group to its best replica before it opens the
+//! groups.
+//!
+//! Invariant: only disks that were up to date take over. Disks that are missing at startup may themselves have
+//! continued alone, so either the witness vouches for the present disks, or the operator has to declare the missing
+//! disks lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use onggi_cluster::ErrorKind;
+use onggi_cluster::id::{NodeId, OwnerKey};
+use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
+use onggi_cluster::recovery::{self, DiskReport};
+use onggi_config::private_file;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::disks::local_node::{LocalNode, OpenDisk};
+use crate::recovery::witness::Witness;
+use crate::startup::directories::KnownDisk;
+use crate::startup::identity::PeerFiles;
+
+const FORMAT: u32 = 1;
+
+/// How long startup waits for new volumes after a takeover. The volume rebalancer checks the disks once a second.
+const VOLUMES_WAIT_MAX: Duration = Duration::from_secs(5);
+const VOLUMES_POLL: Duration = Duration::from_millis(20);
+const NOTES_POLL: Duration = Duration::from_millis(250);
+
+/// The content of `<data-dir>/peer/lost.json`. The file is removed when no remaining replica has these nodes as voters.
+#[derive(Serialize, Deserialize)]
+struct LostDisks {
+    format: u32,
+    nodes: BTreeSet<u64>,
+}
+
+/// Returns the disks of this host that count as lost, if the failure of `failed` has left a group with only half of its
+/// voters.
+pub fn lost_half(survivors: &[Arc<LocalNode>], failed: NodeId) -> Option<BTreeSet<NodeId>> {
+    let placement = survivors.first()?.cluster.placement();
+    let host = placement.nodes.get(&failed)?.host;
+    let is_left = |node: &NodeId| survivors.iter().any(|survivor| survivor.number() == *node);
+    let here = placement.nodes.values().filter(|record| record.host == host).map(|record| record.node);
+    let lost: BTreeSet<NodeId> = here.filter(|node| !is_left(node)).collect();
+    let is_halved = |nodes: BTreeSet<NodeId>| {
+        let left = nodes.iter().filter(|node| is_left(node)).count();
+        nodes.contains(&failed) && nodes.intersection(&lost).count() == left && 2 * left == nodes.len()
+    };
+    // A node that is being promoted to voter may have its vote already, so both sets are checked.
+    let mut groups = placement.groups.values();
+    groups.any(|group| is_halved(group.nodes()) || is_halved(group.voters.iter().copied().collect())).then_some(lost)
+}
+
+pub fn record_loss<'a>(survivors: impl Iterator<Item = &'a Path>, lost: &BTreeSet<NodeId>) -> Result<()> {
+    let nodes = lost.iter().map(|node| node.0).collect();
+    let text = serde_json::to_string_pretty(&LostDisks { format: FORMAT, nodes })? + "\n";
+    for path in survivors.map(path) {
+        private_file::replace(&path, &text).with_context(|| format!("write {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// Reads the groups on the disks of a host that has several. Call it before the groups are opened.
+pub async fn reports(disks: &[OpenDisk]) -> Vec<DiskReport> {
+    let mut reports = Vec::new();
+    for disk in disks {
+        reports.extend(report(disk).await);
+    }
+    reports
+}
+
+pub async fn report(disk: &OpenDisk) -> Option<DiskReport> {
+    let node = node_of(disk)?;
+    let read = DiskReport::read(&disk.engine, node).await;
+    read.inspect_err(|error| tracing::warn!(node = node.0, %error, "cannot read the groups on the disk")).ok()
+}
+
+/// Records the loss of the disks that are `missing` at startup, if the other disks have to take over and were up to
+/// date.
+pub fn record_missing(
+    disks: &[OpenDisk],
+    reports: &[DiskReport],
+    missing: &BTreeSet<NodeId>,
+    known: &[KnownDisk],
+    witness: &Witness,
+) -> Result<()> {
+    let plan = recovery::plan_without_loss(reports, &missing.iter().map(|node| node.0).collect());
+    let is_halved = plan.is_ok_and(|plan| !plan.takeovers.is_empty());
+    if !is_halved {
+        return Ok(());
+    }
+    if witness.vouches_for(&reports.iter().map(|report| NodeId(report.node)).collect()) {
+        return record_loss(disks.iter().map(|disk| disk.data_dir.as_path()), missing);
+    }
+    let absent = known.iter().filter(|disk| missing.contains(&NodeId(disk.node)));
+    let flags: Vec<String> = absent.map(|disk| format!("--replace-drive {}", disk.path)).collect();
+    tracing::warn!(
+        ?missing,
+        "half of the disks are missing, and the others may be the older half: mount the missing ones. Only if they are \
+         gone for good, start once with `{}`, which LOSES every write that they took while these disks were away",
+        flags.join(" ")
+    );
+    Ok(())
+}
+
+/// The disks that returned after the other disks had continued without them. Their old logs still list them as voters.
+#[derive(Default)]
+pub struct Outdated {
+    /// The report of each disk, from before its groups were opened.
+    reports: Vec<DiskReport>,
+    ends: BTreeMap<u64, BTreeMap<u32, u64>>,
+}
+
+impl Outdated {
+    /// Adds reports and recomputes the outdated disks. A disk that is added later may be outdated, or reveal that other
+    /// disks are.
+    pub fn add(&mut self, reports: Vec<DiskReport>) {
+        self.reports.extend(reports);
+        self.ends = recovery::outdated_voters(&self.reports);
+    }
+
+    /// Returns whether the node has caught up, or has never been outdated.
+    pub fn has_caught_up(&self, node: &LocalNode) -> bool {
+        let Some(ends) = self.ends.get(&node.number().0) else { return true };
+        node.has_all_groups()
+            && node.cluster.status().groups.iter().all(|group| group.applied_index >= ends.get(&group.group.0).copied())
+    }
+}
+
+/// Gives each group that has lost half of its voters to its best replica, if the loss was recorded or the operator has
+/// declared the disks lost. Call it before the groups are opened. It is safe to repeat after a crash.
+///
+/// Returns the nodes that must stay closed, because together with the second remaining disk they would be a majority of
+/// the old voters.
+pub async fn execute(
+    disks: &[OpenDisk],
+    mut reports: Vec<DiskReport>,
+    declared_lost: &BTreeSet<NodeId>,
+    witness: &Witness,
+) -> Result<BTreeSet<NodeId>> {
+    let noted: BTreeSet<u64> = disks.iter().flat_map(|disk| recorded_loss(&disk.data_dir)).collect();
+    let lost: BTreeSet<u64> = declared_lost.iter().map(|node| node.0).chain(noted.iter().copied()).collect();
+    if lost.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    reports.retain(|report| !lost.contains(&report.node));
+    let survivors = disks.iter().filter_map(|disk| Some((node_of(disk).filter(|node| !lost.contains(&node.0))?, disk)));
+    let survivors: BTreeMap<NodeId, &OpenDisk> = survivors.collect();
+    match recovery::plan_without_loss(&reports, &lost) {
+        Ok(plan) => {
+            if !plan.takeovers.is_empty()
+                && let Err(error) = witness.record_or_remove(&survivors.keys().copied().collect())
+            {
+                tracing::warn!(%error, "the witness still names the lost disks: do not start with those alone");
+            }
+            for (node, disk) in &survivors {
+                let done = recovery::apply(&plan, *node, &disk.engine).await.context("take over from lost disks")?;
+                if !done.is_empty() {
+                    tracing::warn!(node = node.0, ?lost, groups = done.len(), "the disk goes on alone");
+                }
+            }
+        }
+        // Some group has voters on other disks, so it can decide without a takeover.
+        Err(refusal) if noted.is_empty() => tracing::debug!(%refusal, "no disk goes on alone"),
+        Err(refusal) => tracing::warn!(%refusal, "no disk goes on alone"),
+    }
+    // With two voters, the lost disk alone is no majority, so it may return at once.
+    let has_four_voters = reports
+        .iter()
+        .flat_map(|report| &report.replicas)
+        .flat_map(|replica| &replica.voters)
+        .any(|voters| voters.len() > 3);
+    if has_four_voters {
+        return Ok(noted.into_iter().map(NodeId).collect());
+    }
+    disks.iter().try_for_each(|disk| remove_loss_record(&disk.data_dir))?;
+    Ok(BTreeSet::new())
+}
+
+/// Returns the node whose identity is in the directory.
+pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
+    Some(PeerFiles::new(&disk.data_dir).load().ok()??.identity.node)
+}
+
+/// Removes `peer/lost.json` once every replica knows that the `lost` nodes are no longer voters. The next start may
+/// then use those nodes again.
+pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
+    let counts_on_lost = |survivor: &Arc<LocalNode>| {
+        let has_all_groups = survivor.has_all_groups();
+        let groups = survivor.cluster.status().groups;
+        !has_all_groups || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
+    };
+    while survivors.iter().any(|survivor| survivor.failure().is_some() || counts_on_lost(survivor)) {
+        sleep(NOTES_POLL).await;
+    }
+    if let Err(error) = survivors.iter().try_for_each(|survivor| remove_loss_record(&survivor.data_dir)) {
+        tracing::warn!(error = format!("{error:#}"), "the lost disks stay closed at the next start");
+    }
+}
+
+/// Waits until a volume accepts uploads, but at most `VOLUMES_WAIT_MAX`. The old volumes need both disks, so uploads
+/// would be refused until the rebalancer has created new volumes. Requests wait as long as startup does.
+pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
+    let data = node.cluster.data();
+    let has_none = || data.check_space(OwnerKey(0)).is_err_and(|error| error.kind() == ErrorKind::Unavailable);
+    // The lost disk counts as up until a call to it has failed, and until then the old volumes look healthy.
+    let seems_up = |other: &NodeRecord| {
+        let is_neighbour = other.node != node.number() && Some(other.host) == node.host();
+        is_neighbour && other.state != NodeState::Removed && node.cluster.last_peer_error(other.node).is_none()
+    };
+    let is_unnoticed = || is_alone() && node.cluster.placement().nodes.values().any(seems_up);
+    let end = Instant::now() + VOLUMES_WAIT_MAX;
+    while (is_unnoticed() || has_none()) && Instant::now() < end {
+        sleep(VOLUMES_POLL).await;
+    }
+}
+
+pub fn has_recorded_loss(data_dir: &Path) -> bool {
+    !recorded_loss(data_dir).is_empty()
+}
+
+/// Returns the nodes that a disk records as lost. An unreadable file counts as empty: the other disk has the file too,
+/// or else the operator decides.
+fn recorded_loss(data_dir: &Path) -> BTreeSet<u64> {
+    let text = private_file::read(&path(data_dir)).ok().flatten();
+    text.and_then(|text| serde_json::from_str::<LostDisks>(&text).ok()).map(|lost| lost.nodes).unwrap_or_default()
+}
+
+fn remove_loss_record(data_dir: &Path) -> Result<()> {
+    let path = path(data_dir);
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("remove {}", path.display())),
+    }
+}
+
+fn path(data_dir: &Path) -> PathBuf {
+    data_dir.join("peer").join("lost.json")
+}

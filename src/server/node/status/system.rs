@@ -1,0 +1,615 @@
+//! This process as seen by the admin API and the health endpoints.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use onggi_admin::message::hosts::{HostQuestion, HostReport};
+use onggi_admin::message::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep};
+use onggi_admin::router::System;
+use onggi_cluster::clock::ClockStatus;
+use onggi_cluster::id::NodeId;
+use onggi_cluster::metadata::membership::NodeState;
+use onggi_cluster::placement::{LoadReporter, Progress};
+use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
+use onggi_gateway::extension::Extension;
+use onggi_gateway::tls::Certificates;
+use onggi_observability::recent::Recent;
+use onggi_services::buckets::live_events::LiveEvents;
+use onggi_types::error::DiskFault;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::disks::devices;
+use crate::disks::local_node::LocalNode;
+use crate::disks::roster::Roster;
+use crate::recovery::damage_log::DamageLog;
+use crate::status::{alarms, clock, host_reports, waiting};
+
+/// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
+const START_WAIT_MAX: Duration = Duration::from_secs(10);
+const START_POLL: Duration = Duration::from_millis(20);
+
+/// The status warns about a disk once a write has waited this long, even if the disk cannot be avoided.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// Progress of the start of the process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Joining,
+    /// Disks, and the groups on them, are being opened.
+    Opening,
+    /// The open nodes wait to learn the placement from the cluster, and open their groups.
+    TakingPlace,
+    /// Only the extension is served, which imports data.
+    Importing,
+    /// Requests are accepted.
+    Serving,
+}
+
+pub struct HostSystem {
+    roster: Roster,
+    phase: Mutex<Phase>,
+    /// The cluster's name, which is known once the first node has started.
+    cluster_name: OnceLock<String>,
+    data_dir: PathBuf,
+    started: Instant,
+    stopping: AtomicBool,
+    restart: CancellationToken,
+    certificates: Arc<Certificates>,
+    recent: Arc<Recent>,
+    live_events: Arc<LiveEvents>,
+    damage: Arc<DamageLog>,
+    extension: Option<Arc<dyn Extension>>,
+}
+
+impl HostSystem {
+    pub fn new(
+        roster: Roster,
+        data_dir: PathBuf,
+        certificates: Arc<Certificates>,
+        damage: Arc<DamageLog>,
+        extension: Option<Arc<dyn Extension>>,
+    ) -> Self {
+        let cluster_name = OnceLock::new();
+        let phase = Mutex::new(Phase::Opening);
+        let started = Instant::now();
+        let stopping = AtomicBool::new(false);
+        let restart = CancellationToken::new();
+        let recent = Arc::default();
+        Self {
+            roster,
+            phase,
+            cluster_name,
+            data_dir,
+            started,
+            stopping,
+            restart,
+            certificates,
+            recent,
+            live_events: Arc::default(),
+            damage,
+            extension,
+        }
+    }
+
+    pub fn extension(&self) -> Option<&dyn Extension> {
+        self.extension.as_deref()
+    }
+
+    pub fn live_events(&self) -> Arc<LiveEvents> {
+        self.live_events.clone()
+    }
+
+    pub fn damage_log(&self) -> Arc<DamageLog> {
+        self.damage.clone()
+    }
+
+    /// Returns a sentence for each damaged database that is in use.
+    pub fn damaged_databases(&self) -> Vec<String> {
+        self.roster.in_use().iter().filter_map(|node| node.damage()).collect()
+    }
+
+    pub fn recent(&self) -> Arc<Recent> {
+        self.recent.clone()
+    }
+
+    pub fn enter(&self, phase: Phase) {
+        *self.phase.lock() = phase;
+    }
+
+    pub fn is_starting(&self) -> bool {
+        *self.phase.lock() != Phase::Serving
+    }
+
+    pub fn is_importing(&self) -> bool {
+        *self.phase.lock() == Phase::Importing
+    }
+
+    /// Returns whether requests are accepted. First waits for startup to finish, unless it depends on other nodes, so
+    /// that early clients need not retry.
+    pub async fn wait_for_startup(&self) -> bool {
+        self.roster.wait_for_reopening().await;
+        let begun = Instant::now();
+        while self.is_starting() && !self.is_importing() && !self.waits_for_others() && begun.elapsed() < START_WAIT_MAX
+        {
+            tokio::time::sleep(START_POLL).await;
+        }
+        !self.is_starting()
+    }
+
+    /// Returns what the start waits for, or `None` when it is complete.
+    pub fn waits_for(&self) -> Option<String> {
+        let phase = *self.phase.lock();
+        let what = match phase {
+            Phase::Serving => return None,
+            Phase::Joining => "it joins the cluster".to_owned(),
+            Phase::Opening => "it opens its disks".to_owned(),
+            Phase::Importing => self
+                .extension()
+                .and_then(|extension| extension.import_progress())
+                .unwrap_or_else(|| "it applies its setup".to_owned()),
+            Phase::TakingPlace => {
+                let without_place = self.roster.in_use().into_iter().filter(|node| !node.is_ready());
+                let sentence = |node: &LocalNode| {
+                    waiting::describe_missing_quorum(&node.cluster)
+                        .unwrap_or_else(|| waiting::describe_progress(&node.cluster))
+                };
+                let mut sentences: Vec<String> = without_place.map(|node| sentence(&node)).collect();
+                sentences.dedup();
+                if sentences.is_empty() { "it reads the list of users".to_owned() } else { sentences.join("; ") }
+            }
+        };
+        Some(what)
+    }
+
+    pub fn clock(&self) -> ClockStatus {
+        clock::status(&self.roster)
+    }
+
+    fn waits_for_others(&self) -> bool {
+        self.roster.in_use().iter().any(|node| !node.is_ready() && !node.cluster.groups_without_quorum().is_empty())
+    }
+
+    pub fn set_cluster_name(&self, name: String) {
+        // The name of a cluster does not change.
+        let _first = self.cluster_name.set(name);
+    }
+
+    pub fn request_restart(&self) {
+        self.restart.cancel();
+    }
+
+    pub fn restart(&self) -> CancellationToken {
+        self.restart.clone()
+    }
+
+    /// Makes `/readyz` fail, so that load balancers send requests elsewhere.
+    pub fn begin_stop(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+}
+
+impl System for HostSystem {
+    /// Returns the reasons why the process is not ready. A failed disk is not among them while another disk handles the
+    /// requests.
+    fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if self.stopping.load(Ordering::Relaxed) {
+            problems.push("the node is stopping".to_string());
+        }
+        if let Some(what) = self.waits_for() {
+            problems.push(format!("the node is starting: {what}"));
+        }
+        problems.extend(Some(self.clock()).filter(|clock| clock.is_far_off()).and_then(clock::warning));
+        let in_use = self.roster.in_use();
+        if !in_use.is_empty() && in_use.iter().all(|node| node.is_draining()) {
+            problems.push("the node is being drained: send requests to other nodes".to_string());
+        }
+        let working: Vec<_> = in_use.iter().filter(|node| node.failure().is_none()).collect();
+        if !self.is_starting() && !in_use.iter().any(|node| node.is_ready() && !node.is_catching_up()) {
+            problems.push("the node is opening its disks again, or fetching their records".to_string());
+        }
+        if working.is_empty() {
+            let failed = |node: &LocalNode| {
+                let why = node.failure()?;
+                let until = match node.cluster.engine().disk().poison().fault() {
+                    Some(DiskFault::NoSpace) => "it has free space",
+                    _ if node.has_only_hung() => "it answers again",
+                    _ => "a restart",
+                };
+                Some(format!("the disk failed and takes no writes until {until}: {why}"))
+            };
+            problems.extend(in_use.iter().filter_map(|node| failed(node)));
+        }
+        // Groups without a leader are not reported, because they do not answer through other nodes either.
+        if !self.is_starting()
+            && let Some(node) = working.first()
+            && !working.iter().any(|node| node.cluster.reaches_majority())
+        {
+            let silent = waiting::describe_missing_quorum(&node.cluster)
+                .map(|lacking| format!(": {lacking}"))
+                .unwrap_or_default();
+            problems.push(format!(
+                "the node is cut off: it does not reach a majority of the system group's voters{silent}"
+            ));
+        }
+        // The replicas of a completely full machine fall behind, so it cannot even serve reads, while other machines
+        // can.
+        let is_full = |node: &&Arc<LocalNode>| !node.cluster.engine().disk().health().status().takes_entries;
+        let has_other_host = |node: &&Arc<LocalNode>| {
+            node.cluster
+                .placement()
+                .nodes
+                .values()
+                .any(|other| Some(other.host) != node.host() && other.state == NodeState::Active)
+        };
+        if working.iter().all(is_full) && working.iter().any(has_other_host) {
+            problems.push("the disks have used up their reserves: remove files of other programs".to_string());
+        }
+        problems.extend(working.iter().filter_map(|node| node.cluster.lost_log_reason()));
+        // A damaged database is not reported if another is intact: requests avoid it, and its groups continue with
+        // their other voters.
+        let has_whole = working.iter().any(|node| node.has_complete_database());
+        let groups = in_use.iter().filter(|node| working.is_empty() || node.failure().is_none());
+        let groups = groups.filter(|node| !has_whole || node.damage().is_none());
+        let groups = groups.flat_map(|node| node.cluster.status().groups);
+        problems.extend(groups.filter_map(|group| group_problem(&group)));
+        problems.sort();
+        problems.dedup();
+        problems
+    }
+
+    fn failures(&self) -> Vec<String> {
+        self.roster.failures()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        let nodes = self.roster.in_use();
+        !nodes.iter().any(|node| node.is_ready() && node.cluster.reaches_majority())
+    }
+
+    fn status(&self) -> Status {
+        let problems = self.problems();
+        let nodes = self.roster.all();
+        let groups = self.roster.serving().map(|node| node.cluster.status().groups).unwrap_or_default();
+        let disks: Vec<LocalDisk> = nodes.iter().map(|node| local_disk(node)).collect();
+        let clusters: Vec<_> = nodes.iter().map(|node| node.cluster.status()).collect();
+        let cluster_safety = self.roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
+        let sum = |count: fn(&Chunks) -> u64| disks.iter().map(|disk| count(&disk.chunks)).sum();
+        let mut status = Status {
+            version: env!("CARGO_PKG_VERSION").into(),
+            cluster: self.cluster_name.get().cloned().unwrap_or_default(),
+            node: self.node().0,
+            uptime_seconds: self.started.elapsed().as_secs(),
+            ready: problems.is_empty(),
+            problems,
+            warnings: clock::warning(self.clock())
+                .filter(|_| !self.clock().is_far_off())
+                .into_iter()
+                .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
+                .chain(waiting_shards(&cluster_safety))
+                .chain(unused_code(&cluster_safety))
+                .chain(unmet_tolerance(&cluster_safety))
+                .chain(idle_host(&cluster_safety))
+                .chain(few_fast_disks(&cluster_safety))
+                .chain(few_hard_disks(&cluster_safety))
+                .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
+                .chain(self.roster.serving().into_iter().flat_map(|serving| slow_disks(&serving, &nodes)))
+                .chain(nodes.iter().filter_map(|node| stuck_disk(node)))
+                .chain(nodes.iter().filter_map(|node| filled_by_other_programs(node)))
+                .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
+                .collect(),
+            failures: self.failures(),
+            data_dir: self.data_dir.display().to_string(),
+            drive: DiskState {
+                free_bytes: free_bytes(&nodes, &disks),
+                takes_objects: disks.iter().any(|disk| disk.drive.takes_objects),
+                takes_deletes: disks.iter().any(|disk| disk.drive.takes_deletes),
+            },
+            groups: groups.into_iter().map(group).collect(),
+            chunks: Chunks {
+                extents: sum(|chunks| chunks.extents),
+                chunks: sum(|chunks| chunks.chunks),
+                live_bytes: sum(|chunks| chunks.live_bytes),
+                dead_bytes: sum(|chunks| chunks.dead_bytes),
+                damaged_chunks: sum(|chunks| chunks.damaged_chunks),
+            },
+            repair: repair(&clusters),
+            scrub: self.scrub(),
+            sweep: sweep(&clusters),
+            repair_is_held: clusters.iter().any(|cluster| cluster.repair_is_held),
+            safety: safety(cluster_safety),
+            drives: disks,
+            alarms: Vec::new(),
+        };
+        let signs = alarms::AlarmInputs {
+            clock: self.clock(),
+            certificate_end_seconds: self.certificates.end_seconds(),
+            groups_without_majority: nodes
+                .iter()
+                .map(|node| node.cluster.groups_without_quorum().len())
+                .max()
+                .unwrap_or(0),
+            notable: self.recent.notable(),
+            damaged_databases: self.damaged_databases(),
+            replaced_files: self.damage.recent(),
+            mail_late_seconds: self.roster.in_use().iter().map(|node| node.services.mail.gauges().late_seconds).sum(),
+            hidden_ldap_groups: self
+                .roster
+                .in_use()
+                .iter()
+                .filter_map(|node| node.services.ldap.as_ref())
+                .flat_map(|ldap| ldap.hidden_groups())
+                .collect(),
+        };
+        status.alarms = alarms::firing(&status, &signs);
+        status
+    }
+
+    fn ask_hosts(&self, question: HostQuestion) -> BoxFuture<'_, Vec<HostReport>> {
+        Box::pin(host_reports::ask_all(self, self.roster.serving(), question))
+    }
+
+    fn scrub(&self) -> Scrub {
+        let of_disks = self.roster.in_use().into_iter().map(|node| node.cluster.engine().chunk_store().status().scrub);
+        let mut all = Scrub::default();
+        for scrub in of_disks {
+            all.running |= scrub.running;
+            all.started_ms = all.started_ms.max(scrub.started_ms);
+            all.finished_ms = all.finished_ms.max(scrub.finished_ms);
+            all.extents_done += scrub.extents_done;
+            all.extents_total += scrub.extents_total;
+            all.bytes += scrub.bytes;
+            all.errors += scrub.errors;
+        }
+        all
+    }
+
+    fn start_scrub(&self) {
+        self.roster.in_use().iter().for_each(|node| node.cluster.engine().chunk_store().scrub_now());
+    }
+
+    fn load_reporter(&self) -> Option<LoadReporter> {
+        self.roster.serving().map(|serving| serving.cluster.load_reporter().clone())
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.roster.serving().is_some_and(|serving| serving.cluster.is_up(node))
+    }
+
+    fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
+        self.roster.serving()?.cluster.clock_ahead_ms(node)
+    }
+
+    fn confirm_clock(&self) -> Result<u64, String> {
+        let node = self.roster.serving().filter(|node| node.is_ready()).ok_or("the node is starting")?;
+        if let status @ ClockStatus::Known { .. } = self.clock() {
+            // There is nothing to confirm: the clock is trusted, or the other machines overrule it.
+            clock::warning(status).map_or(Ok(()), Err)?;
+        } else {
+            node.cluster.clock().confirm();
+        }
+        Ok(node.cluster.clock().range().earliest_ms)
+    }
+
+    fn node(&self) -> NodeId {
+        self.roster.serving().map_or(NodeId::FOUNDER, |node| node.number())
+    }
+
+    fn progress(&self) -> BoxFuture<'_, onggi_cluster::Result<Progress>> {
+        let serving = self.roster.serving();
+        Box::pin(async move {
+            match serving {
+                Some(node) => node.cluster.progress().await,
+                None => Ok(Progress::default()),
+            }
+        })
+    }
+}
+
+/// Returns the repair counters, summed over all disks.
+fn repair(clusters: &[ClusterStatus]) -> Repair {
+    let mut all = Repair::default();
+    for ReplicationStatus { repair, dropped_replicas, bad_local_reads, .. } in
+        clusters.iter().map(|cluster| &cluster.replication)
+    {
+        all.queued += repair.queued;
+        all.blobs_left += repair.blobs_left;
+        all.bytes_left += repair.bytes_left;
+        all.bytes_per_second += repair.repaired_bytes_per_second;
+        all.repaired_chunks += repair.repaired_chunks;
+        all.repaired_bytes += repair.repaired_bytes;
+        all.passes += repair.passes;
+        all.given_up += repair.given_up;
+        all.unrepairable += repair.unrepairable;
+        all.dropped_replicas += dropped_replicas;
+        all.bad_local_reads += bad_local_reads;
+    }
+    all
+}
+
+fn waiting_shards(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let needed = match safety.domains_missing {
+        0 => return None,
+        1 => "another disk or machine is".to_owned(),
+        missing => format!("{missing} more disks or machines are"),
+    };
+    Some(format!("large objects keep shards on disks that are lost or drained, until {needed} up"))
+}
+
+fn unused_code(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let data = safety.unused_data_shards?;
+    let used = safety.layout;
+    Some(format!("`storage.code` is {data}+2, but new objects get {used} until {} disks or machines are up", data + 2))
+}
+
+fn unmet_tolerance(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let needs = "that needs four disks or five machines, all of this release";
+    safety.is_tolerance_unmet.then(|| format!("`storage.failures_to_tolerate` is 2, but {needs}"))
+}
+
+fn idle_host(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let advice = "add a third machine, or run the second one as a region that buckets are replicated to";
+    safety.has_idle_host.then(|| format!("of two machines, one stores nothing and protects nothing: {advice}"))
+}
+
+fn few_fast_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let more = match safety.fast_disks_missing {
+        0 => return None,
+        1 => "one more SSD".to_owned(),
+        missing => format!("{missing} more SSDs"),
+    };
+    let otherwise = match (safety.fast_disks_missing, safety.failures_to_tolerate) {
+        (1, 2) => ". `storage.failures_to_tolerate = 1` does the same, but survives only one failure",
+        _ => "",
+    };
+    Some(format!(
+        "small writes wait for a hard disk, because each needs a majority of the replicas: with {more} \
+         (in a cluster, on machines without one) they would wait for none{otherwise}"
+    ))
+}
+
+fn few_hard_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let more = match safety.hard_disks_missing {
+        0 => return None,
+        1 => "one more hard disk".to_owned(),
+        missing => format!("{missing} more hard disks"),
+    };
+    Some(format!(
+        "only one disk may fail, so that two SSDs are enough for small writes. With {more}, or with \
+         `storage.failures_to_tolerate = 2`, two may fail, and fast small writes need three SSDs. Setting it to 1 ends \
+         this warning"
+    ))
+}
+
+fn full_fast_disk(node: &LocalNode) -> Option<String> {
+    let needed_mib = node.cluster.placement().disk_kinds.get(&node.number())?.free_bytes_needed? >> 20;
+    let disk = node.data_dir.display();
+    Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
+}
+
+/// Returns a warning for each slow disk of the cluster. `here` lists the nodes of this process.
+fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
+    let placement = seen_by.cluster.placement();
+    let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
+    let sentence = |slow: &NodeId| {
+        let disk = match here.iter().find(|node| node.number() == *slow) {
+            Some(node) => format!("{} (node {})", node.data_dir.display(), slow.0),
+            None => format!("of node {}", slow.0),
+        };
+        format!("the disk {disk} is slow or hangs, and is avoided until it recovers: check the disk and its cable")
+    };
+    slow.map(sentence).collect()
+}
+
+/// Returns a warning for a disk that keeps a write waiting but is not marked slow. One of two disks, or most of
+/// several, never count as slow.
+fn stuck_disk(node: &LocalNode) -> Option<String> {
+    let waited = node.cluster.engine().disk().poison().write_wait();
+    let disk = node.data_dir.display();
+    let number = node.number().0;
+    let seconds = waited.as_secs();
+    (waited >= STUCK_AFTER && !node.is_slow() && node.failure().is_none()).then(|| {
+        format!(
+            "the disk {disk} (node {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
+        )
+    })
+}
+
+/// Returns a warning for a disk that other programs have filled. The store's own data never fills a disk this far.
+fn filled_by_other_programs(node: &LocalNode) -> Option<String> {
+    let health = node.cluster.engine().disk().health().status();
+    let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
+        (false, false, _) => "has used up its reserve, so its replicas do not count",
+        (false, true, true) => "has hardly any free inodes, so it takes no objects",
+        _ => return None,
+    };
+    Some(format!("the disk of {} {effect}: remove files of other programs there", node.data_dir.display()))
+}
+
+fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
+    Safety {
+        disks_may_fail: safety.disks_may_fail,
+        hosts_may_fail: safety.hosts_may_fail,
+        failures_to_tolerate: safety.failures_to_tolerate,
+        volumes_moving: safety.volumes_moving,
+        bytes_moving: safety.bytes_moving,
+        seconds_left: safety.seconds_left,
+        volumes_away: safety.volumes_away,
+        room_bytes: safety.room_bytes,
+        code: safety.layout.to_string(),
+    }
+}
+
+fn sweep(clusters: &[ClusterStatus]) -> Sweep {
+    let mut all = Sweep::default();
+    for sweep in clusters.iter().map(|cluster| &cluster.sweep) {
+        all.freed += sweep.freed;
+        all.orphans += sweep.orphans;
+        all.undecided += sweep.undecided;
+        all.passes += sweep.passes;
+        all.waiting += sweep.waiting;
+    }
+    all
+}
+
+/// Sums the free space. Failed disks count only if no other disk is left, and each file system counts once. `disks` has
+/// one entry for each of `nodes`.
+fn free_bytes(nodes: &[Arc<LocalNode>], disks: &[LocalDisk]) -> u64 {
+    let all_failed = disks.iter().all(|disk| disk.failure.is_some());
+    let mut counted = BTreeSet::new();
+    let counts = |(node, disk): &(&Arc<LocalNode>, &LocalDisk)| {
+        (all_failed || disk.failure.is_none())
+            && node.cluster.device().is_none_or(|device| counted.insert(device.file_system))
+    };
+    nodes.iter().zip(disks).filter(counts).map(|(_, disk)| disk.drive.free_bytes).sum()
+}
+
+fn local_disk(node: &LocalNode) -> LocalDisk {
+    let health = node.cluster.engine().disk().health().status();
+    let chunks = node.cluster.engine().chunk_store().status();
+    let groups = node.cluster.status().groups;
+    let failure = node.failure();
+    // A failed disk does not learn of the new leaders.
+    let led = groups.iter().filter(|group| failure.is_none() && group.leader == Some(node.number())).count();
+    LocalDisk {
+        node: node.number().0,
+        data_dir: node.data_dir.display().to_string(),
+        kind: node.kind.name().to_owned(),
+        drive: DiskState {
+            free_bytes: health.free_bytes,
+            takes_objects: health.takes_objects && failure.is_none(),
+            takes_deletes: health.takes_changes && failure.is_none(),
+        },
+        failure,
+        groups: groups.len() as u64,
+        groups_led: led as u64,
+        chunks: Chunks {
+            extents: chunks.extents,
+            chunks: chunks.chunks,
+            live_bytes: chunks.live_bytes,
+            dead_bytes: chunks.dead_bytes,
+            damaged_chunks: chunks.damaged.len() as u64,
+        },
+    }
+}
+
+fn group_problem(group: &GroupStatus) -> Option<String> {
+    let failure = group.failure.as_ref()?;
+    Some(format!("group {} takes no writes: {failure}", group.group.0))
+}
+
+fn group(status: GroupStatus) -> Group {
+    Group {
+        id: status.group.0,
+        leader: status.leader.map(|leader| leader.0),
+        term: status.term,
+        applied_index: status.applied_index,
+        last_log_index: status.last_log_index,
+        failure: status.failure,
+    }
+}
