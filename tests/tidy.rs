@@ -130,8 +130,10 @@ fn name(source: &Source) -> Option<String> {
 
 fn globs(source: &Source) -> Vec<String> {
     // Proptest's prelude is meant for globs, and only tests use it.
+    if is_test_code(&source.path) {
+        return Vec::new();
+    }
     code_lines(source)
-        .filter(|_| !is_test_code(&source.path))
         .filter(|(_, line)| {
             line.trim_start().starts_with("use ") && line.contains("::*") && !line.contains("proptest::prelude")
         })

@@ -92,9 +92,9 @@ impl Packs {
             }
             let rest = self.rest.clone();
             let (pack, inline) = self.view.read(move |view| read_first_pack(view, &rest)).await?;
-            match self.user.zip(self.next_key).filter(|_| pack.rows.is_empty()) {
-                Some((user, first)) => *self = self.backups.packs_from(user, first).await?,
-                None => break (pack, inline),
+            match self.user.zip(self.next_key) {
+                Some((user, first)) if pack.rows.is_empty() => *self = self.backups.packs_from(user, first).await?,
+                _ => break (pack, inline),
             }
         };
         let Some(last) = pack.rows.last() else { return Ok(None) };

@@ -143,7 +143,8 @@ impl Losses {
         let survivors: BTreeSet<NodeId> = survivors.filter(|node| !lost.contains(node)).collect();
         let (first, after) = at.unwrap_or((NodeId(0), None));
         if let Some(node) = survivors.range(first..).next().copied() {
-            let next = self.data.holdings().drop_remnants(node, lost, after.filter(|_| node == first)).await?;
+            let after = if node == first { after } else { None };
+            let next = self.data.holdings().drop_remnants(node, lost, after).await?;
             return Ok(Some(if next.is_some() { (node, next) } else { (NodeId(node.0 + 1), None) }));
         }
         for _ in 0..ROUNDS_MAX {

@@ -88,7 +88,9 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
 pub async fn run_as_minio(start: onggi_minio::Start) -> anyhow::Result<()> {
     // A node reads the master key only from its environment, so the process executes itself again with the variable
     // set.
-    if let Some(key) = start.master_key.filter(|_| std::env::var_os(MASTER_KEY_VARIABLE).is_none()) {
+    if let Some(key) = start.master_key
+        && std::env::var_os(MASTER_KEY_VARIABLE).is_none()
+    {
         return Err(same_command()?.env(MASTER_KEY_VARIABLE, key.expose()).exec().into());
     }
     let extension = Some(Arc::new(start.endpoints) as _);

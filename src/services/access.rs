@@ -148,7 +148,10 @@ impl BucketAccess {
         {
             return Verdict::Allowed;
         }
-        match ask.action.acl_requirement().filter(|_| self.has_acls()) {
+        if !self.has_acls() {
+            return Verdict::Refused;
+        }
+        match ask.action.acl_requirement() {
             Some(AclRequirement::OfObject(permission)) => {
                 Verdict::IfObjectAllows(self.required_grant(asker.user, permission))
             }
@@ -351,7 +354,8 @@ impl BucketAccess {
                 *asked == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl)
             }
         };
-        self.validate_acl(writer.filter(|_| !is_given_away).unwrap_or(self.owner), asked)
+        let acl_owner = if is_given_away { self.owner } else { writer.unwrap_or(self.owner) };
+        self.validate_acl(acl_owner, asked)
     }
 
     /// Returns the new ACL to store for an existing object. The object's owner stays the same.
@@ -391,7 +395,10 @@ impl BucketAccess {
 
     /// Returns an ACL of the bucket or of one of its objects, without the grants that have no effect.
     pub fn effective_acl(&self, acl: Option<&Acl>) -> Acl {
-        let mut acl = acl.filter(|_| self.has_acls()).cloned().unwrap_or_else(|| Acl::private(self.owner));
+        let mut acl = match acl {
+            Some(acl) if self.has_acls() => acl.clone(),
+            _ => Acl::private(self.owner),
+        };
         acl.grants.retain(|grant| !(self.block.ignore_public_acls && grant.grantee.is_public()));
         acl
     }

@@ -95,7 +95,7 @@ impl BucketService {
             && (access.ownership == new.ownership || new.ownership == Ownership::Unset)
             && (access.acl == new.acl || new.acl.is_none())
             && (bucket.tags == new.tags || new.tags.is_empty());
-        Ok(Some(bucket).filter(|_| has_all))
+        Ok(has_all.then_some(bucket))
     }
 
     /// Deletes a bucket that has no version, no delete marker and no upload.

@@ -176,7 +176,7 @@ impl ObjectService {
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
-        let watched = self.live.key_if_watched(&bucket, &put.key).filter(|_| origin.is_none());
+        let watched = if origin.is_none() { self.live.key_if_watched(&bucket, &put.key) } else { None };
         let written = match (of_version, options.event) {
             (None, _) if bucket_view::is_drive(&bucket) => {
                 Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
@@ -340,7 +340,7 @@ impl ObjectService {
     ) -> Result<ObjectWritten> {
         // Nodes with format level 1 do not know tokens. Until all nodes are upgraded, a repeated request is another
         // rename.
-        let token = options.token.filter(|_| self.metadata.level() >= Level(2));
+        let token = if self.metadata.level() >= Level(2) { options.token } else { None };
         let source_key = options.source.as_str().to_owned();
         let read = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
             key_to_be_locked(view, owner, bucket, &source_key)
@@ -356,7 +356,8 @@ impl ObjectService {
         let source_condition = options.source_condition;
         let target_condition = options.target_condition;
         self.metadata.require_condition(&target_condition).await?;
-        let watched = |key: &str| self.live.key_if_watched(&in_bucket.bucket, key).filter(|_| source != target);
+        let watched =
+            |key: &str| if source == target { None } else { self.live.key_if_watched(&in_bucket.bucket, key) };
         let watched_source = watched(&source);
         let watched_target = watched(&target);
         let random = fresh::random();

@@ -119,7 +119,9 @@ impl Rocks {
             None => self.check_write_result(self.inner.database.write(changes, durability != Durability::Unlogged))?,
         }
         self.inner.activity.record_write(&deletes);
-        if let Some(zeros) = self.inner.zeros.as_ref().filter(|_| durability != Durability::Unlogged) {
+        if let Some(zeros) = self.inner.zeros.as_ref()
+            && durability != Durability::Unlogged
+        {
             zeros.lock().record_write(bytes);
         }
         // This does not use `set_sync`, because RocksDB holds its write queue during such a sync, and every state

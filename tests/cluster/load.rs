@@ -245,7 +245,10 @@ impl Worker {
     }
 
     fn learn(&mut self, key: &str, value: Value, version: Option<&str>) {
-        let Some(id) = version.filter(|_| self.bucket.keeps == Keeps::Versions) else { return };
+        let Some(id) = version else { return };
+        if self.bucket.keeps != Keeps::Versions {
+            return;
+        }
         self.bucket.recorder.learn_version(id, value);
         if self.versions.len() < VERSIONS_KNOWN_MAX {
             self.versions.push((key.to_owned(), value, id.to_owned()));

@@ -194,7 +194,9 @@ impl Member {
     }
 
     pub fn resume(&mut self) {
-        if let Some(node) = self.running.as_ref().filter(|_| std::mem::take(&mut self.is_paused)) {
+        if let Some(node) = self.running.as_ref()
+            && std::mem::take(&mut self.is_paused)
+        {
             node.signal(Signal::CONT);
         }
     }

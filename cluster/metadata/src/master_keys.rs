@@ -108,7 +108,10 @@ impl MasterKeys {
 
     /// Returns the key that seals and signs.
     pub fn current(&self) -> KeyBytes {
-        self.read(|known| self.for_purpose(known.earlier.last().filter(|_| known.is_changing).unwrap_or(&known.newest)))
+        self.read(|known| match known.earlier.last() {
+            Some(previous) if known.is_changing => self.for_purpose(previous),
+            _ => self.for_purpose(&known.newest),
+        })
     }
 
     /// Returns the keys that open and verify, newest first.

@@ -162,8 +162,8 @@ fn to_known_version(listed: ListedVersion) -> KnownVersion {
 }
 
 fn compare(here: LocalVersions, there: ComparedVersions) -> ComparisonPage {
-    let end_here = here.versions.last().filter(|_| here.more).map(|(last, _)| listing_order(last));
-    let end_there = there.versions.last().filter(|_| there.more).map(listing_order);
+    let end_here = if here.more { here.versions.last().map(|(last, _)| listing_order(last)) } else { None };
+    let end_there = if there.more { there.versions.last().map(listing_order) } else { None };
     let end = end_here.into_iter().chain(end_there).min();
     let is_on_page = |version: &KnownVersion| end.as_ref().is_none_or(|end| listing_order(version) <= *end);
 

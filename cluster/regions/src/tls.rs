@@ -96,7 +96,10 @@ impl RegionTls {
     ) -> Option<RegionCaller> {
         let certificate = EndEntityCert::try_from(certificates?.first()?).ok()?;
         let mut names = certificate.valid_dns_names();
-        let name = RegionName::parse(names.next()?).filter(|_| names.next().is_none())?;
+        let name = RegionName::parse(names.next()?)?;
+        if names.next().is_some() {
+            return None;
+        }
         let (authority, caller) = match name.token {
             Some(token) if name.cluster == self.cluster => (&self.credentials.authority, RegionCaller::Invited(token)),
             Some(_) => return None,

@@ -70,7 +70,10 @@ impl RemoteView {
                     return Ok(());
                 }
             }
-            let Some(last) = page.pairs.last().filter(|_| page.more) else { return Ok(()) };
+            if !page.more {
+                return Ok(());
+            }
+            let Some(last) = page.pairs.last() else { return Ok(()) };
             if reverse {
                 to = last.key.clone();
             } else {

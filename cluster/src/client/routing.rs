@@ -70,7 +70,7 @@ impl Routing {
             Some(here) => here.leader_hint(),
             None => {
                 // A stalled replica may have missed an election.
-                let last_followed = || self.local_group(group).ok().filter(|_| attempt == 0)?.leader_hint();
+                let last_followed = || if attempt == 0 { self.local_group(group).ok()?.leader_hint() } else { None };
                 let heard = self.heard.lock().get(&group).copied();
                 heard.or_else(last_followed).filter(|leader| *leader != self.node)
             }

@@ -447,7 +447,9 @@ fn lying(node: &TestNode) -> Handlers {
             let answer = honest.handle(from, method, request);
             Box::pin(async move {
                 let mut bytes = answer.await?.concat();
-                if let Some(last) = bytes.last_mut().filter(|_| changed) {
+                if let Some(last) = bytes.last_mut()
+                    && changed
+                {
                     *last ^= 1;
                 }
                 Ok(vec![bytes.into()])

@@ -73,7 +73,9 @@ pub struct BlobWriter {
 
 impl Drop for BlobWriter {
     fn drop(&mut self) {
-        if let Some(queue) = self.abandoned.take().filter(|_| self.next_chunk > 0) {
+        if let Some(queue) = self.abandoned.take()
+            && self.next_chunk > 0
+        {
             queue.abandon(self.blob.id());
         }
     }

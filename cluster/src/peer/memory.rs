@@ -206,8 +206,10 @@ impl MemoryPeers {
         let context = || format!("{method:?} to node {}", to.0);
         let mut inner = self.network.inner.lock();
         let down = |node: NodeId| Error::new(ErrorKind::Unavailable, format!("{}: node {} is down", context(), node.0));
-        let lives = inner.stop_count(from) == self.deaths;
-        let caller = inner.up.get(&from).filter(|_| lives).ok_or_else(|| down(from))?.clone();
+        if inner.stop_count(from) != self.deaths {
+            return Err(down(from));
+        }
+        let caller = inner.up.get(&from).ok_or_else(|| down(from))?.clone();
         let callee = inner.up.get(&to).ok_or_else(|| down(to))?.clone();
         let payload = concatenate(payload);
         inner.record_call(from, to, method, payload.len());
@@ -272,7 +274,10 @@ impl Transport for MemoryPeers {
     fn shared_by(&self, node: NodeId) -> Option<Shared> {
         let inner = self.network.inner.lock();
         let may_look = inner.shares_memory && inner.stop_count(self.node) == self.deaths;
-        inner.up.get(&node).filter(|_| may_look)?.handlers.shared.clone()
+        if !may_look {
+            return None;
+        }
+        inner.up.get(&node)?.handlers.shared.clone()
     }
 
     fn is_up(&self, node: NodeId) -> bool {

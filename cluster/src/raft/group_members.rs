@@ -54,7 +54,7 @@ impl Group {
         let last = &metrics.membership_config;
         let joint = last.membership().get_joint_config();
         let is_half = joint.len() > 1 && last.log_id() == metrics.committed_membership_config.log_id();
-        joint.last().filter(|_| is_half).map(|voters| voters.iter().copied().map(NodeId).collect())
+        if is_half { joint.last().map(|voters| voters.iter().copied().map(NodeId).collect()) } else { None }
     }
 
     /// Returns whether the group is running and its disk works. This needs its own check, because after a failure
@@ -97,7 +97,7 @@ impl Group {
     /// Returns the last leader that this node has heard of.
     pub fn leader_hint(&self) -> Option<NodeId> {
         let leader = self.metrics.borrow_watched().current_leader.map(NodeId);
-        leader.filter(|_| self.is_participating())
+        if self.is_participating() { leader } else { None }
     }
 
     /// Returns how many entries `node` lacks, according to its last answer; `None` if this node does not lead or `node`
@@ -204,7 +204,8 @@ impl Group {
     pub(super) fn check_history(&self, vote: &Vote, sent: impl Iterator<Item = LogId>) -> Result<()> {
         let metrics = self.metrics.borrow_watched();
         // A former leader may have had other entries.
-        self.refusals.check_history(metrics.last_applied.filter(|_| *vote >= metrics.vote), sent)
+        let last_applied = if *vote >= metrics.vote { metrics.last_applied } else { None };
+        self.refusals.check_history(last_applied, sent)
     }
 
     pub(super) fn has_vote(&self, vote: &Vote) -> bool {

@@ -54,7 +54,10 @@ impl Group {
         let able: Vec<(u64, NodeId)> = others.filter(|(behind, _)| *behind <= ENTRIES_BEHIND_MAX).collect();
         let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
         let can_go_on = voters.have_majority(|node: NodeId| able.iter().any(|(_, other)| *other == node));
-        let Some((_, successor)) = able.iter().copied().min().filter(|_| can_go_on) else { return };
+        if !can_go_on {
+            return;
+        }
+        let Some((_, successor)) = able.iter().copied().min() else { return };
         self.handing_over.begin_in_term(term);
         tracing::info!(group = self.id.0, to = successor.0, "handing over a group, because its disk is slow");
         spawn(async move {

@@ -354,10 +354,12 @@ fn change_weight(world: &World) {
 pub async fn refill_needed_nodes(world: &World) -> bool {
     let (_, Up { cluster, .. }) = world.up().swap_remove(0);
     let placement = cluster.placement();
-    let is_short = cluster.safety().domains_missing > 0;
+    if cluster.safety().domains_missing == 0 {
+        return false;
+    }
     let emptied = placement.nodes.values().filter(|record| record.state == NodeState::Active && record.weight == 0);
     let mut is_changed = false;
-    for record in emptied.filter(|_| is_short) {
+    for record in emptied {
         let update = NodeUpdate { weight: Some(100), ..NodeUpdate::default() };
         is_changed |= world.update(&cluster, record.node, update).await;
     }

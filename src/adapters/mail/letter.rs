@@ -178,7 +178,7 @@ impl MailComposer<'_> {
             ],
             Note::AlarmRaised { host, name, text, time } => {
                 let heading = self.localized(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}"));
-                let advice = alarm_advice::korean(name).filter(|_| self.language == MailLanguage::Korean);
+let advice = if self.language == MailLanguage::Korean { alarm_advice::korean(name) } else { None };
                 let mut lines = vec![heading];
                 lines.extend(advice.map(str::to_owned));
                 lines.extend([format!("{time} {text}"), format!("{origin}/server/cluster")]);

@@ -21,7 +21,7 @@ impl MailAddress {
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let text = text.trim();
         let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\[]<>:,".contains(&byte));
-        let address = text.parse::<Address>().ok().filter(|_| is_plain && text.len() <= ADDRESS_BYTES_MAX);
+        let address = if is_plain && text.len() <= ADDRESS_BYTES_MAX { text.parse::<Address>().ok() } else { None };
         address.map(Self).ok_or("this is not a mail address: write it like ann@example.com")
     }
 

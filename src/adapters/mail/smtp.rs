@@ -140,7 +140,7 @@ impl Smtp {
 
     /// Connects, and takes all steps that are the same for every mail, up to `MAIL FROM`.
     async fn open(&self) -> Result<AsyncSmtpConnection, String> {
-        let at_once = self.tls.clone().filter(|_| !self.starts_plain);
+        let at_once = if self.starts_plain { None } else { self.tls.clone() };
         let connecting = AsyncSmtpConnection::connect_tokio1(
             self.server.clone(),
             Some(CONNECT_TIME_MAX),
@@ -149,7 +149,9 @@ impl Smtp {
             None,
         );
         let mut connection = connecting.await.map_err(reason)?;
-        if let Some(tls) = self.tls.clone().filter(|_| self.starts_plain) {
+        if let Some(tls) = self.tls.clone()
+            && self.starts_plain
+        {
             connection.starttls(tls, &self.hello).await.map_err(reason)?;
         }
         if let Some((user, file)) = &self.login {

@@ -39,7 +39,8 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     let notes = notes.unwrap_or_default();
     let field = |(name, value): (&String, &Value)| Some((name.to_ascii_lowercase(), value.as_str()?.into()));
     let mut fields: Fields = notes["meta"].as_object().into_iter().flatten().filter_map(field).collect();
-    let guessed = mime_guess::from_path(key).first_raw().filter(|_| !is_folder).unwrap_or("application/octet-stream");
+    let guessed = if is_folder { None } else { mime_guess::from_path(key).first_raw() };
+    let guessed = guessed.unwrap_or("application/octet-stream");
     fields.entry("content-type".into()).or_insert_with(|| guessed.into());
     if is_folder {
         fields.insert("etag".into(), EMPTY_ETAG.into());

@@ -61,7 +61,9 @@ pub fn to_stored(policy: &Value) -> Option<String> {
             statement.entry("Resource").or_insert(json!("*"));
         }
         let is_deny = statement.get("Effect").is_some_and(|effect| effect == "Deny");
-        if let Some(excepted) = statement.get_mut("NotAction").filter(|_| !is_deny) {
+        if let Some(excepted) = statement.get_mut("NotAction")
+            && !is_deny
+        {
             let more = implied(excepted, &DENIED_TOO);
             if !more.is_empty() {
                 *excepted = list(excepted).cloned().chain(more).collect::<Value>();

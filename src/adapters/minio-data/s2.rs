@@ -64,7 +64,10 @@ fn decode(mut input: &[u8]) -> Option<Vec<u8>> {
         };
         let end = Some(block.len() + length).filter(|end| *end <= bytes)?;
         if length > 0 {
-            let start = block.len().checked_sub(offset).filter(|_| offset > 0)?;
+            if offset == 0 {
+                return None;
+            }
+            let start = block.len().checked_sub(offset)?;
             // A copy may overlap what it writes.
             while block.len() < end {
                 block.extend_from_within(start..block.len().min(start + end - block.len()));

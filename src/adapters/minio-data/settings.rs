@@ -73,10 +73,10 @@ impl MinioData {
             *rules = format!("{before}{after}");
         }
         let all = all.unwrap_or(Value::Nil);
-        for (name, document) in
-            LOCK_ENABLED_DOCUMENTS.into_iter().filter(|_| all["LockEnabled"].as_bool() == Some(true))
-        {
-            documents.entry(name).or_insert_with(|| document.to_owned());
+        if all["LockEnabled"].as_bool() == Some(true) {
+            for (name, document) in LOCK_ENABLED_DOCUMENTS {
+                documents.entry(name).or_insert_with(|| document.to_owned());
+            }
         }
         let quota: serde_json::Value =
             serde_json::from_slice(all["QuotaConfigJSON"].as_slice().unwrap_or_default()).unwrap_or_default();

@@ -244,7 +244,8 @@ fn internal<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
 fn ranges(fields: &Fields, parts: &[Part]) -> Result<Vec<Range<u64>>> {
     let is_compressed = internal(fields, "compression").is_some();
     let is_encrypted = internal(fields, "server-side-encryption-iv").is_some();
-    let of_only_part = internal(fields, "actual-size").and_then(|text| text.parse().ok()).filter(|_| parts.len() == 1);
+    let of_only_part =
+        if parts.len() == 1 { internal(fields, "actual-size").and_then(|text| text.parse().ok()) } else { None };
     let mut end = 0_u64;
     let range = |part: &Part| {
         let bytes = match (is_compressed, is_encrypted) {

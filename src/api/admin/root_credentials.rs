@@ -50,7 +50,10 @@ pub fn create(data_dir: &Path) -> Result<KeyPair> {
 pub fn copy_if_missing(data_dirs: &[PathBuf], to: &Path) -> Result<()> {
     let to = path(to);
     let found = data_dirs.iter().find_map(|data_dir| read(&path(data_dir)).ok()?);
-    let Some(credentials) = found.filter(|_| !to.exists()) else { return Ok(()) };
+    let Some(credentials) = found else { return Ok(()) };
+    if to.exists() {
+        return Ok(());
+    }
     private_file::create(&to, &text(&credentials)).with_context(|| format!("cannot write {}", to.display()))
 }
 

@@ -115,7 +115,9 @@ impl Extension for Endpoints {
     fn answer<'a>(&'a self, request: Request<RequestBody>, inside: ExtensionContext<'a>) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let path = request.uri().path().to_owned();
-            if let Some(list) = self.setup.hosts.as_ref().filter(|_| !is_minio_path(&path)) {
+            if let Some(list) = self.setup.hosts.as_ref()
+                && !is_minio_path(&path)
+            {
                 let (head, _) = request.into_parts();
                 return if path == hosts::PATH {
                     with_operation_name(

@@ -196,7 +196,9 @@ impl Start {
             None => buckets_from_folders(&directories[0], &mut ignored),
         });
         let with_key = data_dirs.iter().find(|data_dir| Path::new(data_dir).join("master-key").exists());
-        if let Some(data_dir) = with_key.filter(|_| master_key.is_some()) {
+        if let Some(data_dir) = with_key
+            && master_key.is_some()
+        {
             let of_takeover = setup.takeover.as_ref().map(Takeover::late_key_advice).unwrap_or_default();
             bail!(
                 "MINIO_KMS_SECRET_KEY would not protect this store, which was first started without it, and has its \
@@ -264,7 +266,10 @@ fn data_dir(directory: &Path) -> Result<String> {
 /// Returns the buckets that entry scripts have made with `mkdir`.
 fn buckets_from_folders(directory: &Path, ignored: &mut Vec<String>) -> Vec<NewBucket> {
     let is_own = data_dir(directory).is_ok_and(|data_dir| Path::new(&data_dir) == directory);
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().filter(|_| !is_own);
+    if is_own {
+        return Vec::new();
+    }
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut buckets = Vec::new();
     for entry in entries.filter(|entry| entry.path().is_dir()) {
         let Some(bucket) = entry.file_name().to_str().and_then(|name| NewBucket::parse(name).ok()) else { continue };

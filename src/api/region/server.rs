@@ -74,7 +74,7 @@ impl RegionApi {
     async fn answer(&self, caller: RegionCaller, request: Request<Body>) -> Result<Body> {
         let _permit = self.room.try_acquire().map_err(overloaded)?;
         let (parts, body) = request.into_parts();
-        let name = parts.uri.path().strip_prefix(wire::PATH_PREFIX).filter(|_| parts.method == Method::POST);
+        let name = if parts.method == Method::POST { parts.uri.path().strip_prefix(wire::PATH_PREFIX) } else { None };
         let name = name.ok_or_else(unknown_method)?;
         match caller {
             RegionCaller::Invited(token) if name == wire::INTRODUCE => {

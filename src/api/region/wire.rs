@@ -46,8 +46,10 @@ pub async fn read_greeting(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<
 
 /// Encodes the head with its length, which precedes the object data.
 pub fn encode_head(head: &Bytes) -> Result<Bytes> {
-    let length = u32::try_from(head.len()).ok().filter(|_| head.len() <= RegionMethod::HEAD_BYTES_MAX);
-    let length = length.ok_or_else(|| too_long(head.len()))?;
+    if head.len() > RegionMethod::HEAD_BYTES_MAX {
+        return Err(too_long(head.len()));
+    }
+    let length = u32::try_from(head.len()).map_err(|_| too_long(head.len()))?;
     let mut front = BytesMut::with_capacity(LENGTH_BYTES + head.len());
     front.put_u32(length);
     front.extend_from_slice(head);

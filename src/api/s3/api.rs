@@ -198,7 +198,7 @@ impl S3Api {
     pub fn target_of(&self, uri: &Uri, headers: &HeaderMap) -> Option<Target> {
         let host = host_of(uri, headers);
         let is_website = website::bucket_for_host(host, &self.options.website_domains).is_some();
-        Target::parse(uri.path(), host, &self.options.domains).ok().filter(|_| !is_website)
+        if is_website { None } else { Target::parse(uri.path(), host, &self.options.domains).ok() }
     }
 
     /// Authenticates a signed request without a body on behalf of the extension that answers it. Returns the sender and
@@ -286,8 +286,8 @@ impl S3Api {
         router::target::check_key(&key)?;
         let mut request = http::Request::new(http_body_util::Empty::new().map_err(|never| match never {}).boxed());
         let conditions = [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE];
-        for name in conditions.into_iter().filter(|_| reading == WebsiteReadMode::AsAsked).chain([REFERER, USER_AGENT])
-        {
+        let conditions = if reading == WebsiteReadMode::AsAsked { conditions.to_vec() } else { Vec::new() };
+        for name in conditions.into_iter().chain([REFERER, USER_AGENT]) {
             if let Some(value) = headers.get(&name) {
                 request.headers_mut().insert(name, value.clone());
             }

@@ -239,7 +239,7 @@ pub async fn look_up_secret(
     found: &mut Option<Principal>,
 ) -> Result<Option<SecretKey>> {
     access::note_access_key(&access_key);
-    let token = token.filter(|_| access_key.starts_with(SESSION_KEY_PREFIX));
+    let token = if access_key.starts_with(SESSION_KEY_PREFIX) { token } else { None };
     let looked_up = match token {
         Some(token) => Box::pin(services.identity.session_credentials(&access_key, token)).await,
         None => services.identity.credentials(&access_key).await,

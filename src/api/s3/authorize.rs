@@ -118,14 +118,16 @@ fn version_of(route: &Route) -> Option<VersionSelector> {
     let is_of_lock =
         matches!(route.operation, GetObjectLegalHold | GetObjectRetention | PutObjectLegalHold | PutObjectRetention);
     let has_versions = is_of_lock || route.operation.row().policy.len() > 1;
-    versioning::parse_id(route.query.get("versionId").filter(|_| has_versions)).ok()
+    let version = if has_versions { route.query.get("versionId") } else { None };
+    versioning::parse_id(version).ok()
 }
 
 /// Builds the access for `action`, with the target and the condition keys that the URL provides.
 fn access_from_route(route: &Route, action: Action) -> Result<Access> {
     use Operation::{ListMultipartUploads, ListObjectVersions, ListObjects, ListObjectsV2};
     let is_listing = matches!(route.operation, ListObjects | ListObjectsV2 | ListObjectVersions | ListMultipartUploads);
-    let said = |name| match route.query.get(name).filter(|_| is_listing) {
+    let said = |name| match route.query.get(name) {
+        _ if !is_listing => Ok(None),
         // No key is that long, and a policy may take long to compare the text.
         Some(text) if text.len() > ObjectKey::BYTES_MAX => Err(S3Error::from(ErrorCode::AccessDenied)),
         text => Ok(text.map(str::to_owned)),

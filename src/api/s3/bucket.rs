@@ -298,7 +298,7 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
 
     let entry = |bucket| entry(options, bucket);
     let in_region = |bucket: &&BucketRecord| only_region.is_none_or(|only| only == options.region_of(bucket));
-    let next = page.buckets.last().filter(|_| page.is_truncated).map(|bucket| listing::token(&bucket.name));
+    let next = if page.is_truncated { page.buckets.last().map(|bucket| listing::token(&bucket.name)) } else { None };
     let document = BucketListing {
         owner: &owner::from_principal(&request.principal),
         buckets: page.buckets.iter().filter(in_region).map(entry).collect(),

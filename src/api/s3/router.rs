@@ -121,7 +121,7 @@ fn plain_operation(verb: Verb, scope: Scope, query: &Query, headers: &HeaderMap)
         let message = "This operation does not accept a version-id.";
         return Err(S3Error::invalid_argument(message, "versionId", query.get("versionId").unwrap_or("")));
     }
-    let list_type = query.get("list-type").filter(|_| verb == Verb::Get && scope == Scope::Bucket);
+    let list_type = if verb == Verb::Get && scope == Scope::Bucket { query.get("list-type") } else { None };
     let marker = match (verb, scope) {
         (Verb::Get, Scope::Bucket) => match list_type {
             Some("2") => Marker::ListType2,

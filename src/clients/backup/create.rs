@@ -74,7 +74,9 @@ impl Job<'_> {
             );
             self.repository.put_snapshot(&snapshot).await?;
             // No backups are deleted if data is lost, because an older backup may be the only one that has it.
-            if let Some(keep) = options.keep.filter(|_| snapshot.users.iter().all(|user| user.lost.is_empty())) {
+            if let Some(keep) = options.keep
+                && snapshot.users.iter().all(|user| user.lost.is_empty())
+            {
                 let deleted = self.repository.prune(keep as usize).await;
                 self.report.counts.lock().deleted_backups =
                     deleted.context("the backup is made, but older ones stay")?;

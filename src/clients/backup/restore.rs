@@ -61,12 +61,14 @@ impl Job<'_> {
         report_missing_spaces(&self.repository, snapshot, self.report).await?;
         let base = format!("/restores/{}", snapshot.time_ms);
         let begun: RestoreBegun = serde_json::from_slice(&self.call(Method::PUT, &base, Bytes::new()).await?)?;
-        for user in snapshot.users.iter().filter(|_| !begun.has_accounts) {
-            let restored = async {
-                self.put_blobs(&base, user, options).await?;
-                self.put_packs(&format!("{base}/packs?user={}", user.id), &user.packs, JOBS / 2).await
-            };
-            restored.await.with_context(|| format!("user {}", user.name))?;
+        if !begun.has_accounts {
+            for user in &snapshot.users {
+                let restored = async {
+                    self.put_blobs(&base, user, options).await?;
+                    self.put_packs(&format!("{base}/packs?user={}", user.id), &user.packs, JOBS / 2).await
+                };
+                restored.await.with_context(|| format!("user {}", user.name))?;
+            }
         }
         self.put_packs(&format!("{base}/packs?without_master_key={lacks_key}"), &snapshot.accounts, 1).await?;
         for user in &snapshot.users {

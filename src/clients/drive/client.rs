@@ -216,7 +216,9 @@ impl DriveClient {
     ) -> Result<Response<Incoming>> {
         // The URL of an upload session is absolute.
         let mut url = if path.starts_with("https://") { path.to_owned() } else { format!("{}{path}", self.endpoint) };
-        if let Some(root) = self.root.as_ref().filter(|_| path.starts_with('/')) {
+        if let Some(root) = self.root.as_ref()
+            && path.starts_with('/')
+        {
             url = format!("{url}{}root={root}", if url.contains('?') { '&' } else { '?' });
         }
         let mut request = Request::builder().method(method).uri(url).body(Full::new(body))?;

@@ -40,9 +40,9 @@ impl Import<'_> {
         }
         let opened = async {
             self.copy_setting(bucket, "policy").await.context("policy")?;
-            match owner.filter(|_| self.arguments.with_acls) {
-                Some(owner) => self.acls(bucket, owner).await.context("ACL"),
-                None => Ok(()),
+            match owner {
+                Some(owner) if self.arguments.with_acls => self.acls(bucket, owner).await.context("ACL"),
+                _ => Ok(()),
             }
         };
         let opened = opened.await;

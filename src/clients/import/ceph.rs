@@ -209,7 +209,7 @@ impl<'a> Ceph<'a> {
         if !there.swift_keys.is_empty() {
             report.note(&named, "its keys for Swift are left out");
         }
-        let quota_bytes = u64::try_from(there.user_quota.max_size).ok().filter(|_| there.user_quota.enabled);
+        let quota_bytes = if there.user_quota.enabled { u64::try_from(there.user_quota.max_size).ok() } else { None };
         if quota_bytes.is_some() && user.quota_bytes.is_none() {
             let update = UpdateUser { quota_bytes, ..UpdateUser::default() };
             self.admin.patch::<User>(&format!("/users/{}", segment(&user.name)), &update).await?;

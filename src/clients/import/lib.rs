@@ -328,7 +328,8 @@ impl Import<'_> {
         let call = |method| bucket.target_call(method).query(setting, "");
         let document = self.from.setting(bucket.source, setting).await?;
         let root = document.as_deref().and_then(parse_xml).unwrap_or_default();
-        match document.filter(|_| root.name != LISTING) {
+        let document = if root.name == LISTING { None } else { document };
+        match document {
             Some(document) => {
                 let document = match (setting, &self.ceph) {
                     ("policy", Some(ceph)) => ceph.policy(document).await?,

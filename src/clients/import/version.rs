@@ -121,7 +121,9 @@ impl Version<'_> {
         let tags = self.original().tags(&self.import.report).await?.unwrap_or_default();
         let begin = |method| self.with_headers(self.key(method), head, &tags);
         let known_parts = self.original().parts();
-        let proven = match etag::parse(etag).filter(|_| text(head, "x-amz-server-side-encryption") != Some("aws:kms")) {
+        let uses_kms = text(head, "x-amz-server-side-encryption") == Some("aws:kms");
+        let proven = match etag::parse(etag) {
+            _ if uses_kms => Err(EtagUnverified.into()),
             Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
                 let put = begin(Method::PUT).header("content-md5", STANDARD.encode(md5));
                 self.copy_span(Span::Whole, put).await.map(drop)

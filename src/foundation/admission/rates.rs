@@ -143,7 +143,7 @@ mod tests {
     }
 
     fn admitted(rates: &Rates, subjects: &[RateSubject]) -> usize {
-        (0..100).filter(|_| rates.admit(subjects)).count()
+        (0..100).map(|_| usize::from(rates.admit(subjects))).sum()
     }
 
     #[tokio::test(start_paused = true)]

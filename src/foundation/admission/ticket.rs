@@ -412,7 +412,9 @@ impl RequestSlot {
             // Nobody could be refused for slow reads of these responses, which are short or static.
             state.open = None;
         }
-        if let Some(open) = state.open.as_mut().filter(|_| document_bytes >= REQUEST_BYTES) {
+        if let Some(open) = state.open.as_mut()
+            && document_bytes >= REQUEST_BYTES
+        {
             open.grow(document_bytes / REQUEST_BYTES);
         }
         if matches!(state.reader, Reader::Waiting(..)) {

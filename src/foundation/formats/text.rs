@@ -130,7 +130,9 @@ pub fn straightened(text: &str) -> String {
                 mended.push(quote);
             }
             Some(_) => {
-                open = open.filter(|_| c != '\n');
+                if c == '\n' {
+                    open = None;
+                }
                 mended.push(c);
             }
         }

@@ -21,7 +21,7 @@ pub struct AwaitedBody<B> {
 
 impl<B: Body> AwaitedBody<B> {
     pub fn new(inner: B, slot: Option<&RequestSlot>) -> Self {
-        let slot = slot.filter(|_| !inner.is_end_stream()).cloned();
+        let slot = if inner.is_end_stream() { None } else { slot.cloned() };
         Self { inner, slot, is_waiting: false }
     }
 }

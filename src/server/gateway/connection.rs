@@ -136,7 +136,7 @@ pub async fn serve<S: Service>(
     if options.is_tls_optional {
         timeout(options.bounds.headers, stream.peek(&mut first)).await??;
     }
-    let tls = tls.filter(|_| first == [TLS_HANDSHAKE]);
+    let tls = if first == [TLS_HANDSHAKE] { tls } else { None };
     let client = Client { address: told.unwrap_or(peer.ip()), is_known: true, over_tls: false };
     let info = ConnectionInfo { peer, told, client, tls: tls.is_some(), tls_version: None, region: None };
     match tls {

@@ -156,7 +156,7 @@ impl<A: Api> Service for Front<A> {
             slot.answered(status, document_bytes);
         }
         // Errors are short, and must not wait for a limit on bytes.
-        let slot = slot.filter(|_| status.is_success());
+        let slot = if status.is_success() { slot } else { None };
         if matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             response.headers_mut().entry(RETRY_AFTER).or_insert(RETRY_AFTER_SECONDS);
             response.headers_mut().extend(A::IS_FOR_AWS_SDKS.then_some(SDK_RETRY_AFTER));
@@ -178,5 +178,8 @@ impl<A: Api> Service for Front<A> {
 /// Returns the size of a response that is in memory as a whole, like a listing. Downloads have an ETag, and are read piece
 /// by piece.
 fn document_bytes<B: Body>(response: &Response<B>) -> u64 {
-    response.body().size_hint().exact().filter(|_| !response.headers().contains_key(ETAG)).unwrap_or(0)
+    if response.headers().contains_key(ETAG) {
+        return 0;
+    }
+    response.body().size_hint().exact().unwrap_or(0)
 }

@@ -57,7 +57,9 @@ impl<B> MeteredBody<B> {
     }
 
     fn set_sending(&self, is_sending: bool) {
-        if let Some(slot) = self.slot.as_ref().filter(|_| self.is_response) {
+        if let Some(slot) = self.slot.as_ref()
+            && self.is_response
+        {
             slot.set_sending(is_sending);
         }
     }

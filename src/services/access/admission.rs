@@ -232,7 +232,9 @@ impl PolicyService {
         match (host, access, sender) {
             (Some(host), Some(mut access), sender) => {
                 let mut principal = Principal::clone(&host);
-                if let Some(who) = sender.principal.as_ref().filter(|_| bucket.is_drive()) {
+                if let Some(who) = sender.principal.as_ref()
+                    && bucket.is_drive()
+                {
                     let drive = (host.user, vec![bucket.as_str().to_owned()]);
                     let role = Box::pin(spaces::role_in(&self.metadata, drive, who.user)).await?;
                     access.member = role.map(|role| (who.user, role));
@@ -248,7 +250,10 @@ impl PolicyService {
 
     /// Returns the teams of the sender, if they can matter in the bucket.
     async fn teams_of(&self, sender: &RequestSender, access: &BucketAccess) -> Result<Vec<UserId>> {
-        let Some(principal) = sender.principal.as_ref().filter(|_| access.names_teams()) else { return Ok(Vec::new()) };
+        let Some(principal) = sender.principal.as_ref() else { return Ok(Vec::new()) };
+        if !access.names_teams() {
+            return Ok(Vec::new());
+        }
         let teams = TeamService::new(self.metadata.clone());
         Box::pin(teams.cached_teams_of_user(principal.user)).await
     }

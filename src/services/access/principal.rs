@@ -45,7 +45,7 @@ pub fn account_id(user: UserId) -> String {
 
 pub fn parse_account_id(text: &str) -> Option<UserId> {
     let is_number = text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|_| is_number).map(UserId)
+    if is_number { text.parse().ok().map(UserId) } else { None }
 }
 
 /// Returns the ARN of an IAM user, or of the owner of an account, whose path is `/`.

@@ -276,7 +276,9 @@ fn parse_trusted(text: &str, pinned: &PinnedPolicy<'_>) -> Option<TrustedPrincip
     if text == "*" {
         return Some(TrustedPrincipal::Everybody);
     }
-    if let Some(id) = pinned.id_of(text).filter(|_| !text.starts_with(TEAM_ARN)) {
+    if let Some(id) = pinned.id_of(text)
+        && !text.starts_with(TEAM_ARN)
+    {
         return Some(TrustedPrincipal::Identity(id.to_owned()));
     }
     let Some(arn) = text.strip_prefix("arn:aws:iam::") else {

@@ -108,7 +108,7 @@ impl AccountService {
                 Err(AccountError::InvalidToken)
             }
             Ok(_) => {
-                let refresh = terms.refresh.filter(|_| terms.shows_refresh).map(Token::into_text);
+                let refresh = if terms.shows_refresh { terms.refresh.map(Token::into_text) } else { None };
                 Ok(Tokens { user, access: access.into_text(), refresh })
             }
             Err(AccountError::NotFound | AccountError::ExpiredToken) => Err(AccountError::InvalidToken),

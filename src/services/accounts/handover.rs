@@ -184,9 +184,9 @@ impl HandoverService {
                     return Err(Error::BucketInTheWay(bucket.name.clone()));
                 }
             }
-            match page.buckets.into_iter().last().filter(|_| page.is_truncated) {
-                Some(last) => after = Some(last.name),
-                None => return Ok(()),
+            match page.buckets.into_iter().last() {
+                Some(last) if page.is_truncated => after = Some(last.name),
+                _ => return Ok(()),
             }
         }
     }

@@ -229,9 +229,10 @@ impl AccountService {
         let hash = known.as_ref().map(|(_, password)| password.hash.clone());
         let is_right = self.hasher.verify(sign_in.password.clone(), hash).await?;
         match Box::pin(self.check_directory_password(sign_in, named, is_right)).await? {
-            DirectoryPasswordCheck::Local => {
-                Ok(known.filter(|_| is_right).map(|(user, password)| VerifiedUser { user, password }))
+            DirectoryPasswordCheck::Local if is_right => {
+                Ok(known.map(|(user, password)| VerifiedUser { user, password }))
             }
+            DirectoryPasswordCheck::Local => Ok(None),
             DirectoryPasswordCheck::Wrong => Ok(None),
             DirectoryPasswordCheck::Right(user) => self.verified_by_provider(user).await.map(Some),
         }

@@ -146,7 +146,7 @@ impl SingleSignOn {
     /// Returns the name of the provider, if people can sign in with one.
     pub fn name(&self) -> Option<&str> {
         let config = &self.options.config;
-        self.options.main.as_ref().filter(|_| config.own_users).map(|_| config.name.as_str())
+        (self.options.main.is_some() && config.own_users).then_some(config.name.as_str())
     }
 
     fn main_provider(&self) -> Result<&Provider, SignOnError> {
@@ -367,7 +367,7 @@ fn name_taken(name: &str) -> SignOnError {
 
 fn new_name(claims: &Claims, claim: &str) -> Result<String, SignOnError> {
     let is_doubtful = claim == "email" && claims.has_unverified_email();
-    let name = claims.text(claim).filter(|_| !is_doubtful);
+    let name = if is_doubtful { None } else { claims.text(claim) };
     let missing = || SignOnError::NotAdmitted(format!("the provider sent no (verified) `{claim}` to name the user"));
     let name = name.ok_or_else(missing)?;
     check_user_name(name).map(|()| name.to_owned()).map_err(SignOnError::NotAdmitted)
@@ -400,7 +400,8 @@ impl SingleSignOn {
         let issued_ms = bearer.claims.time_ms("iat").unwrap_or(0).min(fresh::unix_ms());
         let claims = bearer.person_claims()?;
         // The groups may be only in the user info, for which there is no access token here.
-        let admin = self.admit(claims)?.filter(|_| !self.lacks_groups(claims));
+        let admin = self.admit(claims)?;
+        let admin = if self.lacks_groups(claims) { None } else { admin };
         // A token that was issued before the provider's last answer must not bring anybody back into a team.
         let tells_teams = !self.options.config.team_groups.is_empty()
             && !self.wants_groups(claims)

@@ -208,7 +208,7 @@ impl LiveEvents {
         let Some(key) = key else { return };
         let is_marker = asked == VersionSelector::Latest && deleted.delete_marker;
         let kind = if is_marker { EventKind::DeleteMarkerCreated } else { EventKind::Delete };
-        let version = deleted.id_text(asked).filter(|_| !deleted.is_null);
+        let version = if deleted.is_null { None } else { deleted.id_text(asked) };
         self.add(BucketEvent { version, ..BucketEvent::new(kind.name(), owner, &bucket.name, &key) });
     }
 

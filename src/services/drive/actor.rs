@@ -182,7 +182,7 @@ impl TreeScope {
     pub fn trash_item(&self, view: &dyn MetadataView, trashed: u64) -> ClusterResult<Option<TrashRecord>> {
         let Some(item) = tree::query::trash_item(view, self.tree, trashed)? else { return Ok(None) };
         let is_held = self.shared.as_ref().map_or(Ok(true), |shared| shared.holds_trashed(view, &item))?;
-        Ok(Some(item).filter(|_| is_held))
+        Ok(is_held.then_some(item))
     }
 
     /// Converts a path as the actor sees it to a path from the root of the tree.

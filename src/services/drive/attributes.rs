@@ -32,7 +32,7 @@ pub struct Attributes {
 impl Attributes {
     pub fn from_revision(revision: &RevisionRecord) -> Self {
         let value = |name| revision.headers.user_metadata.iter().find(|(of, _)| of == name).map(|(_, value)| value);
-        let modified = value(MODIFIED).filter(|_| revision.client_modified_ms == Some(0));
+        let modified = if revision.client_modified_ms == Some(0) { value(MODIFIED) } else { None };
         Self {
             executable: value(EXECUTABLE).and_then(|value| value.parse().ok()),
             private: value(PRIVATE).is_some_and(|value| value == "true").then_some(true),

@@ -360,7 +360,9 @@ fn check_names(chunks: &[Chunk]) -> Result<(), Refusal> {
         if !fits {
             return Err(Refusal::SessionIncomplete { missing_at: end });
         }
-        if let Some((number, None)) = chunk.name.numbers().filter(|_| chunk.unnamed_parts > 0) {
+        if let Some((number, None)) = chunk.name.numbers()
+            && chunk.unnamed_parts > 0
+        {
             unnamed_up_to = Some(number + chunk.unnamed_parts);
         }
         end += chunk.range.end - chunk.range.start;

@@ -75,7 +75,7 @@ impl CommentService {
         let mut records = read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let has_more = records.len() > limit;
         records.truncate(limit);
-        let next = records.last().filter(|_| has_more).map(|last| last.number);
+        let next = if has_more { records.last().map(|last| last.number) } else { None };
         let authors: BTreeSet<UserId> = records.iter().map(|record| record.author).collect();
         let names = self.shares.names(authors).await?;
         let named = |record: CommentRecord| Comment { author: names.get(&record.author).cloned(), record };

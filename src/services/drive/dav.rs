@@ -61,7 +61,7 @@ impl Locks {
 
     fn to_visible_lock(&self, lock: &DavLock) -> Option<DavLock> {
         let (rooted, shown) = &self.top;
-        let from_above = || lock_path_below(&lock.path, rooted).filter(|_| lock.is_deep).map(|_| "");
+        let from_above = || (lock.is_deep && lock_path_below(&lock.path, rooted).is_some()).then_some("");
         let rest = lock_path_below(rooted, &lock.path).or_else(from_above)?;
         Some(DavLock { path: format!("{shown}{rest}"), ..lock.clone() })
     }

@@ -102,7 +102,10 @@ impl SessionDetails {
     /// Returns the path of the finished file as known to the user who began the upload. A member does not know the path
     /// of the shared folder.
     pub fn visible_path(&self, path: String) -> String {
-        let Some(asked) = self.path.as_ref().filter(|_| self.begun_in.is_some()) else { return path };
+        if self.begun_in.is_none() {
+            return path;
+        }
+        let Some(asked) = self.path.as_ref() else { return path };
         let (folder, _) = asked.trim_start_matches('/').rsplit_once('/').unwrap_or_default();
         let slash = if folder.is_empty() { "" } else { "/" };
         format!("{slash}{folder}/{}", path.rsplit('/').next().unwrap_or_default())

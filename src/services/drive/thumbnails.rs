@@ -205,7 +205,10 @@ impl Thumbnails {
             let made = run_maker(input.try_clone()?, source, edge, program, memory).await?;
             // The `image` crate does not know all colour models of TIFF, such as YCbCr.
             let is_other_tiff = made.is_err() && media_type == "image/tiff";
-            match ThumbnailSource::Video.program().filter(|_| is_other_tiff).and_then(find_program) {
+            if !is_other_tiff {
+                return Ok(made);
+            }
+            match ThumbnailSource::Video.program().and_then(find_program) {
                 Some(program) => run_maker(input, ThumbnailSource::Video, edge, Some(program), memory).await,
                 None => Ok(made),
             }

@@ -168,7 +168,8 @@ impl TransferService {
         }
         let read = self.drive.metadata.read_system(move |view| {
             let is_enabled = account::query::user(view, giver)?.is_some_and(|giver| giver.enabled);
-            Ok(account::query::user(view, from)?.filter(|_| is_enabled))
+            let user = account::query::user(view, from)?;
+            Ok(if is_enabled { user } else { None })
         });
         let space = actor_of(read.await?.ok_or(Error::Refused(Refusal::StaleTransfer))?);
         match self.drive.check_role(&space.principal, giver, MemberRole::Manager).await {

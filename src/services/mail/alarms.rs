@@ -69,7 +69,8 @@ impl AlarmWatch {
         if disk_works {
             self.read(mail).await;
         }
-        let Some(seen) = seen.filter(|_| mail.metadata.level() >= Level(3)) else {
+        let seen = if mail.metadata.level() >= Level(3) { seen } else { None };
+        let Some(seen) = seen else {
             self.differing.clear();
             return Ok(());
         };

@@ -63,7 +63,7 @@ impl MailService {
             server: self.options.smtp.as_ref().map(|smtp| smtp.server().to_owned()),
             waiting: backlog.waiting,
             late_seconds: backlog.late_ms / 1000,
-            problem: state.problem.clone().or(backlog.problem).filter(|_| backlog.waiting > 0),
+            problem: if backlog.waiting > 0 { state.problem.clone().or(backlog.problem) } else { None },
             state,
         })
     }
@@ -123,7 +123,10 @@ impl MailService {
         for (to, kind) in backlog.due {
             // The read is linearizable, so a leader that was cut off sends nothing more.
             let read = self.metadata.read_system(move |view| read_addressed_mail(view, to, kind)).await?;
-            let Some((mail, recipient)) = read.filter(|_| cluster.leads_system()) else { continue };
+            let Some((mail, recipient)) = read else { continue };
+            if !cluster.leads_system() {
+                continue;
+            }
             let result = match recipient {
                 None => MailResult::Obsolete,
                 Some((recipient, address)) => match self.send(smtp, &mail, &recipient, &address).await {

@@ -61,7 +61,7 @@ impl ObjectService {
         let may_share = admitted.owner == source.owner && !is_drive;
         let asked = std::mem::take(&mut options.encryption).or_bucket_default(&admitted.bucket);
         // Without the client's key, as when the web page restores a version, the bytes can only be shared as they are.
-        let customer_key = source.customer_key_check.filter(|_| source.customer_key.is_none());
+        let customer_key = if source.customer_key.is_none() { source.customer_key_check } else { None };
         let (encryption, shares) = match customer_key {
             Some(_) => (Encryption::Cluster, may_share),
             None => {

@@ -100,7 +100,7 @@ impl FoundObject {
     /// Returns the parts of a completed multipart upload. A replica of a single PUT may be stored in pieces, but these
     /// are not parts.
     fn uploaded_parts(&self) -> Option<&ManifestRecord> {
-        self.manifest.as_ref().filter(|_| self.object.etag.parts.is_some())
+        if self.object.etag.parts.is_some() { self.manifest.as_ref() } else { None }
     }
 
     /// Returns the number of uploaded parts, or `None` for a single PUT.

@@ -165,7 +165,7 @@ impl MultipartService {
             self.metadata.require_encryption(&self.data).await?;
         }
         // Nodes with format level 1 do not know initiators. The policy alone then decides who may abort the upload.
-        let initiator = initiator.filter(|_| self.metadata.level() >= Level(2));
+        let initiator = if self.metadata.level() >= Level(2) { initiator } else { None };
         let change = match (self.metadata.storable_options(of_version).await?, initiator) {
             (options, initiator) if options.is_some() || is_encrypted => OwnerChange::CreateUploadWith {
                 options: options.unwrap_or_default(),

@@ -149,7 +149,7 @@ impl Index {
                 change.replace(frame.chunk, current, Some(frame.place));
             }
             // A frame that compaction moved needs no hole, because its extent is removed as a whole.
-            let replaced = current.filter(|_| matches!(frame.origin, Origin::Appended));
+            let replaced = if matches!(frame.origin, Origin::Appended) { current } else { None };
             if let Some(dead) = if alive { replaced } else { Some(frame.place) } {
                 change.note_dead(dead);
             }

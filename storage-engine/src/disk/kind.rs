@@ -46,7 +46,7 @@ fn is_device_rotational(device: &Path, layers_left: usize) -> Option<bool> {
     let own =
         read_text(&disk.join("queue/rotational")).map(|flag| flag == "1").filter(|rotates| !(is_virtual && *rotates));
     // Before Linux 5.2, every loop device claims to rotate.
-    let image = read_text(&disk.join("loop/backing_file")).filter(|_| own != Some(false));
+    let image = if own != Some(false) { read_text(&disk.join("loop/backing_file")) } else { None };
     let mut below = list_directory(&disk.join("slaves"));
     below.extend(image.and_then(|file| sysfs_device_path(Path::new(&file))));
     below.iter().filter_map(|other| is_device_rotational(other, layers_left)).max().or(own)

@@ -320,7 +320,10 @@ impl Compactor {
         };
         let blob_share = round.last_blob_file.map(share_of).transpose()?.flatten();
         let is_done = round.last_blob_file.is_some() && blob_share.is_none();
-        let Some(slice) = round.slices.pop_front().filter(|_| !is_done) else { return Ok(true) };
+        let Some(slice) = round.slices.pop_front() else { return Ok(true) };
+        if is_done {
+            return Ok(true);
+        }
         files.compact(cf, &slice, blob_share).map_err(|error| fault("compact rocksdb", error))?;
         if !round.slices.is_empty() {
             self.round = Some(round);
@@ -364,5 +367,5 @@ pub(super) fn oldest_to_rewrite(files: &[BlobFile], budget: u64) -> Option<(u64,
             chosen = Some((file.number, live_bytes));
         }
     }
-    chosen.filter(|_| is_worth_it)
+    if is_worth_it { chosen } else { None }
 }

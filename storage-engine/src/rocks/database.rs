@@ -191,7 +191,9 @@ impl Database {
         let mut sum = 0;
         for file in files {
             sum += file.size as u64;
-            if let Some(last) = file.end_key.filter(|_| sum >= bytes) {
+            if let Some(last) = file.end_key
+                && sum >= bytes
+            {
                 let next = [&last[..], &[0]].concat();
                 slices.push(Slice { first: first.replace(next), last: Some(last) });
                 sum = 0;

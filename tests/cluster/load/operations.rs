@@ -112,7 +112,9 @@ impl Worker {
         settle("get", read).await.map(|read| {
             let Some((body, id)) = read else { return Outcome::Unknown };
             let value = self.bucket.recorder.value_of_body(key, &body);
-            if let Some(id) = id.filter(|_| self.bucket.keeps == Keeps::Versions) {
+            if let Some(id) = id
+                && self.bucket.keeps == Keeps::Versions
+            {
                 self.bucket.recorder.learn_version(&id, value);
             }
             Outcome::Done(value)
@@ -197,7 +199,7 @@ impl Worker {
                 found.insert(key.to_owned(), self.bucket.recorder.value_of_etag(key, object.e_tag()));
             }
             let more = page.is_truncated() == Some(true);
-            let until = found.keys().next_back().filter(|_| more).cloned();
+            let until = if more { found.keys().next_back().cloned() } else { None };
             assert!(!more || until.is_some(), "an empty page is marked as truncated");
             let client = self.number;
             let prefix = prefix.to_owned();

@@ -234,8 +234,10 @@ fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins
 /// give an attacker more guesses.
 fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64>, step_max: u64) -> Decision<Outcome> {
     let mut own = factors(draft.view(), user)?;
-    let is_current = own.revision == revision;
-    let app = own.authenticator.as_mut().filter(|_| is_current).ok_or(Refusal::StaleFactors)?;
+    if own.revision != revision {
+        return Err(Refusal::StaleFactors.into());
+    }
+    let app = own.authenticator.as_mut().ok_or(Refusal::StaleFactors)?;
     let wait_ms = app.wait_ms(draft.time_ms);
     if wait_ms > 0 {
         return Err(Refusal::TooManyCodes { wait_ms }.into());

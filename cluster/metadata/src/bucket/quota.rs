@@ -51,7 +51,7 @@ pub(crate) fn used(draft: &Draft<'_>, space: BucketSpace) -> Result<u64> {
 /// then has more than `quota_bytes` in this group.
 pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota_bytes: Option<u64>) -> Decision<()> {
     let keys = user_keys_in_group(draft, space);
-    let quota_bytes = quota_bytes.filter(|_| added > 0);
+    let quota_bytes = if added > 0 { quota_bytes } else { None };
     let place = OwnerSpace(keys.first).total();
     if draft.level < Level(3) || (quota_bytes.is_none() && !draft.exists(&place)?) {
         return Ok(());

@@ -30,7 +30,7 @@ impl Recipient {
     /// Returns where notices of this kind go, if the user gets them.
     pub fn address_for(&self, kind: MailKind) -> Option<&str> {
         let is_allowed = self.user.enabled && (kind != MailKind::Alarms || self.user.admin);
-        self.contact.address.as_deref().filter(|_| is_allowed && !self.contact.muted.contains(&kind))
+        if is_allowed && !self.contact.muted.contains(&kind) { self.contact.address.as_deref() } else { None }
     }
 
     pub fn may_have_link(&self, kind: MailKind) -> bool {

@@ -95,7 +95,9 @@ impl BucketDraft<'_, '_> {
         let replication = Replication::default();
         let lock = ObjectLock::NONE;
         let mut record = VersionRecord { version, is_null, modified_ms, kind, replication, lock, options };
-        if let Some(rules) = self.rules.as_ref().filter(|_| !is_null) {
+        if let Some(rules) = self.rules.as_ref()
+            && !is_null
+        {
             // The rows of the outbox are in the order of their arrival, and each has a clock of its own.
             let wanted = rules.destinations_for(key, &record.kind);
             let clock = self.draft.next_clock();

@@ -338,7 +338,7 @@ proptest! {
             for (place, record) in &before {
                 // A legal hold does not prevent a change of the retention.
                 let is_of_retention = matches!(step, Step::Retain { .. });
-                let legal_hold = record.lock.legal_hold.filter(|_| !is_of_retention);
+let legal_hold = if is_of_retention { None } else { record.lock.legal_hold };
                 let lock = ObjectLock { legal_hold, ..record.lock };
                 if is_locked(&lock, bypass, now_ms) {
                     check_kept(record, after.get(place), step);

@@ -82,7 +82,8 @@ pub(crate) fn begin(
 ) -> Decision<Outcome> {
     let mut standing = volume_at_step(draft, volume, expected_step)?;
     let is_code = data_shards >= 2 && (1..=PARITY_SHARDS_MAX).contains(&parity_shards.into());
-    let first_shard = standing.first_unused_shard(data_shards.saturating_add(parity_shards)).filter(|_| is_code);
+    let shards = data_shards.saturating_add(parity_shards);
+    let first_shard = if is_code { standing.first_unused_shard(shards) } else { None };
     standing.recoding.get_or_insert_default().next = Some(NextCode {
         data_shards,
         parity_shards,

@@ -334,7 +334,7 @@ async fn whatever_is_done_both_become_the_same_and_nothing_is_lost() {
             let home = regions.home.tree().await;
             let away = regions.away.tree().await;
             // Lost calls interrupt these runs. In every other stretch, users make changes meanwhile.
-            let busy = Some(&people).filter(|_| stretch % 2 == 1);
+            let busy = (stretch % 2 == 1).then_some(&people);
             for attempt in 0..dice.random_range(0..4) {
                 regions.run(seed * 1_000 + stretch * 10 + attempt, 0.1, busy).await.ok();
             }

@@ -107,7 +107,7 @@ impl Reconciliation<'_> {
                 let is_all = retried.is_none() && (state.has_only_last() || state.unsettled.len() < UNSETTLED_MAX);
                 self.retry_unsettled(&state, &record, is_all).await?;
                 retries &= state.unsettled.len() == UNSETTLED_MAX;
-                retried = state.unsettled.last().filter(|_| retries).cloned();
+                retried = if retries { state.unsettled.last().cloned() } else { None };
             } else if retried.take().is_some() {
                 retries = false;
             } else {
@@ -258,7 +258,7 @@ impl Reconciliation<'_> {
     /// have not changed.
     async fn retry_unsettled(&self, state: &State<'_>, record: &RegionDriveRecord, is_all: bool) -> Result<()> {
         let wanted = state.unsettled.iter().map(|(entry, _)| (*entry, Requirements::default())).collect();
-        let quiet = Some(*record).filter(|_| is_all);
+        let quiet = is_all.then_some(*record);
         self.settle(state, Job { wanted, quiet, ..Job::default() }).await
     }
 

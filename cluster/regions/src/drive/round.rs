@@ -111,7 +111,7 @@ impl Round {
                 // The other side's change of this entry is still to be made here, so the new name must not count as a
                 // change.
                 let aside = observed.pair(SideEntry { side: on, entry: entry.entry });
-                let known = known_twin(observed, aside).filter(|_| is_leaving);
+                let known = if is_leaving { known_twin(observed, aside) } else { None };
                 self.twins.extend(known.map(|(id, twin)| (id, Some(stepped_aside(twin, &entry, on, now)))));
                 self.requeue(pair);
             }

@@ -104,9 +104,11 @@ impl Conditions {
         if node == self.parts.node {
             return Some(self.local_condition());
         }
-        let is_up = self.parts.peers.is_up(node);
+        if !self.parts.peers.is_up(node) {
+            return None;
+        }
         let state = self.state.lock();
-        let known = state.others.get(&node).filter(|_| is_up)?.clone();
+        let known = state.others.get(&node)?.clone();
         Some(Condition { is_complete: known.is_complete && !state.to_tell.contains_key(&node), ..known })
     }
 

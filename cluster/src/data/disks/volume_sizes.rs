@@ -133,7 +133,10 @@ impl VolumeSizes {
             let map = self.replicas.borrow().clone();
             for (blob, bytes) in page {
                 let is_current = map.set_for_blob(blob).is_ok_and(|set| set.is_current_code(blob));
-                let Some(volume) = map.volume_of(blob).filter(|_| is_current) else { continue };
+                if !is_current {
+                    continue;
+                }
+                let Some(volume) = map.volume_of(blob) else { continue };
                 *sizes.entry((volume, blob.shard_number())).or_default() += bytes;
                 if blob.shard_number().is_none() && bytes >= self.large_bytes_min {
                     *large.entry(volume).or_default() += bytes;

@@ -265,7 +265,7 @@ mod tests {
                 let mut halving = SplitPointFinder::new(operations);
                 here.into_iter().for_each(|key| halving.add_owner(key, 3600));
                 let work = GroupOperations { operations, middle: halving.middle() };
-                work.middle.filter(|_| is_too_busy(&work, limit(&placement, 300_000, work.middle)))
+                if is_too_busy(&work, limit(&placement, 300_000, work.middle)) { work.middle } else { None }
             };
             let Some(Middle { boundary, .. }) = placement.groups.keys().copied().find_map(too_busy) else { break };
             let parent = placement.group_of(boundary);

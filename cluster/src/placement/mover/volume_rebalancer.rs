@@ -66,9 +66,10 @@ impl VolumeRebalancer {
     pub async fn rebalance(&self, placement: &Placement, nodes: &[NodeView], away: &BTreeSet<NodeId>) -> Result<()> {
         let nodes = with_unreported_kinds(nodes, placement, &self.host);
         let held = placement.groups.values().map(|record| record.target.as_slice());
-        let Some(home) = home_host(&nodes, held).filter(|_| self.parts.metadata.level() >= LEVEL) else {
+        let Some(home) = home_host(&nodes, held) else { return Ok(()) };
+        if self.parts.metadata.level() < LEVEL {
             return Ok(());
-        };
+        }
         let disk = |node: &NodeView| DiskView {
             node: node.clone(),
             is_away: away.contains(&node.node),

@@ -63,7 +63,9 @@ fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut 
             DeValue::Table(_) | DeValue::Float(_) => Value::Other,
         };
         let mut entry = Entry { name, line, value };
-        if let Some(source) = entry.source().filter(|_| depth == FIELD_DEPTH) {
+        if let Some(source) = entry.source()
+            && depth == FIELD_DEPTH
+        {
             let text = lookup(&source).with_context(|| entry.location())?;
             // Docker Compose passes an unset variable as an empty one, and an empty `prefix` would restrict nothing.
             ensure!(!text.trim().is_empty(), "{}: the file or variable is empty", entry.location());

@@ -147,7 +147,7 @@ impl ObjectJson {
         let may_read = |restricted: &RestrictedCaller| {
             let Ok(key) = ObjectKey::parse(self.key.as_str()) else { return false };
             let tags = self.tags.iter().map(|tag| (tag.name.clone(), tag.value.clone())).collect();
-            let version = versioning::parse_id(Some(self.version.as_str()).filter(|_| !self.latest));
+            let version = versioning::parse_id(if self.latest { None } else { Some(self.version.as_str()) });
             let all = [
                 authorize::READ,
                 authorize::READ_TAGS,
@@ -406,7 +406,7 @@ pub async fn delete(
     let results = objects.into_iter().zip(deletions).map(|(Version { key, version }, deletion)| {
         let deleted = deletion.and_then(|deletion| {
             let deleted = decided.next().unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
-            Ok(deleted.id_text(deletion.version).filter(|_| deleted.delete_marker))
+            Ok(if deleted.delete_marker { deleted.id_text(deletion.version) } else { None })
         });
         let code = |error: &BucketError| match error.0.status {
             StatusCode::FORBIDDEN => ErrorCode::AccessDenied,

@@ -370,7 +370,10 @@ impl<'a> DavRequest<'a> {
     /// Returns the time of If-Unmodified-Since in seconds. The header is ignored if If-Match is present, or if it is
     /// not a valid date (RFC 9110 §13.1.4).
     fn unmodified_since(&self) -> Option<u64> {
-        self.header("if-unmodified-since").filter(|_| self.header("if-match").is_none()).and_then(parse_http_date)
+        if self.header("if-match").is_some() {
+            return None;
+        }
+        self.header("if-unmodified-since").and_then(parse_http_date)
     }
 
     /// Checks If-Unmodified-Since. `modified_ms` is the modification time that clients see.

@@ -149,7 +149,7 @@ async fn send_range(
 ) -> std::result::Result<Response, Error> {
     let bytes = file.revision.bytes;
     let asked = request::text(headers, RANGE.as_str()).and_then(ByteRange::parse);
-    let asked = asked.filter(|_| if_range_holds(headers, ours));
+    let asked = if if_range_holds(headers, ours) { asked } else { None };
     let range = match asked.map(|asked| asked.resolve(bytes)) {
         None => 0..bytes,
         Some(Some(range)) => range,

@@ -132,7 +132,7 @@ pub async fn append(
     }
     let after = range.end() + 1;
     // Without a Content-Length, the end of the range is unknown.
-    let bytes = Some(after - range.start()).filter(|_| after < u64::MAX);
+    let bytes = if after < u64::MAX { Some(after - range.start()) } else { None };
     let end = match api.drive().append(actor, &session, Piece::new(*range.start(), bytes, pieces)).await {
         // Another request brought the last missing piece, so this piece is already stored.
         Err(Error::Refused(Refusal::SessionClosed)) if session.record.kind == SessionKind::Concurrent => after,

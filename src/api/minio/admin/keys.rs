@@ -160,7 +160,8 @@ impl Call<'_> {
         let user = match (name.is_empty(), &self.caller.rights) {
             (true, Some(_)) => Some(self.caller.principal.access_key.as_str()),
             (true, None) => None,
-            (false, _) => Some(name).filter(|_| !is_owner),
+            (false, _) if is_owner => None,
+            (false, _) => Some(name),
         };
         self.require_for(user, action)?;
         match user {

@@ -288,12 +288,12 @@ impl Environment {
         let mut warnings = Vec::new();
         for (name, value) in self.variables {
             let protecting = PROTECTING.iter().find(|(beginning, _)| name.starts_with(beginning));
-            match protecting.filter(|_| switch(&value) != Some(false)) {
-                Some((_, advice)) => {
+            match protecting {
+                Some((_, advice)) if switch(&value) != Some(false) => {
                     bail!("{name} protects something, and is not implemented: remove it, and {advice}")
                 }
-                None if HARMLESS.iter().any(|beginning| name.starts_with(beginning)) => {}
-                None => warnings.push(format!("{name} has no equivalent, and is ignored")),
+                _ if HARMLESS.iter().any(|beginning| name.starts_with(beginning)) => {}
+                _ => warnings.push(format!("{name} has no equivalent, and is ignored")),
             }
         }
         Ok(warnings)

@@ -19,7 +19,10 @@ fn variable(key: &str) -> String {
 /// untranslated, and so cause warnings.
 pub fn translate(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
     let is_off = environment.switch(&variable("ENABLE"))? == Some(false);
-    let Some(addresses) = environment.take(ORIGIN).filter(|_| !is_off) else { return Ok(false) };
+    let Some(addresses) = environment.take(ORIGIN) else { return Ok(false) };
+    if is_off {
+        return Ok(false);
+    }
     let mut is_on = |key: &str| environment.switch(&variable(key)).map(|value| value == Some(true));
     let is_insecure = is_on("SERVER_INSECURE")?;
     let starts_tls = is_on("SERVER_STARTTLS")?;

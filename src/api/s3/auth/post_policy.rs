@@ -143,7 +143,7 @@ impl PostPolicy {
     fn add(&mut self, condition: &Value) -> Result<()> {
         match condition {
             Value::Object(pairs) => {
-                let pair = pairs.iter().next().filter(|_| pairs.len() == 1);
+                let pair = if pairs.len() == 1 { pairs.iter().next() } else { None };
                 let (field, value) = pair.ok_or_else(|| {
                     invalid("Invalid Simple-Condition: Simple-Conditions must have exactly one property specified.")
                 })?;

@@ -99,7 +99,8 @@ impl SignatureV2 {
             return Err(ErrorCode::RequestTimeTooSkewed.into());
         }
         check_parameters(request)?;
-        let time = date.filter(|_| amz_date.is_none()).unwrap_or("").to_owned();
+        let time = if amz_date.is_some() { "" } else { date.unwrap_or("") };
+        let time = time.to_owned();
         Ok(Self { access_key: access_key.to_owned(), signature: signature.to_owned(), time, is_in_query: false })
     }
 

@@ -371,8 +371,10 @@ impl PendingLogRecord {
         let total = self.facts.begun.elapsed();
         let (status, error_code) = logged.outcome.unwrap_or((self.status, self.error_code));
         let query = Query::parse(facts.uri.query().unwrap_or("")).unwrap_or_default();
-        let [referrer, agent, host] =
-            facts.headers.each_ref().map(|value| value.as_ref().filter(|_| is_main).map(HeaderValue::as_bytes));
+        let [referrer, agent, host] = facts
+            .headers
+            .each_ref()
+            .map(|value| if is_main { value.as_ref().map(HeaderValue::as_bytes) } else { None });
         let is_v4_in_query = query.get_ignore_case("X-Amz-Signature").is_some();
         let (signature, authentication) = match (facts.is_signed_in_header, is_v4_in_query, query.has("Signature")) {
             (true, ..) => (Some("SigV4"), Some("AuthHeader")),
@@ -397,7 +399,8 @@ impl PendingLogRecord {
         record.quoted(line.as_deref().map(str::as_bytes));
         record.plain(Some(status.as_str()));
         record.plain(error_code.map(|code| code.as_str()));
-        record.plain(number(self.bytes_sent).filter(|_| is_main).as_deref());
+        let bytes_sent = if is_main { number(self.bytes_sent) } else { None };
+        record.plain(bytes_sent.as_deref());
         record.plain(self.object_bytes.map(|bytes| bytes.to_string()).as_deref());
         record.plain(Some(&total.as_millis().to_string()));
         record.plain(Some(&self.turnaround.as_millis().to_string()));

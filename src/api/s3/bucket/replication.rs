@@ -356,7 +356,10 @@ async fn check_named_keys(
     restricted: Option<&RestrictedCaller>,
     rule: &ReplicationRule,
 ) -> Result<()> {
-    let Some(sender) = restricted.filter(|_| !rule.destination.region.is_empty()) else { return Ok(()) };
+    let Some(sender) = restricted else { return Ok(()) };
+    if rule.destination.region.is_empty() {
+        return Ok(());
+    }
     let keys = services.encryption.keys().await?;
     let mut usable = keys.iter().filter(|key| key.user.is_none() || key.user == sender.user());
     usable.try_for_each(|key| encryption::require_key(restricted, Action::Decrypt, Some(&key.name)))

@@ -314,7 +314,8 @@ impl SiteRequest<'_> {
         if let Some(reply) = routed(Some(status)) {
             return Ok(reply);
         }
-        if let Some(page) = error_page.filter(|_| status.is_client_error())
+        if let Some(page) = error_page
+            && status.is_client_error()
             && let Ok(mut reply) = read(self.method.clone(), page, WebsiteReadMode::Whole).await
         {
             *reply.status_mut() = status;

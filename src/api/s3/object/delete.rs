@@ -183,7 +183,7 @@ fn deleted(deletion: &Deletion, decided: Option<Result<ObjectDeleted, Refusal>>)
     let version = deleted.id_text(deletion.version);
     Ok(DeletedObject {
         delete_marker: deleted.delete_marker,
-        delete_marker_version_id: version.filter(|_| deleted.delete_marker),
+        delete_marker_version_id: if deleted.delete_marker { version } else { None },
     })
 }
 

@@ -63,7 +63,7 @@ pub async fn decide(services: &Services, request: &Request) -> Result<ReadOutcom
         ReadDecision::NotModified => return Ok(ReadOutcome::NotModified(not_modified(&found))),
         ReadDecision::Failed(condition) => return Err(S3Error::precondition_failed(condition)),
     }
-    let asked = asked.filter(|_| if_range_holds(request, &found));
+    let asked = if asked.is_some() && if_range_holds(request, &found) { asked } else { None };
     let bytes = found.object.bytes;
     let range = match (part, asked) {
         (Some(part), _) => found.part_range(part).ok_or_else(|| invalid_part(part, &found))?,
@@ -167,8 +167,10 @@ impl ObjectRead {
         if !tags.is_empty() && may(authorize::READ_TAGS) {
             reply::insert(reply, TAGGING_COUNT, tags.len().to_string());
         }
-        let retention = found.lock.retention.filter(|_| may([Action::GetObjectRetention; 2]));
-        let legal_hold = found.lock.legal_hold.filter(|_| may([Action::GetObjectLegalHold; 2]));
+        let shows_retention = found.lock.retention.is_some() && may([Action::GetObjectRetention; 2]);
+        let shows_legal_hold = found.lock.legal_hold.is_some() && may([Action::GetObjectLegalHold; 2]);
+        let retention = if shows_retention { found.lock.retention } else { None };
+        let legal_hold = if shows_legal_hold { found.lock.legal_hold } else { None };
         object_lock::write(&ObjectLock { retention, legal_hold }, reply);
         if !restricted.is_none_or(RestrictedCaller::is_owner) {
             return Ok(());

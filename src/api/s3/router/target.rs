@@ -94,7 +94,10 @@ const ACCOUNT: &str = "x-amz-account-id";
 
 /// Routes a request of S3 Control. Returns `None` for an ordinary S3 request.
 pub(crate) fn route(method: &Method, uri: &Uri, headers: &HeaderMap, query: &Query) -> Option<Result<Route>> {
-    let path = uri.path().strip_prefix(PREFIX).filter(|_| headers.contains_key(ACCOUNT))?;
+    let path = uri.path().strip_prefix(PREFIX)?;
+    if !headers.contains_key(ACCOUNT) {
+        return None;
+    }
     Some(route_path(method, path, query).map_err(S3Error::for_s3_control))
 }
 

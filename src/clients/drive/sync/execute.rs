@@ -245,7 +245,10 @@ impl OperationContext<'_> {
         // A file system without permissions must not change the executable bit with each edit.
         let then = self.trees.synced.get(key).and_then(Synced::file).map(|(_, then)| then.stamp.executable);
         let there = self.trees.remote.get(key).and_then(Remote::file).and_then(|there| there.executable);
-        let executable = there.filter(|_| then == Some(file.stamp.executable)).unwrap_or(file.stamp.executable);
+        let executable = match there {
+            Some(there) if then == Some(file.stamp.executable) => there,
+            _ => file.stamp.executable,
+        };
         let mut argument = new_revision(&self.remote.absolute(&local.path), file, over, executable)?;
         // The drive's file stops being private only if the user has changed the permissions here.
         let was_private = |(_, then): (&str, &LocalFile)| then.stamp.private == Some(true);
@@ -289,7 +292,7 @@ impl OperationContext<'_> {
     ) -> Result<File> {
         // The known chunks are those of the revision that was synced last, so only this revision can be copied from.
         // Members of a shared folder cannot copy ranges.
-        let synced = self.trees.synced.get(key).filter(|_| self.client.root().is_none());
+        let synced = if self.client.root().is_none() { self.trees.synced.get(key) } else { None };
         let base = synced.and_then(|synced| Some((synced, synced.file()?))).filter(|(_, (rev, _))| over == Some(*rev));
         let base = base.map(|(synced, (rev, then))| (Base { id: synced.id.clone(), rev: rev.to_owned() }, then));
         let known = match &base {

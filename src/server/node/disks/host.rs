@@ -436,8 +436,14 @@ impl Host {
     fn mark_failed_disks(&self) {
         let in_use = self.parts.roster.in_use();
         let works = in_use.iter().any(|node| node.failure().is_none());
-        for node in in_use.into_iter().filter(|_| works) {
-            let Some(why) = node.failure().filter(|_| !node.is_recovering()) else { continue };
+        if !works {
+            return;
+        }
+        for node in in_use {
+            let Some(why) = node.failure() else { continue };
+            if node.is_recovering() {
+                continue;
+            }
             let number = node.number().0;
             let disk = node.data_dir.display().to_string();
             tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
@@ -484,7 +490,10 @@ impl Host {
             // A node only becomes ready with the help of a majority, so a ready node is current.
             let nodes: Vec<Arc<LocalNode>> = self.up_to_date().into_iter().filter(|node| node.is_ready()).collect();
             let current: BTreeSet<NodeId> = nodes.iter().map(|node| node.number()).collect();
-            let Some(first) = nodes.first().filter(|_| current != kept) else { continue };
+            let Some(first) = nodes.first() else { continue };
+            if current == kept {
+                continue;
+            }
             kept = current.clone();
             let Some(file) = self.host_file().filter(|file| (2..=4).contains(&file.disks.len())) else { continue };
             let witness = Witness::new(first.identity.cluster, file.host());

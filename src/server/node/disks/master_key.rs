@@ -92,11 +92,14 @@ pub fn load(members: &[PathBuf], opened: &[OpenDisk]) -> Result<MasterKeys> {
 }
 
 fn copies(members: &[PathBuf]) -> Vec<String> {
+    if std::env::var_os(VARIABLE).is_some() {
+        return Vec::new();
+    }
     // A key file that other users can read is not used.
     let is_private = |file: &PathBuf| {
         !private_file::read(file).is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
     };
-    let files = members.iter().map(|data_dir| path(data_dir)).filter(|_| std::env::var_os(VARIABLE).is_none());
+    let files = members.iter().map(|data_dir| path(data_dir));
     files.filter(is_private).filter_map(|file| spare_copies::read(&file).ok()?).collect()
 }
 
@@ -152,8 +155,8 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
     let is_earlier = parsed.is_some_and(|there| keys.all().contains(&there.0));
     // An unknown key is kept aside. The operator may have written it while the right key was lost, and secrets may be
     // encrypted with it.
-    there
-        .filter(|_| !is_earlier)
+    let unknown = if is_earlier { None } else { there };
+    unknown
         .map_or(Ok(()), |text| private_file::replace(&file.with_extension("replaced"), &text))
         .and_then(|()| private_file::replace(&file, &format!("{}\n", hex::encode(newest.0))))
         .with_context(|| format!("write {}", file.display()))?;
@@ -173,7 +176,9 @@ impl MasterKeyFollower {
     /// cluster's key.
     pub async fn begin(&self) -> Result<()> {
         self.learn().await;
-        if let Some(membership) = self.node.cluster.membership().filter(|_| self.keys.is_suspect()) {
+        if let Some(membership) = self.node.cluster.membership()
+            && self.keys.is_suspect()
+        {
             // The node may have missed the change that introduced its key, and its own copy of the records may be
             // behind.
             let _refused = membership.master_key_state().await;

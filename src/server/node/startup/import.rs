@@ -27,7 +27,10 @@ const DISKS_POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
     let HostParts { config, system, metrics, roster, .. } = host.parts();
-    let Some(extension) = system.extension().filter(|_| system.is_importing()) else { return Ok(()) };
+    let Some(extension) = system.extension() else { return Ok(()) };
+    if !system.is_importing() {
+        return Ok(());
+    }
     // The import waits for the new disks, because otherwise the first disk would get all the data.
     let begun = Instant::now();
     while host.is_adding_disks() && begun.elapsed() < DISKS_WAIT_MAX {

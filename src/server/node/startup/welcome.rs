@@ -29,7 +29,10 @@ impl Welcome {
     /// Returns a text only at the start that created the credentials. The credentials themselves are only shown to a
     /// person, because the output of a service is kept in a log that others can read.
     pub fn first_credentials(&self, to_a_person: bool) -> Option<String> {
-        let credentials = self.credentials.as_ref().filter(|_| self.first_start)?;
+        if !self.first_start {
+            return None;
+        }
+        let credentials = self.credentials.as_ref()?;
         let path = root_credentials::path(&self.data_dir);
         let shown = if to_a_person { credentials_text(credentials) } else { String::new() };
         Some(format!("{shown}root's access key and secret key are kept in {} (0600)\n", path.display()))
@@ -62,9 +65,9 @@ impl Welcome {
             }
             None => String::new(),
         };
-        let trust = match self.authority.as_ref().filter(|_| self.s3_tls) {
-            Some(path) => format!("AWS_CA_BUNDLE={} ", path.display()),
-            None => String::new(),
+        let trust = match &self.authority {
+            Some(path) if self.s3_tls => format!("AWS_CA_BUNDLE={} ", path.display()),
+            _ => String::new(),
         };
         let endpoint = self.s3_url();
         [

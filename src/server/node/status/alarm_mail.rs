@@ -69,8 +69,8 @@ fn merge_reports(reports: Vec<HostReport>) -> AlarmSnapshot {
 /// Returns the name by which the mail tells alarms apart. A disk's alarm includes the disk, so that a second failed
 /// disk is reported, too. The text before the colon names the disk; the rest may change.
 fn alarm_name(alarm: &Alarm) -> String {
-    match alarm.text.split(": ").next().filter(|_| alarm.name.starts_with("OnggiDrive")) {
-        Some(disk) => format!("{}, {disk}", alarm.name),
-        None => alarm.name.clone(),
+    match alarm.text.split(": ").next() {
+        Some(disk) if alarm.name.starts_with("OnggiDrive") => format!("{}, {disk}", alarm.name),
+        _ => alarm.name.clone(),
     }
 }

@@ -280,6 +280,7 @@ impl System for HostSystem {
         let clusters: Vec<_> = nodes.iter().map(|node| node.cluster.status()).collect();
         let cluster_safety = self.roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
         let sum = |count: fn(&Chunks) -> u64| disks.iter().map(|disk| count(&disk.chunks)).sum();
+        let clock_warning = if self.clock().is_far_off() { None } else { clock::warning(self.clock()) };
         let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
@@ -287,8 +288,7 @@ impl System for HostSystem {
             uptime_seconds: self.started.elapsed().as_secs(),
             ready: problems.is_empty(),
             problems,
-            warnings: clock::warning(self.clock())
-                .filter(|_| !self.clock().is_far_off())
+            warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
                 .chain(waiting_shards(&cluster_safety))

@@ -125,7 +125,7 @@ mod tests {
         assert!(allows(&with(2), &small(), &key) && !allows(&with(5), &small(), &key));
         let limits = with(1);
         let budget = small();
-        let allowed = (0..10).filter(|_| allows(&limits, &budget, &key)).count();
+        let allowed: usize = (0..10).map(|_| usize::from(allows(&limits, &budget, &key))).sum();
         assert!((2..5).contains(&allowed) && budget.is_spent(), "{allowed}");
     }
 

@@ -110,7 +110,8 @@ impl Condition {
                 let family = if name.starts_with("Date") { Kind::Date } else { Kind::Number };
                 let order = name.strip_prefix("Date").or(name.strip_prefix("Numeric")).and_then(parse_order);
                 // `aws:EpochTime` is compared as a date or as a number.
-                let Some((order, is_negated)) = order.filter(|_| family == kind || kind == Kind::Date) else {
+                let order = if family == kind || kind == Kind::Date { order } else { None };
+                let Some((order, is_negated)) = order else {
                     return Err(not_enforced(operator, &key));
                 };
                 let parse = |value: &String| parse_number(value, family, language);
@@ -159,7 +160,8 @@ impl Condition {
                     _ => false,
                 };
                 // The owner of an account is also its root.
-                let owner = asker.user.filter(|_| self.key.name == "aws:principalarn" && asker.identity.is_none());
+                let owner =
+                    if self.key.name == "aws:principalarn" && asker.identity.is_none() { asker.user } else { None };
                 let root = owner.map(|owner| format!("arn:aws:iam::{}:root", account_id(owner)));
                 let fit = |value| patterns.iter().map(move |one| one.compare(*how, value, folds, asker, ask));
                 let fit: Vec<_> = root.as_deref().into_iter().chain([value]).flat_map(fit).collect();

@@ -241,7 +241,11 @@ impl Key {
             }
             "aws:resourceaccount" | "s3:resourceaccount" => Some(Cow::Owned(account_id(asker.owner?))),
             "aws:username" if asker.account_name.is_some() => {
-                asker.account_name.filter(|_| !(is_role && self.knows_identities)).map(Cow::Borrowed)
+                if is_role && self.knows_identities {
+                    None
+                } else {
+                    asker.account_name.map(Cow::Borrowed)
+                }
             }
             name if name.starts_with(PRINCIPAL_TAG) && !self.knows_identities => None,
             "aws:userid" if asker.user.is_none() => Some(Cow::Borrowed("anonymous")),

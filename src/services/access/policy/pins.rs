@@ -74,8 +74,10 @@ impl<'a> PinnedPolicy<'a> {
             let now = identity.map_or(id.to_owned(), |identity| identity_arn(account, &identity));
             changed.extend((now != arn).then_some((arn, now)));
         }
-        let policy = serde_json::from_str::<Value>(self.document).ok().filter(|_| !changed.is_empty());
-        let Some(mut policy) = policy else { return Ok(self.document.to_owned()) };
+        if changed.is_empty() {
+            return Ok(self.document.to_owned());
+        }
+        let Ok(mut policy) = serde_json::from_str::<Value>(self.document) else { return Ok(self.document.to_owned()) };
         for_each_principal(&mut policy, |text| {
             if let Some((_, now)) = changed.iter().find(|(arn, _)| arn == text) {
                 text.clone_from(now);
@@ -94,9 +96,9 @@ pub fn pin(view: &dyn MetadataView, document: &str) -> onggi_cluster::Result<Res
     for arn in principals_of(document) {
         if let Some(name) = arn.strip_prefix(TEAM_ARN) {
             // The name is validated, because another spelling of it could contain a line break.
-            match teams::find(view, name)?.filter(|_| check_team_name(name).is_ok()) {
-                Some(team) => pins += &format!("{arn} {}\n", team.id.0),
-                None => return Ok(Err(PolicyFault::malformed("Invalid principal in policy: there is no such team"))),
+            match teams::find(view, name)? {
+                Some(team) if check_team_name(name).is_ok() => pins += &format!("{arn} {}\n", team.id.0),
+                _ => return Ok(Err(PolicyFault::malformed("Invalid principal in policy: there is no such team"))),
             }
         }
         let Some((account, name)) = stored_name(&arn) else { continue };

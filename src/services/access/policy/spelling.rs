@@ -45,10 +45,10 @@ pub fn with_corrected_case(document: &str) -> String {
             (Some(from), b'"') if !is_escaped => {
                 let typed = &document[from..at];
                 let right = if document[at + 1..].trim_start().starts_with(':') {
-                    element = find_ignoring_case(&ELEMENTS, typed).filter(|_| depth <= 2);
+                    element = if depth <= 2 { find_ignoring_case(&ELEMENTS, typed) } else { None };
                     element
                 } else {
-                    find_ignoring_case(&EFFECTS, typed).filter(|_| element == Some("Effect"))
+                    if element == Some("Effect") { find_ignoring_case(&EFFECTS, typed) } else { None }
                 };
                 mended.replace_range(from..at, right.unwrap_or(typed));
                 start = None;

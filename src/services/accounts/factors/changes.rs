@@ -135,9 +135,11 @@ impl AccountService {
             .await?;
         tracing::info!(target: "onggi::audit", user = %user.name, %address, action = what, "account changed");
         // If this fails, the user still needs the recovery codes, and can sign in again.
-        let session = match browser.filter(|_| is_first) {
-            Some(browser) => self.open_console_after_enrolment(user.id, sign_ins + 1, browser, address).await.ok(),
-            None => None,
+        let session = match browser {
+            Some(browser) if is_first => {
+                self.open_console_after_enrolment(user.id, sign_ins + 1, browser, address).await.ok()
+            }
+            _ => None,
         };
         Ok(ChangedFactors { recovery_codes: codes, session })
     }

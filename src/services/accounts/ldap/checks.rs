@@ -136,7 +136,9 @@ impl LdapService {
             }
         }
         let unchecked = asked - answers.len();
-        if let Some(error) = problem.filter(|_| unchecked > 0) {
+        if let Some(error) = problem
+            && unchecked > 0
+        {
             tracing::warn!(unchecked, %error, "cannot ask the directory about some people, who stay as they are");
         }
         answers

@@ -17,7 +17,10 @@ impl SingleSignOn {
             claims = info;
         }
         let is_verified = !claims.get("email_verified").is_null() && !claims.has_unverified_email();
-        let Some(address) = claims.text("email").filter(|_| is_verified) else { return };
+        if !is_verified {
+            return;
+        }
+        let Some(address) = claims.text("email") else { return };
         if let Err(error) = mail::sync_address(&self.metadata, user, address).await {
             tracing::warn!(user = user.0, %error, "cannot store the mail address of a person");
         }

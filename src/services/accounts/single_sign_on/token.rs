@@ -48,7 +48,10 @@ impl<'a> Token<'a> {
         let object =
             |part: &str| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok().filter(Value::is_object);
         let parse = || {
-            let (signed, signature) = text.rsplit_once('.').filter(|_| text.len() <= BYTES_MAX)?;
+            if text.len() > BYTES_MAX {
+                return None;
+            }
+            let (signed, signature) = text.rsplit_once('.')?;
             let (header, claims) = signed.split_once('.')?;
             let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
             Some(Self { signed, signature, header: object(header)?, claims: Claims(object(claims)?) })

@@ -31,7 +31,10 @@ impl Profile {
     /// Returns the shrunk picture in sRGB if the file is in CMYK. The `image` crate would convert CMYK without the
     /// profile.
     pub(super) fn convert_cmyk(&self, bytes: &[u8], edge: u32) -> Option<DynamicImage> {
-        let inks = match image::guess_format(bytes).ok().filter(|_| self.has_colour_space(b"CMYK"))? {
+        if !self.has_colour_space(b"CMYK") {
+            return None;
+        }
+        let inks = match image::guess_format(bytes).ok()? {
             ImageFormat::Jpeg => decode_cmyk_jpeg(bytes)?,
             ImageFormat::Tiff => decode_cmyk_tiff(bytes)?,
             _ => return None,

@@ -160,8 +160,8 @@ impl TransferService {
         let lacks_space = error.kind() == ErrorKind::Full && self.drive.metadata.level() >= Level(4);
         let last_end = if lacks_space { TransferEnd::NoSpace } else { TransferEnd::Failed };
         let end = end_for_error(&error).or(is_last.then_some(last_end));
-        match end.filter(|_| !matches!(job.state, TransferState::Stopping(_))) {
-            Some(end) => {
+        match end {
+            Some(end) if !matches!(job.state, TransferState::Stopping(_)) => {
                 tracing::warn!(%error, transfer = id, "a transfer is given up");
                 self.set_state(&mut job, TransferState::Stopping(end)).await.map(|()| true)
             }
@@ -169,7 +169,7 @@ impl TransferService {
                 self.set_state(&mut job, TransferState::WaitingForSpace).await?;
                 Err(error)
             }
-            None => Err(error),
+            _ => Err(error),
         }
     }
 

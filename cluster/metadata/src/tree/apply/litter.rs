@@ -103,9 +103,10 @@ fn is_disposable_file(
     for id in candidate_originals(tree, folder, name)?.into_iter().filter(|id| *id != record.id) {
         let Some(original) = query::find(view, tree.space, &At::Entry(id))? else { continue };
         let is_its_backup = is_in_helper || is_backup_of(&name.name, &original.name.name);
-        let Some(saved) = original.record.file().filter(|_| is_its_backup && !is_temporary(&original.name.name)) else {
+        let Some(saved) = original.record.file() else { continue };
+        if !is_its_backup || is_temporary(&original.name.name) {
             continue;
-        };
+        }
         let earlier = query::revisions(view, tree.space, id, None, NEARBY)?;
         if earlier.iter().chain([&saved.head]).any(|revision| has_same_contents(revision, &file.head)) {
             return Ok(true);

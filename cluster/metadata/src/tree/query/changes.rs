@@ -74,7 +74,8 @@ pub fn changes(
             break;
         }
         rows += 1;
-        let within = page.next.within.take().filter(|_| page.next.seq == seq);
+        let unfinished = page.next.within.take();
+        let within = if page.next.seq == seq { unfinished } else { None };
         let (events, within) = match row {
             ChangeRecord::Vacated { parent, key } => (asked.removed(parent, &key)?.into_iter().collect(), None),
             ChangeRecord::Entry(entry) => asked.changed(entry, seq, within, limit - page.events.len())?,

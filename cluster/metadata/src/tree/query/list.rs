@@ -44,7 +44,7 @@ pub fn list_folder(
         last = Some(name.clone());
         entries.push((name.trim_end_matches('/').to_owned(), record));
     }
-    Ok(FolderPage { entries, next: last.filter(|_| has_more) })
+    Ok(FolderPage { entries, next: if has_more { last } else { None } })
 }
 
 /// Returns the name in an entry's key, with the slash of a folder.

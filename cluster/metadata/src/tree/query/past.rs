@@ -156,9 +156,10 @@ impl Past<'_> {
             if at == EntryId::ROOT {
                 return Ok(PastPlace::Outside(past_place));
             }
-            let Some(above) = self.current_entry(at)?.filter(|_| way.len() <= ROUTE_MAX) else {
+            let Some(above) = self.current_entry(at)? else { return Ok(PastPlace::Lost) };
+            if way.len() > ROUTE_MAX {
                 return Ok(PastPlace::Lost);
-            };
+            }
             match self.place_at_time(&above)? {
                 PlaceAtTime::At(above) => {
                     let entry = std::mem::replace(&mut at, above.parent);
@@ -217,8 +218,11 @@ impl Past<'_> {
             let page = revisions(self.view, self.space, entry, before_rev, REVISIONS)?;
             before_rev = page.last().map(|last| last.rev);
             let then = page.into_iter().find(|revision| revision.modified_ms <= self.to_ms);
-            match before_rev.filter(|_| then.is_none()) {
-                None => return Ok(then),
+            if then.is_some() {
+                return Ok(then);
+            }
+            match before_rev {
+                None => return Ok(None),
                 Some(rev) if self.level >= Level(3) => return self.bisect_revisions(entry, rev),
                 Some(_) => {}
             }

@@ -152,7 +152,7 @@ pub(crate) fn rewind_page(past: &Past<'_>, since: Since, cursor: RewindCursor, l
         let mut items = trash(past.view, past.space, Some(cursor.at), limit)?;
         let is_full = items.len() == limit;
         items.retain(|item| item.seq > since.seq);
-        let next = items.last().filter(|_| is_full && items.len() == limit).map(|item| item.seq);
+        let next = if is_full && items.len() == limit { items.last().map(|item| item.seq) } else { None };
         let entries = items.iter().map(|item| RewindEntry {
             id: item.entry.id,
             cursor: RewindCursor { at: item.seq + 1, ..cursor },

@@ -145,7 +145,7 @@ pub fn news(view: &dyn MetadataView, space: TreeSpace, after: u64, limit: usize)
         let TreeKey::Change { seq } = key else {
             return Err(Error::new(ErrorKind::Corrupt, format!("unexpected key in the feed: {key:?}")));
         };
-        last = Some(seq).filter(|_| is_cut);
+        last = is_cut.then_some(seq);
         news.extend(match row {
             ChangeRecord::Entry(entry) => Some(News::Changed(entry)),
             ChangeRecord::Vacated { parent, key } => {

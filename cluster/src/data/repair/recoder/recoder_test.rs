@@ -132,7 +132,9 @@ async fn a_body_that_cannot_be_read_holds_the_recoding_up_only_if_a_record_refer
         let record = VolumeRecord::settled(VolumeId(1), numbers(1..=3), 2);
         nodes.set_volume(&record);
         let blob = layout_of(&nodes.node(1).put(&body(CHUNK, 1)).await.expect("is stored")).blob;
-        nodes.all().filter(|_| is_referenced).for_each(|node| node.name(blob));
+        if is_referenced {
+            nodes.all().for_each(|node| node.name(blob));
+        }
         for shard in [0, 1] {
             nodes.node(u64::from(shard) + 1).engine.chunk_store().free(blob.shard(shard)).await.expect("frees");
         }

@@ -251,7 +251,7 @@ async fn list_trash(
     let mut items = api.drive().trash(actor, before, limit + 1).await?;
     let has_more = items.len() > limit;
     items.truncate(limit);
-    let next = items.last().filter(|_| has_more).map(|last| last.seq.to_string());
+    let next = if has_more { items.last().map(|last| last.seq.to_string()) } else { None };
     let stood_there = |item: &&TrashRecord| parent.is_none_or(|parent| *parent == At::Entry(item.parent));
     let files = items.iter().filter(|item| !item.purging).filter(stood_there).map(GoogleFile::in_trash);
     let files = files.filter(|file| query.is_met(file)).collect();

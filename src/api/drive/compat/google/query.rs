@@ -123,7 +123,7 @@ impl Condition {
             Self::Text(TextField::MimeType, TextOperator::Contains, text) => file.mime_type.contains(text.as_str()),
             Self::Time(field, operator, time) => {
                 // A folder has no modification time: its creation time counts.
-                let modified = file.modified_time.as_ref().filter(|_| *field == TimeField::Modified);
+                let modified = if *field == TimeField::Modified { file.modified_time.as_ref() } else { None };
                 let of_file = modified.unwrap_or(&file.created_time);
                 match operator {
                     TimeOperator::Is => of_file == time,
@@ -341,7 +341,7 @@ impl Order {
         let has_more = placed.len() > limit;
         placed.truncate(limit);
         let (places, files): (Vec<FileSortKey>, Vec<GoogleFile>) = placed.into_iter().unzip();
-        (files, places.into_iter().last().filter(|_| has_more))
+        (files, if has_more { places.into_iter().last() } else { None })
     }
 
     /// Returns a file's sort key. Its parts are formatted so that they can be compared as text.

@@ -74,7 +74,7 @@ pub async fn list(
     Ok(Json(RevisionList {
         kind: "drive#revisionList",
         revisions: found.revisions.iter().map(GoogleRevision::new).collect(),
-        next_page_token: last.filter(|_| found.has_more),
+        next_page_token: if found.has_more { last } else { None },
     }))
 }
 

@@ -131,7 +131,9 @@ fn space_deletion_error(asked: &DavRequest<'_>) -> DriveError {
 
 /// Cleans up after a path was deleted or moved away: ends its locks, and removes an empty folder of temporary files.
 async fn clean_up_vacated(asked: &DavRequest<'_>, path: &TreePath) -> Result<()> {
-    if let Some(folder) = path.first().filter(|_| asked.is_in_mount(MountKind::Drafts)) {
+    if let Some(folder) = path.first()
+        && asked.is_in_mount(MountKind::Drafts)
+    {
         asked.drive.remove_empty_draft_folder(&asked.actor, folder).await;
     }
     asked.end_locks(path).await
@@ -178,7 +180,7 @@ pub async fn copy_or_move(asked: &DavRequest<'_>, from: TreePath) -> Result<Resp
     asked.check_if(&from).await?;
     there.check_held(&[(&to, ChangeKind::Replace)]).await?;
     asked.check_held(is_move.then_some((&from, ChangeKind::Replace)).as_slice()).await?;
-    let replaced = standing.filter(|_| !is_respelled);
+    let replaced = if is_respelled { None } else { standing };
     if replaced.is_some() && asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F")) {
         return Err(precondition_failed("the destination exists"));
     }
@@ -243,7 +245,8 @@ async fn replace(
     if there.is_in_mount(MountKind::Hidden) {
         mode = WriteMode::Replace(WriteCondition::None);
     } else if let Some(replaced) = replaced {
-        match replaced.record.file().filter(|_| is_across && !source.record.is_folder()) {
+        let replaced_file = if is_across && !source.record.is_folder() { replaced.record.file() } else { None };
+        match replaced_file {
             Some(file) => mode = WriteMode::Replace(WriteCondition::MustMatch(vec![file.head.etag])),
             None if there.mount.as_ref().is_some_and(|mount| mount.is_top(&to)) => {
                 return Err(forbidden("what others share with you cannot be replaced"));

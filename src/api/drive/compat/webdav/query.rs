@@ -202,7 +202,8 @@ impl Field {
 /// Parses a date into seconds. iOS writes its earliest date in local mean time, whose offset has seconds.
 fn seconds(text: &str) -> Option<u64> {
     let ms = text_form::parse_time(text).or_else(|| text_form::parse_time(text.rsplit_once(':')?.0));
-    ms.filter(|_| text.len() > 19 || !text.contains(':')).map(|ms| ms / 1000).or_else(|| parse_http_date(text))
+    let ms = if text.len() > 19 || !text.contains(':') { ms } else { None };
+    ms.map(|ms| ms / 1000).or_else(|| parse_http_date(text))
 }
 
 impl Condition {

@@ -42,9 +42,10 @@ const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// a password, and gives up if the connection closes before that.
 pub async fn drain_unauthenticated(headers: &HeaderMap, body: Body) {
     let is_sent = request::content_length(headers).is_some_and(|bytes| bytes <= DRAIN_BYTES_MAX);
-    let Some(_permit) = DRAIN_PERMITS.try_acquire().ok().filter(|_| is_sent && !headers.contains_key(EXPECT)) else {
+    if !is_sent || headers.contains_key(EXPECT) {
         return;
-    };
+    }
+    let Ok(_permit) = DRAIN_PERMITS.try_acquire() else { return };
     let mut pieces = request::pieces(body);
     let mut end = Instant::now() + DRAIN_PAUSE_MAX;
     while let Ok(Some(Ok(piece))) = timeout_at(end, pieces.next()).await {

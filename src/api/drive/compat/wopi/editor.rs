@@ -103,7 +103,9 @@ fn parse(document: &str) -> Result<Actions, BoxError> {
         };
         let [name, ending, template] = ["name", "ext", "urlsrc"].map(|name| attribute(&element, name));
         let is_wanted = !ending.is_empty() && ["edit", "view", "view_comment"].contains(&name.as_str());
-        if let Some(action) = Action::new(template).filter(|_| is_wanted) {
+        if let Some(action) = Action::new(template)
+            && is_wanted
+        {
             let of_type = actions.entry(ending.to_lowercase()).or_default();
             if name == "edit" { &mut of_type.edit } else { &mut of_type.view }.get_or_insert(action);
         }

@@ -371,7 +371,10 @@ impl World {
                 }
                 self.given_up.extend(existing.as_ref().and_then(|node| node.contents));
                 // As editors do: written in place, or put in the place of the old one.
-                let inode = existing.filter(|_| !anew).map_or(fresh * 100 + 99, |node| node.inode);
+                let inode = match existing {
+                    Some(node) if !anew => node.inode,
+                    _ => fresh * 100 + 99,
+                };
                 self.written.insert(fresh as Contents);
                 disk.insert(path, Node { inode, contents: Some(fresh as Contents) });
             }
