@@ -243,11 +243,14 @@ impl Member {
     pub fn wipe(&mut self, keeping: &str) {
         self.kill();
         for entry in std::fs::read_dir(&self.data_dirs[0]).unwrap().map(Result::unwrap) {
+            if entry.file_name() == keeping {
+                continue;
+            }
             let path = entry.path();
-            match path.is_dir() {
-                _ if entry.file_name() == keeping => {}
-                true => std::fs::remove_dir_all(path).unwrap(),
-                false => std::fs::remove_file(path).unwrap(),
+            if path.is_dir() {
+                std::fs::remove_dir_all(path).unwrap();
+            } else {
+                std::fs::remove_file(path).unwrap();
             }
         }
     }

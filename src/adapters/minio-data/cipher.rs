@@ -51,7 +51,8 @@ impl Key {
     }
 
     pub fn open(self, cipher: Cipher, nonce: &[u8], associated: &[u8], mut sealed: Vec<u8>) -> Result<Vec<u8>> {
-        let (key, wrong) = (self.for_cipher(cipher)?, |_| anyhow!("the key is wrong, or the data is damaged"));
+        let key = self.for_cipher(cipher)?;
+        let wrong = |_| anyhow!("the key is wrong, or the data is damaged");
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(wrong)?;
         let bytes = key.open_in_place(nonce, Aad::from(associated), &mut sealed).map_err(wrong)?.len();
         sealed.truncate(bytes);

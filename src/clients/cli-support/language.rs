@@ -15,9 +15,10 @@ static CHOSEN: OnceLock<Language> = OnceLock::new();
 #[macro_export]
 macro_rules! say {
     ($english:literal, $korean:literal $(, $argument:expr)* $(,)?) => {
-        match $crate::language::is_korean() {
-            false => format!($english $(, $argument)*),
-            true => format!($korean $(, $argument)*),
+        if $crate::language::is_korean() {
+            format!($korean $(, $argument)*)
+        } else {
+            format!($english $(, $argument)*)
         }
     };
 }

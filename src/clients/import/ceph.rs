@@ -183,7 +183,8 @@ impl<'a> Ceph<'a> {
 
     async fn import_user(&self, uid: &str, report: &Report) -> Result<()> {
         let there: CephUser = self.ask(Call::new(Method::GET, "/admin/user").query("uid", uid)).await?;
-        let (user, named) = (self.user(uid).await?, format!("user {uid}"));
+        let user = self.user(uid).await?;
+        let named = format!("user {uid}");
         let known = self.list_keys(&user).await?;
         let is_enabled = |key: &CephKey| there.suspended == 0 && key.active != Some(false);
         for key in known.iter().filter(|key| key.enabled && key.description == IMPORTED) {

@@ -49,9 +49,10 @@ section! {
     }
     problems: |traces| {
         let is_web = |url: &String| url.parse().is_ok_and(|url: http::Uri| matches!(url.scheme_str(), Some("http" | "https")));
-        match traces.url.iter().all(is_web) {
-            true => Vec::new(),
-            false => vec!["`traces.url` must be a URL like `http://collector.example:4318`".into()],
+        if traces.url.iter().all(is_web) {
+            Vec::new()
+        } else {
+            vec!["`traces.url` must be a URL like `http://collector.example:4318`".into()]
         }
     }
 }

@@ -17,8 +17,9 @@ section! {
         /// PEM file with a certificate authority to trust besides the system's.
         ca: Option<PathBuf> = None;
     }
-    problems: |vault| match vault.url.is_some() == vault.token_file.is_some() {
-        true => Vec::new(),
-        false => vec!["`vault.url` and `vault.token_file` need each other: set both or neither".into()],
+    problems: |vault| if vault.url.is_some() == vault.token_file.is_some() {
+        Vec::new()
+    } else {
+        vec!["`vault.url` and `vault.token_file` need each other: set both or neither".into()]
     }
 }

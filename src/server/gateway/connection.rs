@@ -238,14 +238,18 @@ async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
             ended = connection.as_mut() => return ended.map_err(BoxError::from),
             () = poll_fn(|cx| activity.poll_closed(cx)) => return Ok(()),
             () = stop.cancelled(), if !stopping => {}
-            _ = check.tick() => match activity.expired(bounds, stopping) {
-                false if !stopping && may_be_displaced() && crowd.should_evict(activity) => {}
-                false => continue,
-                true if stopping || !activity.is_idle() => return Ok(()),
-                // A request may be on its way: a graceful shutdown tells an HTTP/2 client whether it will still be
-                // answered.
-                true => activity.touch(),
-            },
+            _ = check.tick() => {
+                if activity.expired(bounds, stopping) {
+                    if stopping || !activity.is_idle() {
+                        return Ok(());
+                    }
+                    // A request may be on its way: a graceful shutdown tells an HTTP/2 client whether it will still be
+                    // answered.
+                    activity.touch();
+                } else if stopping || !may_be_displaced() || !crowd.should_evict(activity) {
+                    continue;
+                }
+            }
         }
         stopping = true;
         graceful_shutdown(connection.as_mut());

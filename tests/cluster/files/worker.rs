@@ -195,9 +195,10 @@ impl Worker {
 
     fn any_entry(&mut self) -> Option<String> {
         let folders = self.folders();
-        match self.random.random() {
-            true if !folders.is_empty() => Some(folders[self.random.random_range(0..folders.len())].clone()),
-            _ => self.any_file().map(|(path, _)| path),
+        if self.random.random::<bool>() && !folders.is_empty() {
+            Some(folders[self.random.random_range(0..folders.len())].clone())
+        } else {
+            self.any_file().map(|(path, _)| path)
         }
     }
 

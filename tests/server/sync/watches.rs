@@ -31,7 +31,8 @@ async fn runs_out_of(what: &str, limit: usize, held: usize) {
         return onggi_not_tested::not_tested!("a sync without inotify {what} (needs user namespaces)");
     }
     let node = Node::start(&[]);
-    let (ana, laptop) = (Client::for_user(&node, "ana").await, Machine::for_user(&node, "ana", "laptop"));
+    let ana = Client::for_user(&node, "ana").await;
+    let laptop = Machine::for_user(&node, "ana", "laptop");
     (1..=FOLDERS).for_each(|number| fs::create_dir(laptop.at(&format!("{number:02}"))).unwrap());
     let plain = laptop.sync_command();
     let log = laptop.home().join("log");

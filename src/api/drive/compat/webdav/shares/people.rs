@@ -181,14 +181,14 @@ impl ShareCall<'_> {
     pub(super) async fn sharees(&self) -> Result<Value> {
         let typed = self.field("search").unwrap_or("").trim();
         let shares = self.api.shares();
-        let (users, teams) = match self.api.suggests_users() {
-            _ if typed.is_empty() || self.field("page").is_some_and(|page| page != "1") => (Vec::new(), Vec::new()),
-            true => (shares.suggest(self.user, typed).await?, shares.suggest_teams(typed).await?),
-            false => {
-                let mut teams = shares.suggest_teams(typed).await?;
-                teams.retain(|name| name == typed);
-                (vec![typed.to_owned()], teams)
-            }
+        let (users, teams) = if typed.is_empty() || self.field("page").is_some_and(|page| page != "1") {
+            (Vec::new(), Vec::new())
+        } else if self.api.suggests_users() {
+            (shares.suggest(self.user, typed).await?, shares.suggest_teams(typed).await?)
+        } else {
+            let mut teams = shares.suggest_teams(typed).await?;
+            teams.retain(|name| name == typed);
+            (vec![typed.to_owned()], teams)
         };
         let lists = |is_exact: bool| {
             let mut lists: Value = SHAREE_KINDS.into_iter().map(|kind| (kind, json!([]))).collect();
