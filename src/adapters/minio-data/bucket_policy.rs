@@ -67,17 +67,20 @@ mod tests {
 
     use super::translated;
 
-    fn of(effect: &str, actions: Value) -> Option<String> {
+    fn translate_statement(effect: &str, actions: Value) -> Option<String> {
         let statement = json!({"Effect": effect, "Principal": "*", "Action": actions, "Resource": "arn:aws:s3:::a/*"});
         translated(json!({"Statement": [statement]}).to_string().as_bytes())
     }
 
     #[test]
     fn only_what_would_change_its_meaning_is_changed_and_always_alike() {
-        assert_eq!((of("Allow", json!("s3:PutObject")), of("Allow", json!("s3:Get*"))), (None, None));
-        let denied = of("Deny", json!(["s3:GetObject", "s3:DeleteObject"])).unwrap();
+        assert_eq!(
+            (translate_statement("Allow", json!("s3:PutObject")), translate_statement("Allow", json!("s3:Get*"))),
+            (None, None)
+        );
+        let denied = translate_statement("Deny", json!(["s3:GetObject", "s3:DeleteObject"])).unwrap();
         assert!(denied.contains("s3:GetObjectVersion") && denied.contains("s3:DeleteObjectVersion"), "{denied}");
-        assert_eq!(of("Deny", json!(["s3:DeleteObject", "s3:GetObject"])).unwrap(), denied);
+        assert_eq!(translate_statement("Deny", json!(["s3:DeleteObject", "s3:GetObject"])).unwrap(), denied);
         assert_eq!(translated(denied.as_bytes()), None);
     }
 }

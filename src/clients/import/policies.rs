@@ -147,7 +147,7 @@ mod tests {
 
     use super::{PolicyComparison, compare, compare_with_existing, is_custom, stored_built_in};
 
-    fn of(effect: &str, actions: &[&str]) -> Value {
+    fn bucket_statement(effect: &str, actions: &[&str]) -> Value {
         json!({ "Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::jars/*"] })
     }
 
@@ -157,8 +157,9 @@ mod tests {
 
     #[test]
     fn the_order_and_the_grouping_of_actions_do_not_matter() {
-        let here = as_stored(&[of("Allow", &["s3:GetObject", "s3:PutObject"])]);
-        let wanted = as_stored(&[of("Allow", &["s3:PutObject"]), of("Allow", &["s3:GetObject"])]);
+        let here = as_stored(&[bucket_statement("Allow", &["s3:GetObject", "s3:PutObject"])]);
+        let wanted =
+            as_stored(&[bucket_statement("Allow", &["s3:PutObject"]), bucket_statement("Allow", &["s3:GetObject"])]);
         assert_eq!(compare(&here, &wanted).unwrap(), PolicyComparison::Same);
         let exported = as_stored(&[
             json!({ "Effect": "Allow", "Action": ["admin:*"] }),
@@ -173,15 +174,15 @@ mod tests {
 
     #[test]
     fn a_policy_that_allows_more_or_denies_less_is_another() {
-        let read = of("Allow", &["s3:GetObject"]);
+        let read = bucket_statement("Allow", &["s3:GetObject"]);
         let plain = as_stored(std::slice::from_ref(&read));
         assert_eq!(
-            compare(&as_stored(&[read.clone(), of("Allow", &["admin:*"])]), &plain).unwrap(),
+            compare(&as_stored(&[read.clone(), bucket_statement("Allow", &["admin:*"])]), &plain).unwrap(),
             PolicyComparison::Other
         );
         for denied in ["admin:CreateUser", "s3:PutObject"] {
             assert_eq!(
-                compare(&plain, &as_stored(&[read.clone(), of("Deny", &[denied])])).unwrap(),
+                compare(&plain, &as_stored(&[read.clone(), bucket_statement("Deny", &[denied])])).unwrap(),
                 PolicyComparison::Other
             );
         }
@@ -190,8 +191,8 @@ mod tests {
     #[test]
     fn a_redefinition_replaces_a_built_in_policy_that_nobody_has_changed() {
         let usual = stored_built_in("readwrite").unwrap();
-        let narrow = as_stored(&[of("Allow", &["s3:*"])]);
-        let changed = as_stored(&[of("Allow", &["s3:GetObject"])]);
+        let narrow = as_stored(&[bucket_statement("Allow", &["s3:*"])]);
+        let changed = as_stored(&[bucket_statement("Allow", &["s3:GetObject"])]);
         assert!(is_custom("readwrite", &narrow).unwrap() && !is_custom("readwrite", &usual).unwrap());
         let standings =
             [&usual, &narrow, &changed].map(|here| compare_with_existing("readwrite", here, &narrow).unwrap());
@@ -213,11 +214,15 @@ mod tests {
     #[test]
     fn what_an_earlier_release_imported_is_updated() {
         let keys = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
-        let denial = of("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
-        let here = json!({ "Statement": [keys, of("Allow", &["s3:*"]), denial] }).to_string();
-        let mut written = vec![of("Allow", &["s3:*"]), of("Deny", &["s3:DeleteObject"]), of("Deny", &["admin:*"])];
+        let denial = bucket_statement("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
+        let here = json!({ "Statement": [keys, bucket_statement("Allow", &["s3:*"]), denial] }).to_string();
+        let mut written = vec![
+            bucket_statement("Allow", &["s3:*"]),
+            bucket_statement("Deny", &["s3:DeleteObject"]),
+            bucket_statement("Deny", &["admin:*"]),
+        ];
         assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Outdated);
-        written.push(of("Deny", &["s3:PutObject"]));
+        written.push(bucket_statement("Deny", &["s3:PutObject"]));
         assert_eq!(compare(&here, &as_stored(&written)).unwrap(), PolicyComparison::Other);
     }
 }

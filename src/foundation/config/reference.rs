@@ -49,28 +49,28 @@ pub fn markdown() -> String {
 }
 
 fn sections() -> [(&'static str, &'static str); 18] {
-    fn of<S: Section>() -> (&'static str, &'static str) {
+    fn name_and_about<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
     [
-        of::<super::NodeConfig>(),
-        of::<super::S3Config>(),
-        of::<super::WebConfig>(),
-        of::<super::TlsConfig>(),
-        of::<super::GatewayConfig>(),
-        of::<super::StorageConfig>(),
-        of::<super::ClusterConfig>(),
-        of::<super::DriveConfig>(),
-        of::<super::OfficeConfig>(),
-        of::<super::RegionsConfig>(),
-        of::<super::MailConfig>(),
-        of::<super::NotificationsConfig>(),
-        of::<super::OidcConfig>(),
-        of::<super::LdapConfig>(),
-        of::<super::VaultConfig>(),
-        of::<super::ObservabilityConfig>(),
-        of::<super::AuditConfig>(),
-        of::<super::TracesConfig>(),
+        name_and_about::<super::NodeConfig>(),
+        name_and_about::<super::S3Config>(),
+        name_and_about::<super::WebConfig>(),
+        name_and_about::<super::TlsConfig>(),
+        name_and_about::<super::GatewayConfig>(),
+        name_and_about::<super::StorageConfig>(),
+        name_and_about::<super::ClusterConfig>(),
+        name_and_about::<super::DriveConfig>(),
+        name_and_about::<super::OfficeConfig>(),
+        name_and_about::<super::RegionsConfig>(),
+        name_and_about::<super::MailConfig>(),
+        name_and_about::<super::NotificationsConfig>(),
+        name_and_about::<super::OidcConfig>(),
+        name_and_about::<super::LdapConfig>(),
+        name_and_about::<super::VaultConfig>(),
+        name_and_about::<super::ObservabilityConfig>(),
+        name_and_about::<super::AuditConfig>(),
+        name_and_about::<super::TracesConfig>(),
     ]
 }
 

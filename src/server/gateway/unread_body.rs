@@ -238,22 +238,22 @@ mod tests {
         response.headers().get("connection").is_some_and(|value| value == "close")
     }
 
-    fn of_bytes(bytes: usize) -> Full<Bytes> {
+    fn body_with_length(bytes: usize) -> Full<Bytes> {
         Full::new(Bytes::from(vec![b'x'; bytes]))
     }
 
     #[tokio::test]
     async fn a_small_body_is_read_and_the_connection_goes_on() {
-        assert!(!closes(put(of_bytes(1)), 412).await);
-        assert!(!closes(put(of_bytes(1)), 200).await);
-        assert!(!closes(put(of_bytes(DRAINED_BYTES_MAX as usize)), 503).await);
+        assert!(!closes(put(body_with_length(1)), 412).await);
+        assert!(!closes(put(body_with_length(1)), 200).await);
+        assert!(!closes(put(body_with_length(DRAINED_BYTES_MAX as usize)), 503).await);
     }
 
     #[tokio::test]
     async fn an_answer_before_any_other_body_ends_the_connection() {
-        assert!(closes(put(of_bytes(DRAINED_BYTES_MAX as usize + 1)), 200).await);
-        assert!(closes(put(of_bytes(DRAINED_BYTES_MAX as usize + 1)), 412).await);
-        let mut held_back = put(of_bytes(1));
+        assert!(closes(put(body_with_length(DRAINED_BYTES_MAX as usize + 1)), 200).await);
+        assert!(closes(put(body_with_length(DRAINED_BYTES_MAX as usize + 1)), 412).await);
+        let mut held_back = put(body_with_length(1));
         held_back.headers_mut().insert("expect", HeaderValue::from_static("100-continue"));
         assert!(closes(held_back, 412).await);
         let of_unknown_length =
@@ -282,16 +282,16 @@ mod tests {
 
     #[tokio::test]
     async fn other_connections_are_used_again() {
-        assert!(!closes(put(of_bytes(0)), 200).await);
-        assert!(!closes(put(of_bytes(0)), 404).await);
-        let mut http2 = put(of_bytes(1 << 20));
+        assert!(!closes(put(body_with_length(0)), 200).await);
+        assert!(!closes(put(body_with_length(0)), 404).await);
+        let mut http2 = put(body_with_length(1 << 20));
         *http2.version_mut() = Version::HTTP_2;
         assert!(!closes(http2, 412).await);
     }
 
     #[tokio::test]
     async fn a_body_that_was_read_before_the_refusal_is_no_reason() {
-        let (request, unread) = UnreadBody::wrap_request(put(of_bytes(1 << 20)));
+        let (request, unread) = UnreadBody::wrap_request(put(body_with_length(1 << 20)));
         assert_eq!(request.into_body().collect().await.unwrap().to_bytes().len(), 1 << 20);
         let mut response = Response::builder().status(400).body(()).unwrap();
         unread.settle(&mut response).await;

@@ -98,7 +98,7 @@ impl AccountService {
     }
 
     pub async fn password_source(&self, user: UserId) -> Result<PasswordSource> {
-        Ok(match self.metadata.read_system(move |view| person::of_user(view, user)).await? {
+        Ok(match self.metadata.read_system(move |view| person::find_by_user(view, user)).await? {
             Some(record) if record.directory_id().is_none() => PasswordSource::Provider,
             Some(_) if self.ldap.is_some() => PasswordSource::Directory,
             _ => PasswordSource::Local,

@@ -139,7 +139,7 @@ impl LdapService {
     /// Returns the person record of a user, who may come from the directory or from single sign-on.
     async fn record_of_user(&self, user: Option<UserId>) -> Result<Option<PersonRecord>> {
         let Some(user) = user else { return Ok(None) };
-        self.metadata.read_system(move |view| person::of_user(view, user)).await
+        self.metadata.read_system(move |view| person::find_by_user(view, user)).await
     }
 
     async fn profile(&self, connection: &mut Connection, person: Person) -> onggi_ldap::Result<Profile> {

@@ -1,9 +1,8 @@
-//! Persons: users for whom an identity provider or an LDAP directory vouches (docs/cookbook/single-sign-on.md,
-//! docs/ldap.md).
-//! Owns: which user a subject is, and when the provider's word disables or enables it.
-//! Does not own: asking the provider (services).
-//! Cost: `unchecked` and `of_directory` are linear in all persons.
-//! Invariant: the provider enables only a user that it has disabled itself, and only by a later word.
+//! Persons are users whom an identity provider or an LDAP directory authenticates (docs/cookbook/single-sign-on.md,
+//! docs/ldap.md). This module maps subjects to users, and disables or enables a user according to the provider's
+//! verdict. The services query the provider.
+//! Cost: `unchecked` and `list_in_directory` are linear in all persons.
+//! Invariant: the provider enables only a user that it has disabled itself, and only by a later verdict.
 
 use std::ops::ControlFlow;
 
@@ -173,7 +172,7 @@ fn link(draft: &mut Draft<'_>, user: UserId, subject: &str) -> Decision<Outcome>
     if draft.get::<UserId>(&SystemSpace.subject(subject))?.is_some_and(|holder| holder != user) {
         return Err(Refusal::UserExists.into());
     }
-    let before = of_user(draft.view(), user)?;
+    let before = find_by_user(draft.view(), user)?;
     delete(draft, user)?;
     let mut person = attach(draft, user, subject)?;
     if let Some(before) = before {
@@ -285,12 +284,12 @@ pub fn person_of(view: &dyn MetadataView, subject: &str) -> Result<Option<Person
     }
 }
 
-pub fn of_user(view: &dyn MetadataView, user: UserId) -> Result<Option<PersonRecord>> {
+pub fn find_by_user(view: &dyn MetadataView, user: UserId) -> Result<Option<PersonRecord>> {
     record(view, &SystemSpace.person(user))
 }
 
 /// Returns all persons of the directory, with their users.
-pub fn of_directory(view: &dyn MetadataView) -> Result<Vec<(PersonRecord, UserRecord)>> {
+pub fn list_in_directory(view: &dyn MetadataView) -> Result<Vec<(PersonRecord, UserRecord)>> {
     let mut persons = Vec::new();
     view.scan(SystemSpace.persons().bounds(), &mut |_, value| {
         persons.push(PersonRecord::from_bytes(value));
@@ -411,7 +410,7 @@ mod tests {
         vouch(&mut group, "https://ldap 1", "ben", false, 1);
         let due = unchecked(&group.records, LATER_MS, 1).unwrap();
         assert_eq!(due.iter().map(|person| person.user).collect::<Vec<_>>(), [UserId(3)]);
-        let known = of_directory(&group.records).unwrap();
+        let known = list_in_directory(&group.records).unwrap();
         let known: Vec<_> = known.iter().map(|(person, user)| (person.directory_id(), user.id)).collect();
         assert_eq!(known, [(Some("entryuuid:31"), ANN)]);
     }

@@ -60,7 +60,7 @@ fn measure_accounts(bed: &mut Bed) {
         account::factor::needs_second_factor(view, ANN);
         account::query::grant(view, owner(), GrantId(1));
         person::person_of(view, "ann");
-        person::of_user(view, ANN);
+        person::find_by_user(view, ANN);
         iam::limited_key(view, "u001");
         iam::iam_user(view, ANN, "u001");
         iam::iam_identity(view, ANN, "u001");
@@ -78,7 +78,7 @@ fn measure_accounts(bed: &mut Bed) {
         account::query::access_keys(view, ANN);
         account::query::grants(view, owner());
         person::unchecked(view, 0, PAGE);
-        person::of_directory(view);
+        person::list_in_directory(view);
         iam::limited_keys(view, ANN);
         iam::attachments(view, ANN, &["policy/all".to_owned()]);
     }

@@ -102,7 +102,7 @@ mod tests {
         hasher.finish().value
     }
 
-    fn of_parts(algorithm: ChecksumAlgorithm, kind: ChecksumType, parts: &[&[u8]]) -> Option<Vec<u8>> {
+    fn combine_parts(algorithm: ChecksumAlgorithm, kind: ChecksumType, parts: &[&[u8]]) -> Option<Vec<u8>> {
         let values: Vec<Vec<u8>> = parts.iter().map(|part| value(algorithm, part)).collect();
         let listed = values.iter().zip(parts).map(|(value, part)| (value.as_slice(), part.len() as u64));
         combine(algorithm, kind, listed)
@@ -120,8 +120,8 @@ mod tests {
                 ChecksumAlgorithm::Crc64Nvme => (Some(of_joined), None),
                 _ => (None, Some(of_values)),
             };
-            let full = of_parts(algorithm, ChecksumType::FullObject, &parts);
-            let composite = of_parts(algorithm, ChecksumType::Composite, &parts);
+            let full = combine_parts(algorithm, ChecksumType::FullObject, &parts);
+            let composite = combine_parts(algorithm, ChecksumType::Composite, &parts);
             assert_eq!((full, composite), expected, "{algorithm:?}");
         }
     }

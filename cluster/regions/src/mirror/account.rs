@@ -36,7 +36,7 @@ impl Account {
         let mut password = account::query::password(view, user.id)?.map(|password| password.hash);
         // A user whom the directory has adopted still has the hash of an earlier password, which no longer signs in
         // here.
-        let person = account::person::of_user(view, user.id)?;
+        let person = account::person::find_by_user(view, user.id)?;
         let is_of_directory = person.is_some_and(|person| person.directory_id().is_some());
         if is_of_directory || account::factor::needs_second_factor(view, user.id)? {
             password = password.as_ref().map(unmatchable);

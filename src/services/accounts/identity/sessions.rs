@@ -318,7 +318,7 @@ fn has_password_session_ended(
         return Ok(true);
     }
     let Some(SessionRole { account, links: Some(links), .. }) = role else { return Ok(false) };
-    let groups = person::of_user(view, user)?.map(|record| record.iam_groups).unwrap_or_default();
+    let groups = person::find_by_user(view, user)?.map(|record| record.iam_groups).unwrap_or_default();
     let has_left = links.iter().any(|link| !groups.contains(link));
     Ok(has_left || group_links::lacks_denial(view, UserId(*account), &groups, links)?)
 }

@@ -55,7 +55,7 @@ impl LdapService {
     }
 
     async fn check_all(&self) -> Result<()> {
-        let persons = self.metadata.read_system(person::of_directory).await?;
+        let persons = self.metadata.read_system(person::list_in_directory).await?;
         let is_nobody_known = persons.is_empty();
         let mut answers = self.query_people(persons.clone()).await;
         let first = self.count_absences(&answers).await?;
