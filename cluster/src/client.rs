@@ -2,11 +2,11 @@
 //! request IDs and times, and limits concurrent proposals. `proposer` finds the leader, `reader` gets a state to read,
 //! `raft` does consensus, and `apply` decides what a change means.
 
-mod admission;
 pub mod bucket_steps;
 pub mod disk_roles;
 mod held_view;
 pub(crate) mod placement;
+mod proposal_checks;
 mod proposer;
 mod quota;
 mod reader;
@@ -40,8 +40,8 @@ use crate::metadata::notification::EventRequest;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 
-pub(crate) use admission::ProposalAdmission;
 pub use held_view::HeldView;
+pub(crate) use proposal_checks::ProposalAdmission;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;
 

@@ -26,7 +26,7 @@ use super::drive;
 use super::error::{Error, Result};
 use super::metadata_access::MetadataAccess;
 use super::name::BucketName;
-use crate::access::admission::{self, PolicyService};
+use crate::access::authorization::{self, PolicyService};
 use crate::access::principal::Principal;
 
 #[derive(Clone)]
@@ -176,7 +176,7 @@ impl BucketService {
 
     /// Returns all buckets of the caller, with their counters.
     pub async fn summaries(&self, principal: &Principal) -> Result<Vec<BucketSummary>> {
-        admission::authorize(principal, principal.user)?;
+        authorization::authorize(principal, principal.user)?;
         let mut summaries: Vec<BucketSummary> = Vec::new();
         loop {
             let after = summaries.last().map(|last| last.bucket.name.clone());
@@ -188,7 +188,7 @@ impl BucketService {
             let page = page.await?;
             let is_last = page.len() < SUMMARIES_PAGE;
             summaries.extend(page.into_iter().map(|(bucket, (counters, access))| {
-                let is_public = admission::is_public(principal.user, &bucket, access);
+                let is_public = authorization::is_public(principal.user, &bucket, access);
                 BucketSummary { bucket, counters, is_public }
             }));
             if is_last {
@@ -199,7 +199,7 @@ impl BucketService {
 
     /// Returns the bytes of the caller's buckets on each of the last `days`.
     pub async fn usage(&self, principal: &Principal, days: u64) -> Result<History> {
-        admission::authorize(principal, principal.user)?;
+        authorization::authorize(principal, principal.user)?;
         let now_ms = recent::unix_ms(SystemTime::now());
         let read =
             self.metadata.read_keys(principal.user, move |view, owner| usage::history(view, owner, now_ms, days));

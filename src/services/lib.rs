@@ -33,7 +33,7 @@ pub use objects::found::{FoundObject, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::admission::PolicyService;
+use access::authorization::PolicyService;
 use accounts::AccountService;
 use accounts::handover::HandoverService;
 use accounts::identity::IdentityService;

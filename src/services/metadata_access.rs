@@ -27,7 +27,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{BlobWriter, DataClient, DataKey, HeldView, MetadataClient, Route};
 use onggi_types::format::Level;
 
-use crate::access::admission::authorize;
+use crate::access::authorization::authorize;
 use crate::access::principal::Principal;
 use crate::access::standing;
 use crate::error::{Error, Result};

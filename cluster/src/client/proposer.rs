@@ -8,8 +8,8 @@ use bytes::Bytes;
 use onggi_types::format::{Level, Record};
 use tokio::time::Instant;
 
-use crate::client::admission::ProposalAdmission;
 use crate::client::placement::Placement;
+use crate::client::proposal_checks::ProposalAdmission;
 use crate::client::routing::Routing;
 use crate::client::wire::{ProposeAnswer, ProposeRequest};
 use crate::error::{Error, ErrorKind, Result};

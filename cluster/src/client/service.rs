@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::blocking;
-use crate::client::admission::ProposalAdmission;
+use crate::client::proposal_checks::ProposalAdmission;
 use crate::client::reader::Reader;
 use crate::client::remote_view::page;
 use crate::client::routing::Routing;

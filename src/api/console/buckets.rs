@@ -38,7 +38,7 @@ use onggi_s3::router::{Operation, Query as S3Query, Route, Target};
 use onggi_s3::{RequestInfo, bucket};
 use onggi_s3::{authorize, condition_keys};
 use onggi_services::Services;
-use onggi_services::access::admission::Admission;
+use onggi_services::access::authorization::Admission;
 use onggi_services::access::policy::NO_FACTS;
 use onggi_services::accounts::AccountError;
 use onggi_services::buckets::BucketSummary;

@@ -26,7 +26,7 @@ use onggi_s3::error::{ErrorCode, Result, S3Error};
 use onggi_s3::event_message::build_message;
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_s3::router::{Query, Target};
-use onggi_services::access::admission::RequestSender;
+use onggi_services::access::authorization::RequestSender;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::buckets::live_events::{
     BUCKET_CREATED, BUCKET_REMOVED, BucketEvent, EventFilter, EventPage, Watch,

@@ -19,7 +19,7 @@ use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::bucket::{BucketRecord, Ownership};
 use onggi_formats::http::host_of;
 use onggi_observability::access;
-use onggi_services::access::admission::{Admission, RequestSender};
+use onggi_services::access::authorization::{Admission, RequestSender};
 use onggi_services::access::policy::RequestOrigin;
 use onggi_services::access::standing;
 use onggi_services::{BoxError, BucketName, Principal, Secret, Services};

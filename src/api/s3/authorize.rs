@@ -17,7 +17,7 @@ use crate::router::operation::Verb;
 use crate::router::{Operation, Route};
 use crate::{condition_keys, conditional, listing};
 use onggi_observability::access;
-use onggi_services::access::admission::{Admission, RequestSender, RestrictedCaller};
+use onggi_services::access::authorization::{Admission, RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Access, AccessTarget, Action, Facts, WRITE_KEY_PREFIXES};
 use onggi_services::access::{ObjectGrant, Verdict};
 use onggi_services::error::Error;

@@ -23,7 +23,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_formats::http::timestamp::iso_8601;
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
 use onggi_services::buckets::live_events::{BUCKET_CREATED, BUCKET_REMOVED};

@@ -13,7 +13,7 @@ use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::Principal;
-use onggi_services::access::admission::RequestSender;
+use onggi_services::access::authorization::RequestSender;
 use onggi_services::access::policy::{Facts, RequestOrigin};
 use onggi_services::objects::encryption::Encryption;
 

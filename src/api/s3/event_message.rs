@@ -8,7 +8,7 @@ use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::alias;
 use onggi_cluster::notification::Event;
 use onggi_formats::http::{etag, timestamp};
-use onggi_services::access::admission::RequestSender;
+use onggi_services::access::authorization::RequestSender;
 use onggi_services::account_id;
 use onggi_services::buckets::live_events::BucketEvent;
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::command::VersionSelector;
-use onggi_services::access::admission::{RequestSender, RestrictedCaller};
+use onggi_services::access::authorization::{RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Facts, RequestOrigin};
 use onggi_services::objects::multipart::UploadTarget;
 use onggi_services::{BucketName, ObjectKey, ObjectTarget, Principal};

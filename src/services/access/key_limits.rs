@@ -1,7 +1,8 @@
-//! Key limits: the part of its user's rights that a limited access key has (docs/reference/accounts.md).
-//! Owns: the decision, and the policy for a key of some buckets. Does not own: the records (cluster's `metadata`), what a
-//! policy says (`policy`).
-//! Invariant: a limited key is refused by everything that does not know limits (`admission::authorize`).
+//! Key limits: the subset of its user's rights that a limited access key has (docs/reference/accounts.md). This module decides
+//! what such a key may do, and generates the policy for a key that is limited to some buckets. The records are in the
+//! cluster's `metadata`, and `policy` evaluates policies.
+//!
+//! Invariant: code that does not handle limits refuses a limited key (`authorization::authorize`).
 
 use onggi_cluster::metadata::account::iam::{IamPolicy, IamUserRecord};
 use serde_json::{Value, json};

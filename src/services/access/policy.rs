@@ -1,9 +1,9 @@
-//! Policies: the rights that the owner of a bucket gives others (docs/s3/access-control.md), and those of a limited
-//! access key (docs/reference/accounts.md).
-//! Owns: the decision, which is a pure function.
-//! Does not own: which actions a request needs (each API), in whose name they are done (`admission`).
-//! Invariant: nothing is allowed without a statement that allows it, and a Deny always wins. Where a value is unknown, a
-//! Deny applies and an Allow does not.
+//! Evaluates policies: bucket policies, by which an owner gives rights to others (docs/s3/access-control.md), and the
+//! policies of limited access keys (docs/reference/accounts.md). The evaluation is a pure function. Each API decides which
+//! actions a request needs, and `authorization` decides in whose name they run.
+//!
+//! Invariant: nothing is allowed without a statement that allows it, and a Deny always wins. Where a value is unknown,
+//! a Deny applies and an Allow does not.
 
 mod action;
 mod budget;

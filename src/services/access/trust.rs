@@ -8,7 +8,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::principal::{Principal, parse_account_id};
-use crate::access::admission::RequestSender;
+use crate::access::authorization::RequestSender;
 use crate::access::policy::pins::{PinnedPolicy, TEAM_ARN};
 use crate::access::policy::spelling::hint;
 use crate::access::policy::{Access, Action, Budget, PolicyFault, Requester, TrustConditions};

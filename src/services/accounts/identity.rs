@@ -1,6 +1,6 @@
 //! The identity service manages users and their access keys. It creates keys and decides which keys are valid. Each API
 //! verifies signatures itself, the cluster's secret box encrypts secrets, and the access rule is in
-//! `access::admission`.
+//! `access::authorization`.
 
 use std::sync::Arc;
 use std::time::Instant;

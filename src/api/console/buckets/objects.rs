@@ -33,7 +33,7 @@ use onggi_s3::bucket::{logging, versioning};
 use onggi_s3::error::ErrorCode;
 use onggi_s3::object::copy::{CopySource, admit_copy};
 use onggi_s3::router::{Operation, Target};
-use onggi_services::access::admission::{Admission, RestrictedCaller};
+use onggi_services::access::authorization::{Admission, RestrictedCaller};
 use onggi_services::access::policy::Action;
 use onggi_services::objects::{CopyOptions, Deletion};
 use onggi_services::{BucketName, Error, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX};

@@ -29,7 +29,7 @@ use onggi_s3::object::new_object::NewObject;
 use onggi_s3::request::upload_id;
 use onggi_s3::request_body::checksum_claim;
 use onggi_s3::router::{Operation, Target};
-use onggi_services::access::admission::{Admission, RestrictedCaller};
+use onggi_services::access::authorization::{Admission, RestrictedCaller};
 use onggi_services::drive::parts_upload::PARTS_MAX;
 use onggi_services::objects::PutOptions;
 use onggi_services::objects::multipart::{CompleteOptions, CreateOptions, UploadTarget};

@@ -8,7 +8,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::acl::{Acl, Grant, Grantee, Permission};
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, Action, Facts};
 use onggi_services::access::{BucketAccess, CannedAcl, RequestedAcl};
 use onggi_services::{BucketName, Principal, Services};

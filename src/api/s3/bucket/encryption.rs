@@ -10,7 +10,7 @@ use onggi_cluster::metadata::bucket::{BucketEncryption, BucketSetting, DefaultKe
 use onggi_cluster::metadata::limits::ENCRYPTION_CONTEXT_BYTES;
 use onggi_cluster::metadata::named_key;
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Action, RequestOrigin};
 use onggi_services::objects::encryption::{CustomerKey, CustomerKeyFault, Encryption};
 use onggi_services::{Error, Services};

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_formats::http::timestamp;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_observability::access;
-use onggi_services::access::admission::{Admission, RequestSender};
+use onggi_services::access::authorization::{Admission, RequestSender};
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::buckets::access_logs::{AccessLogService, LoggedBucket};
 use onggi_services::{BoxError, BucketName, Error, ObjectKey, ObjectTarget, Principal, Services};

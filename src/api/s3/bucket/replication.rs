@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use http::StatusCode;
 use onggi_cluster::metadata::replication::{Destination, ReplicationRule, RuleFilter};
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_services::access::admission::{RequestSender, RestrictedCaller};
+use onggi_services::access::authorization::{RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::encryption::Encryption;
 use onggi_services::replication::ReplicationRules;

@@ -24,7 +24,7 @@ use onggi_types::format::Level;
 use crate::iam::answers::{Content, ListedIdentity};
 use crate::iam::{IamFault, Result};
 use crate::router::Query;
-use onggi_services::access::admission::RequestSender;
+use onggi_services::access::authorization::RequestSender;
 use onggi_services::accounts::identity::{KeyEntry, NewIamUser};
 use onggi_services::{Principal, Services, parse_account_id};
 

@@ -14,7 +14,7 @@ use onggi_cluster::metadata::outcome::ObjectWritten;
 use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::iso_8601;
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_services::access::admission::{Admission, RestrictedCaller};
+use onggi_services::access::authorization::{Admission, RestrictedCaller};
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::objects::CopyOptions;
 use onggi_services::objects::encryption::Encryption;

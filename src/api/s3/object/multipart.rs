@@ -9,7 +9,7 @@ use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::{iso_8601, parse_date};
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_services::Services;
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::objects::Written;
 use onggi_services::objects::encryption::CustomerKey;
 use onggi_services::objects::multipart::{CompleteOptions, CreateOptions};

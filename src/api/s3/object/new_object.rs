@@ -10,7 +10,7 @@ use onggi_cluster::metadata::object::lock::ObjectLock;
 use crate::bucket::{acl, encryption};
 use crate::error::Result;
 use crate::{authorize, condition_keys, headers};
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::objects::PutOptions;
 use onggi_services::objects::encryption::Encryption;

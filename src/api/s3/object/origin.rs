@@ -10,7 +10,7 @@ use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_formats::http::timestamp::unix_seconds;
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::Action;
 
 use crate::authorize;

@@ -13,7 +13,7 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::ObjectWritten;
 use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::parse_iso_8601_basic;
-use onggi_services::access::admission::Admission;
+use onggi_services::access::authorization::Admission;
 use onggi_services::access::policy::RequestOrigin;
 use onggi_services::objects::PutOptions;
 use onggi_services::{Body, BodyClaims, BodyPiece, BoxError, BucketName, ObjectKey, ObjectTarget, Services};

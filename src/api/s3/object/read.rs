@@ -12,7 +12,7 @@ use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::replication::ReplicationState;
 use onggi_formats::http::range::{ByteRange, content_range};
 use onggi_formats::http::{etag, timestamp};
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::Action;
 use onggi_services::{Error, FoundObject, RESOLVE_ATTEMPTS_MAX, Services};
 

@@ -13,7 +13,7 @@ use crate::object::{copy, origin};
 use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::{authorize, condition_keys, conditional, headers, object_lock};
-use onggi_services::access::admission::RestrictedCaller;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
 use onggi_services::objects::{PutOptions, RenameOptions};
 use onggi_services::{ObjectKey, Services};

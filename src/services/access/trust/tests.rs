@@ -8,7 +8,7 @@ use onggi_cluster::metadata::account::iam::IamPolicy;
 use serde_json::{Value, json};
 
 use crate::Principal;
-use crate::access::admission::RequestSender;
+use crate::access::authorization::RequestSender;
 use crate::access::key_limits::{IamIdentity, KeyLimits};
 use crate::access::policy::{Access, AccessTarget, Action, CLAIM, PolicyFault, Requester};
 use crate::access::trust::Trust;

@@ -11,7 +11,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{IamKind, ROLE};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_observability::access;
-use onggi_services::access::admission::RequestSender;
+use onggi_services::access::authorization::RequestSender;
 use onggi_services::access::policy::{Access, AccessTarget, Action, Budget, CLAIM};
 use onggi_services::access::trust::Trust;
 use onggi_services::accounts::identity::{

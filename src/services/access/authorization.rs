@@ -554,7 +554,7 @@ pub fn authorize(principal: &Principal, bucket_owner: UserId) -> Result<()> {
 mod tests {
     use onggi_cluster::id::UserId;
 
-    use crate::access::admission::authorize;
+    use crate::access::authorization::authorize;
     use crate::access::principal::Principal;
     use crate::error::Error;
 

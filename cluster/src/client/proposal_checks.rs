@@ -140,7 +140,7 @@ fn content_purpose(content: &NewContent) -> WritePurpose {
 mod tests {
     use bytes::Bytes;
 
-    use crate::client::admission::*;
+    use crate::client::proposal_checks::*;
     use crate::id::{BlobId, BucketId, EntryId, OwnerKey, UploadId, UserId, VolumeId};
     use crate::metadata::tree::Author;
     use crate::metadata::tree::command::{AppendSession, At, Below, CopiedEntry};
