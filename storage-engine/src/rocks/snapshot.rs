@@ -1,5 +1,5 @@
 //! A snapshot that owns its database handle, so that it can move to another thread and outlive its creator.
-#![allow(unsafe_code)] // One lifetime is extended, below, with its reason. The only unsafe code of the engine.
+#![allow(unsafe_code)] // One lifetime is extended, below, with its reason.
 
 use bytes::Bytes;
 use onggi_types::error::Result;

@@ -2,7 +2,7 @@
 //! sessions and share links (docs/internals/file-tree.md).
 //! Cost: a change of an entry is linear in its depth, and a taken name tries up to 1,000 others. The modules state what
 //! costs more.
-//! Invariant: `entry`, `entry_name` and `place` agree one to one, and totals equal a full scan.
+//! Invariant: `entry_named`, `name` and `place` agree one to one, and totals equal a full scan.
 
 pub(crate) mod draft;
 

@@ -241,7 +241,7 @@ pub fn unsigned_headers(request: &SignedRequest<'_>, signed: &[String]) -> Vec<S
 }
 
 // Verification of Signature Version 4, independent of its place in the request.
-// Does not own: parsing it from the Authorization header (`sigv4`) and from the query (`presigned`).
+// Does not own: parsing it from the Authorization header and from the query (`sigv4`).
 // Invariant: a `SignatureV4` exists only if all checks that do not need the secret have succeeded.
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
