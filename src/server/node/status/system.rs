@@ -27,14 +27,11 @@ use crate::disks::devices;
 use crate::disks::local_node::LocalNode;
 use crate::disks::roster::Roster;
 use crate::recovery::damage_log::DamageLog;
-use crate::status::{alarms, clock, host_reports, waiting};
+use crate::status::{alarms, clock, host_reports, waiting, warnings};
 
 /// The longest time that a request waits for startup to finish. It does not wait if startup depends on other nodes.
 const START_WAIT_MAX: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(20);
-
-/// The status warns about a disk once a write has waited this long, even if the disk cannot be avoided.
-const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// Progress of the start of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -291,16 +288,16 @@ impl System for HostSystem {
             warnings: clock_warning
                 .into_iter()
                 .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
-                .chain(waiting_shards(&cluster_safety))
-                .chain(unused_code(&cluster_safety))
-                .chain(unmet_tolerance(&cluster_safety))
-                .chain(idle_host(&cluster_safety))
-                .chain(few_fast_disks(&cluster_safety))
-                .chain(few_hard_disks(&cluster_safety))
-                .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
-                .chain(self.roster.serving().into_iter().flat_map(|serving| slow_disks(&serving, &nodes)))
-                .chain(nodes.iter().filter_map(|node| stuck_disk(node)))
-                .chain(nodes.iter().filter_map(|node| filled_by_other_programs(node)))
+                .chain(warnings::waiting_shards(&cluster_safety))
+                .chain(warnings::unused_code(&cluster_safety))
+                .chain(warnings::unmet_tolerance(&cluster_safety))
+                .chain(warnings::idle_host(&cluster_safety))
+                .chain(warnings::few_fast_disks(&cluster_safety))
+                .chain(warnings::few_hard_disks(&cluster_safety))
+                .chain(nodes.iter().filter_map(|node| warnings::full_fast_disk(node)))
+                .chain(self.roster.serving().into_iter().flat_map(|serving| warnings::slow_disks(&serving, &nodes)))
+                .chain(nodes.iter().filter_map(|node| warnings::stuck_disk(node)))
+                .chain(nodes.iter().filter_map(|node| warnings::filled_by_other_programs(node)))
                 .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
                 .collect(),
             failures: self.failures(),
@@ -430,105 +427,6 @@ fn repair(clusters: &[ClusterStatus]) -> Repair {
         all.bad_local_reads += bad_local_reads;
     }
     all
-}
-
-fn waiting_shards(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let needed = match safety.domains_missing {
-        0 => return None,
-        1 => "another disk or machine is".to_owned(),
-        missing => format!("{missing} more disks or machines are"),
-    };
-    Some(format!("large objects keep shards on disks that are lost or drained, until {needed} up"))
-}
-
-fn unused_code(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let data = safety.unused_data_shards?;
-    let used = safety.layout;
-    Some(format!("`storage.code` is {data}+2, but new objects get {used} until {} disks or machines are up", data + 2))
-}
-
-fn unmet_tolerance(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let needs = "that needs four disks or five machines, all of this release";
-    safety.is_tolerance_unmet.then(|| format!("`storage.failures_to_tolerate` is 2, but {needs}"))
-}
-
-fn idle_host(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let advice = "add a third machine, or run the second one as a region that buckets are replicated to";
-    safety.has_idle_host.then(|| format!("of two machines, one stores nothing and protects nothing: {advice}"))
-}
-
-fn few_fast_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let more = match safety.fast_disks_missing {
-        0 => return None,
-        1 => "one more SSD".to_owned(),
-        missing => format!("{missing} more SSDs"),
-    };
-    let otherwise = match (safety.fast_disks_missing, safety.failures_to_tolerate) {
-        (1, 2) => ". `storage.failures_to_tolerate = 1` does the same, but survives only one failure",
-        _ => "",
-    };
-    Some(format!(
-        "small writes wait for a hard disk, because each needs a majority of the replicas: with {more} \
-         (in a cluster, on machines without one) they would wait for none{otherwise}"
-    ))
-}
-
-fn few_hard_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
-    let more = match safety.hard_disks_missing {
-        0 => return None,
-        1 => "one more hard disk".to_owned(),
-        missing => format!("{missing} more hard disks"),
-    };
-    Some(format!(
-        "only one disk may fail, so that two SSDs are enough for small writes. With {more}, or with \
-         `storage.failures_to_tolerate = 2`, two may fail, and fast small writes need three SSDs. Setting it to 1 ends \
-         this warning"
-    ))
-}
-
-fn full_fast_disk(node: &LocalNode) -> Option<String> {
-    let needed_mib = node.cluster.placement().disk_kinds.get(&node.number())?.free_bytes_needed? >> 20;
-    let disk = node.data_dir.display();
-    Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
-}
-
-/// Returns a warning for each slow disk of the cluster. `here` lists the nodes of this process.
-fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
-    let placement = seen_by.cluster.placement();
-    let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
-    let sentence = |slow: &NodeId| {
-        let disk = match here.iter().find(|node| node.number() == *slow) {
-            Some(node) => format!("{} (node {})", node.data_dir.display(), slow.0),
-            None => format!("of node {}", slow.0),
-        };
-        format!("the disk {disk} is slow or hangs, and is avoided until it recovers: check the disk and its cable")
-    };
-    slow.map(sentence).collect()
-}
-
-/// Returns a warning for a disk that keeps a write waiting but is not marked slow. One of two disks, or most of
-/// several, never count as slow.
-fn stuck_disk(node: &LocalNode) -> Option<String> {
-    let waited = node.cluster.engine().disk().poison().write_wait();
-    let disk = node.data_dir.display();
-    let number = node.number().0;
-    let seconds = waited.as_secs();
-    (waited >= STUCK_AFTER && !node.is_slow() && node.failure().is_none()).then(|| {
-        format!(
-            "the disk {disk} (node {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
-        )
-    })
-}
-
-/// Returns a warning for a disk that other programs have filled. The store's own data never fills a disk this far.
-fn filled_by_other_programs(node: &LocalNode) -> Option<String> {
-    let health = node.cluster.engine().disk().health().status();
-    let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
-        (false, false, _) => "has used up its reserve, so its replicas do not count",
-        (false, true, true) => "has hardly any free inodes, so it takes no objects",
-        _ => return None,
-    };
-    Some(format!("the disk of {} {effect}: remove files of other programs there", node.data_dir.display()))
 }
 
 fn safety(safety: onggi_cluster::placement::Safety) -> Safety {

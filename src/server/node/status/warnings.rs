@@ -1,0 +1,111 @@
+//! The warnings in the status about the cluster's layout and about slow or full disks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use onggi_cluster::id::NodeId;
+use onggi_cluster::placement::Safety;
+
+use crate::disks::local_node::LocalNode;
+
+/// The status warns about a disk once a write has waited this long, even if the disk cannot be avoided.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+pub(super) fn waiting_shards(safety: &Safety) -> Option<String> {
+    let needed = match safety.domains_missing {
+        0 => return None,
+        1 => "another disk or machine is".to_owned(),
+        missing => format!("{missing} more disks or machines are"),
+    };
+    Some(format!("large objects keep shards on disks that are lost or drained, until {needed} up"))
+}
+
+pub(super) fn unused_code(safety: &Safety) -> Option<String> {
+    let data = safety.unused_data_shards?;
+    let used = safety.layout;
+    Some(format!("`storage.code` is {data}+2, but new objects get {used} until {} disks or machines are up", data + 2))
+}
+
+pub(super) fn unmet_tolerance(safety: &Safety) -> Option<String> {
+    let needs = "that needs four disks or five machines, all of this release";
+    safety.is_tolerance_unmet.then(|| format!("`storage.failures_to_tolerate` is 2, but {needs}"))
+}
+
+pub(super) fn idle_host(safety: &Safety) -> Option<String> {
+    let advice = "add a third machine, or run the second one as a region that buckets are replicated to";
+    safety.has_idle_host.then(|| format!("of two machines, one stores nothing and protects nothing: {advice}"))
+}
+
+pub(super) fn few_fast_disks(safety: &Safety) -> Option<String> {
+    let more = match safety.fast_disks_missing {
+        0 => return None,
+        1 => "one more SSD".to_owned(),
+        missing => format!("{missing} more SSDs"),
+    };
+    let otherwise = match (safety.fast_disks_missing, safety.failures_to_tolerate) {
+        (1, 2) => ". `storage.failures_to_tolerate = 1` does the same, but survives only one failure",
+        _ => "",
+    };
+    Some(format!(
+        "small writes wait for a hard disk, because each needs a majority of the replicas: with {more} \
+         (in a cluster, on machines without one) they would wait for none{otherwise}"
+    ))
+}
+
+pub(super) fn few_hard_disks(safety: &Safety) -> Option<String> {
+    let more = match safety.hard_disks_missing {
+        0 => return None,
+        1 => "one more hard disk".to_owned(),
+        missing => format!("{missing} more hard disks"),
+    };
+    Some(format!(
+        "only one disk may fail, so that two SSDs are enough for small writes. With {more}, or with \
+         `storage.failures_to_tolerate = 2`, two may fail, and fast small writes need three SSDs. Setting it to 1 ends \
+         this warning"
+    ))
+}
+
+pub(super) fn full_fast_disk(node: &LocalNode) -> Option<String> {
+    let needed_mib = node.cluster.placement().disk_kinds.get(&node.number())?.free_bytes_needed? >> 20;
+    let disk = node.data_dir.display();
+    Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
+}
+
+/// Returns a warning for each slow disk of the cluster. `here` lists the nodes of this process.
+pub(super) fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
+    let placement = seen_by.cluster.placement();
+    let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
+    let sentence = |slow: &NodeId| {
+        let disk = match here.iter().find(|node| node.number() == *slow) {
+            Some(node) => format!("{} (node {})", node.data_dir.display(), slow.0),
+            None => format!("of node {}", slow.0),
+        };
+        format!("the disk {disk} is slow or hangs, and is avoided until it recovers: check the disk and its cable")
+    };
+    slow.map(sentence).collect()
+}
+
+/// Returns a warning for a disk that keeps a write waiting but is not marked slow. One of two disks, or most of
+/// several, never count as slow.
+pub(super) fn stuck_disk(node: &LocalNode) -> Option<String> {
+    let waited = node.cluster.engine().disk().poison().write_wait();
+    let disk = node.data_dir.display();
+    let number = node.number().0;
+    let seconds = waited.as_secs();
+    (waited >= STUCK_AFTER && !node.is_slow() && node.failure().is_none()).then(|| {
+        format!(
+            "the disk {disk} (node {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
+        )
+    })
+}
+
+/// Returns a warning for a disk that other programs have filled. The store's own data never fills a disk this far.
+pub(super) fn filled_by_other_programs(node: &LocalNode) -> Option<String> {
+    let health = node.cluster.engine().disk().health().status();
+    let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
+        (false, false, _) => "has used up its reserve, so its replicas do not count",
+        (false, true, true) => "has hardly any free inodes, so it takes no objects",
+        _ => return None,
+    };
+    Some(format!("the disk of {} {effect}: remove files of other programs there", node.data_dir.display()))
+}
