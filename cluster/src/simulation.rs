@@ -20,11 +20,6 @@ mod trouble;
 mod world;
 mod wrong_clocks;
 
-/// The checker for the histories of clients is shared with the tests that use real processes.
-#[path = "../../tests/cluster"]
-mod shared {
-    pub mod checker;
-}
 use std::num::NonZero;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -35,10 +30,10 @@ use std::thread::{self, available_parallelism};
 use std::time::Duration;
 
 use futures::future::OptionFuture;
+use onggi_models::checker;
 use onggi_storage_engine::env::simulated_disk::Crash;
 use onggi_types::layout::Code;
 use parking_lot::Mutex;
-use shared::checker;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,6 @@
 
 mod client;
 mod ledger;
-mod replica;
 mod worker;
 
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use onggi_models::replica;
 use rand::RngExt as _;
 use tokio::task::{JoinHandle, block_in_place};
 

@@ -24,11 +24,10 @@ mod policies;
 mod raw;
 mod replication;
 mod request_fields;
-#[path = "../support/s3_client.rs"]
-#[allow(dead_code, reason = "shared with targets whose nodes fail")]
-mod s3_client;
 mod signatures;
 mod support;
 mod tagging;
 mod versioning;
 mod websites;
+
+use onggi_harness::s3_client;

@@ -2,7 +2,6 @@
 //! The replies that clients got are compared with what is stored.
 
 mod crash;
-pub mod disk;
 mod full_disk;
 mod outcome;
 mod race;
@@ -10,3 +9,5 @@ mod space;
 mod value;
 mod verify;
 mod writer;
+
+pub use onggi_harness::disk;

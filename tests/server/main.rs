@@ -6,22 +6,16 @@
 mod accounts;
 mod admin;
 mod answer;
-#[path = "../support/clock.rs"]
-mod clock;
 mod comes_back;
 mod drive;
 mod durability;
 mod groups;
 mod hostile;
-#[path = "../support/http.rs"]
-mod http;
 mod http2;
 mod majority;
 mod membership;
 mod memory;
 mod metrics;
-#[path = "../support/node.rs"]
-mod node;
 mod notifications;
 mod output;
 mod place;
@@ -29,8 +23,6 @@ mod proxies;
 mod recover;
 mod refusals;
 mod regions;
-#[path = "../support/s3_client.rs"]
-mod s3_client;
 mod secrets;
 mod service_unit;
 mod setup;
@@ -42,7 +34,8 @@ mod stop;
 mod sync;
 mod three_nodes;
 mod tls;
-mod until;
 mod waiting;
 mod wind_down;
 mod wrong_clocks;
+
+use onggi_harness::{clock, http, node, s3_client, until};

@@ -11,19 +11,15 @@ mod node;
 mod person;
 mod recorder;
 
-#[path = "../../../tests/cluster/files/replica.rs"]
-#[allow(dead_code, reason = "shared with the tests of clusters, which ask it more")]
-mod replica;
-
 use std::num::NonZero;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, available_parallelism};
 
+use onggi_models::replica::{self, Replica};
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
 use onggi_storage_engine::env::simulation;
 use onggi_storage_engine::rocks::MemoryDatabase;
-use replica::Replica;
 
 use crate::crash_test::node::{Account, FinalState, Node};
 use crate::crash_test::person::{ClientState, Person, Step};

@@ -38,7 +38,7 @@ pub struct Node {
 /// The binary, without the caller's `ONGGI_*` variables: tests set those that they need. Any test can be run on
 /// spread buckets, though.
 pub fn onggi() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_onggi"));
+    let mut command = Command::new(binary_path());
     for (name, _) in std::env::vars() {
         if name.starts_with("ONGGI_") && name != "ONGGI_CLUSTER_SPREAD_BUCKETS" {
             command.env_remove(name);
@@ -47,6 +47,16 @@ pub fn onggi() -> Command {
     // Do not read an `onggi.toml` of the source tree.
     command.current_dir(std::env::temp_dir()).stdin(Stdio::null());
     command
+}
+
+/// Cargo names the binary in a variable when it runs an integration test. A test that is started without Cargo finds
+/// the binary above its own directory, `deps`.
+fn binary_path() -> PathBuf {
+    if let Some(path) = std::env::var_os("CARGO_BIN_EXE_onggi") {
+        return PathBuf::from(path);
+    }
+    let test = std::env::current_exe().unwrap();
+    test.parent().unwrap().with_file_name("onggi")
 }
 
 /// A server on free ports. The caller may add flags and variables.
