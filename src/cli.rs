@@ -169,3 +169,5 @@ impl Cli {
 
 #[cfg(test)]
 mod cli_test;
+#[cfg(test)]
+mod reference_test;
