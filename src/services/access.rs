@@ -1,7 +1,7 @@
 //! Decides whether a request is allowed, from the bucket's owner, its policy, the access control lists (ACLs) of the
 //! bucket and the object, the public access block and the object ownership (docs/s3/access-control.md). It also decides
-//! which ACLs a bucket accepts. Both decisions are pure functions. `policy` evaluates policies, and `authorization` reads
-//! the records.
+//! which ACLs a bucket accepts. Both decisions are pure functions. `policy` evaluates policies, and `authorization`
+//! reads the records.
 //!
 //! Invariant: a request is refused unless one of these settings allows it, and a Deny in the policy always wins.
 

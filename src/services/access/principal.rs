@@ -18,7 +18,8 @@ use crate::access::policy::Facts;
 pub struct Principal {
     pub user: UserId,
     pub name: String,
-    /// Whether the user may use the admin API. It does not give access to other users' data (see `access::authorization`).
+    /// Whether the user may use the admin API. It does not give access to other users' data (see
+    /// `access::authorization`).
     pub admin: bool,
     pub access_key: String,
     /// Maximum size of the user's buckets in bytes. `None` is unlimited.
