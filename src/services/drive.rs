@@ -22,7 +22,6 @@ mod edits;
 pub mod entries;
 pub mod feed;
 pub mod links;
-pub mod name;
 pub mod new_file;
 pub mod parts_upload;
 pub mod revisions;
@@ -38,6 +37,8 @@ pub(crate) mod spaces;
 pub mod thumbnails;
 pub mod transfer;
 pub mod whole_folder;
+
+pub use onggi_formats::drive_name as name;
 
 use std::sync::Arc;
 

@@ -31,9 +31,6 @@ use crate::PATH_PREFIX;
 use crate::error::AdminError;
 use crate::router::AdminApi;
 
-/// The service in the credential scope. A request signed for S3 is not valid here, and vice versa.
-pub const SIGNING_SERVICE: &str = "onggi-admin";
-
 /// The largest request body. It exceeds any valid request, which has only a few names and numbers.
 const BODY_BYTES_MAX: usize = 64 << 10;
 

@@ -9,11 +9,10 @@
 mod audit;
 mod auth;
 mod error;
-pub mod message;
+pub mod host_message;
 mod operations;
-pub mod root_credentials;
 pub mod router;
 pub mod setup;
 
-pub use auth::SIGNING_SERVICE;
-pub use router::{AdminApi, PATH_PREFIX};
+pub use onggi_admin_wire::{PATH_PREFIX, SIGNING_SERVICE, message, root_credentials};
+pub use router::AdminApi;

@@ -15,9 +15,9 @@ use onggi_s3::webhooks::Webhooks;
 use onggi_services::{Error, Principal, Services};
 use onggi_web_middleware::routes::{any, delete, get, patch, post, put};
 
-use crate::auth::{SIGNING_SERVICE, require_admin};
+use crate::auth::require_admin;
 use crate::error::{AdminError, Result};
-use crate::message::hosts::{HostQuestion, HostReport};
+use crate::host_message::{HostQuestion, HostReport};
 use crate::message::{Scrub, Status};
 use crate::operations::buckets::{create_bucket, delete_bucket, list_buckets, update_bucket, usage};
 use crate::operations::groups::{list_groups, split_group};
@@ -36,8 +36,7 @@ use crate::operations::teams;
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
 use crate::operations::{backup, encryption_keys, history, hosts, lost, mail, rate_limits, second_factor};
 use crate::setup::apply_setup;
-
-pub const PATH_PREFIX: &str = "/admin/v1";
+use crate::{PATH_PREFIX, SIGNING_SERVICE};
 
 /// The state of the admin API's handlers. It is cheap to clone.
 #[derive(Clone)]

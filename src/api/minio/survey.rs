@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use onggi_admin::message::hosts::{HostAnswer, HostQuestion};
+use onggi_admin::host_message::{HostAnswer, HostQuestion};
 use onggi_admin::message::{LocalDisk, Status};
 use onggi_cluster::metadata::bucket::Counters;
 use onggi_gateway::extension::ExtensionContext;

@@ -13,7 +13,7 @@ use futures::{StreamExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode};
-use onggi_admin::message::hosts::{HostAnswer, HostQuestion};
+use onggi_admin::host_message::{HostAnswer, HostQuestion};
 use onggi_admin::router::System;
 use onggi_admission::{RequestSlot, WaitingSlot};
 use onggi_cluster::metadata::notification::{event_names, pattern_matches_event};

@@ -15,13 +15,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use onggi_admin::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
+use onggi_admin_wire::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
 use onggi_cli_support::https::{Broken, Refused, whole};
 use onggi_cli_support::store::{PAUSES_S, is_retryable};
 use onggi_cluster::backup::{LEVEL, ReferencedBlob};
-use onggi_cluster::metadata::contents;
-use onggi_cluster::metadata::key::{self, BucketKey, Key};
-use onggi_cluster::metadata::object::Content;
+use onggi_metadata::contents;
+use onggi_metadata::key::{self, BucketKey, Key};
+use onggi_metadata::object::Content;
 use onggi_observability::recent::unix_ms;
 use parking_lot::Mutex;
 

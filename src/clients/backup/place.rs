@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use http::Method;
 use onggi_cli_support::store::{Call, Store, has_code, status_of};
-use onggi_services::{KeyPair, Secret};
+use onggi_formats::key_pair::{KeyPair, Secret};
 use onggi_storage_engine::env::spawn_blocking;
 
 /// The suffix of a file that is being written.

@@ -14,10 +14,10 @@ use futures::{SinkExt, StreamExt, TryStreamExt, stream};
 use http::Method;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use onggi_admin::message::backup::{BackupSource, RestoreBegun, blob_text};
+use onggi_admin_wire::message::backup::{BackupSource, RestoreBegun, blob_text};
+use onggi_cli_support::https::BoxError;
 use onggi_cli_support::store::with_retries;
 use onggi_cluster::backup::ReferencedBlob;
-use onggi_services::BoxError;
 
 use crate::repository::{Damaged, Snapshot, UserPacks, backup_name, blob_name, describe, pieces};
 use crate::{JOBS, Job, report_missing_spaces};

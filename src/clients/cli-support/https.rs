@@ -23,12 +23,12 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use onggi_admin::root_credentials;
-use onggi_admin::{PATH_PREFIX, SIGNING_SERVICE};
+use onggi_admin_wire::root_credentials;
+use onggi_admin_wire::{PATH_PREFIX, SIGNING_SERVICE};
 use onggi_config::tls::authority_path;
 use onggi_config::{Config, Inputs};
+use onggi_formats::key_pair::KeyPair;
 use onggi_outbound::client_tls;
-use onggi_services::{BoxError, KeyPair};
 use rustix::io::Errno;
 use rustls::CertificateError;
 use serde::Serialize;
@@ -169,6 +169,7 @@ pub struct AdminClient {
     http: Client<HttpsConnector<HttpConnector>, AnyBody>,
 }
 
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub type AnyBody = UnsyncBoxBody<Bytes, BoxError>;
 
 pub fn whole(body: impl Into<Bytes>) -> AnyBody {

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use onggi_admin::message::{Copy, Moves};
+use onggi_admin_wire::message::{Copy, Moves};
 use onggi_formats::text::counted;
 use parking_lot::Mutex;
 

@@ -17,10 +17,10 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use md5::{Digest, Md5};
+use onggi_formats::http::xml_reader::{Element, parse_tree};
+use onggi_formats::key_pair::KeyPair;
 use onggi_formats::percent::segment;
 use onggi_outbound::{client_tls, quoted};
-use onggi_s3::xml::reader::{Element, parse_tree};
-use onggi_services::KeyPair;
 
 use crate::https::{AnyBody, Broken, Refused, error_chain_text, sign_request};
 

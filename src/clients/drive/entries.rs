@@ -8,7 +8,7 @@ use anyhow::Result;
 use onggi_cli_support::language::pick;
 use onggi_cli_support::output;
 use onggi_cli_support::progress::{self, Line};
-use onggi_services::drive::name;
+use onggi_formats::drive_name;
 use serde_json::{Value, json};
 
 use super::client::{DriveClient, Entry, Page, Revision, Revisions};
@@ -45,7 +45,7 @@ struct Listed {
 
 impl Listed {
     fn insert(&mut self, entry: Entry) {
-        let path = name::folded(entry.path());
+        let path = drive_name::folded(entry.path());
         if !matches!(entry, Entry::Folder(_)) {
             // `0` is the next character after `/`.
             self.by_path.extract_if(format!("{path}/")..format!("{path}0"), |_, _| true).for_each(drop);
@@ -95,7 +95,7 @@ async fn destination(client: &DriveClient, from: &str, to: &str) -> Result<Strin
     let from = from.trim_end_matches('/');
     if let Some(folder) = to.strip_suffix('/')
         && let Some((_, own_name)) = from.rsplit_once('/')
-        && name::folded(from) != name::folded(folder)
+        && drive_name::folded(from) != drive_name::folded(folder)
         && matches!(existing(client, folder).await?, Some(Entry::Folder(_)))
     {
         return Ok(format!("{folder}/{own_name}"));
@@ -123,13 +123,13 @@ pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Res
 }
 
 async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infallible {
-    let target = name::folded(to.trim_matches('/'));
+    let target = drive_name::folded(to.trim_matches('/'));
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
         // Errors are ignored: this operation does not exist on an older server or in a shared folder.
         let answer: Value = client.call("/files/list_copies", &json!({})).await.unwrap_or_default();
         let mut copies = answer["copies"].as_array().into_iter().flatten();
-        if let Some(copy) = copies.find(|copy| name::folded(text(&copy["to"]).trim_matches('/')) == target) {
+        if let Some(copy) = copies.find(|copy| drive_name::folded(text(&copy["to"]).trim_matches('/')) == target) {
             let [done, all] = ["entries_done", "entries"].map(|field| copy[field].as_u64().unwrap_or(0));
             line.show(say!(
                 "{} {done} of {all} files and folders",

@@ -12,7 +12,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use onggi_cli_support::language::pick;
-use onggi_services::drive::content_hash::{BLOCK_BYTES, hash_blocks};
+use onggi_formats::content_hash::{BLOCK_BYTES, hash_blocks};
 use sha2::{Digest, Sha256};
 
 const READ_BYTES: usize = 1 << 20;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use onggi_services::accounts::user_name;
-use onggi_services::drive::name::folded;
+use onggi_formats::drive_name::folded;
+use onggi_formats::user_name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use http::Method;
 use onggi_cli_support::store::{Call, unless_missing};
-use onggi_cluster::id::UserId;
+use onggi_formats::aws_id::canonical_id;
+use onggi_formats::http::xml_reader::Element;
 use onggi_formats::http::xml_writer::XmlWriter;
-use onggi_s3::owner::canonical_id;
-use onggi_s3::xml::reader::Element;
+use onggi_metadata::id::UserId;
 
 use crate::listing::{Entry, Pair, pair_up};
 use crate::source::Source;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use onggi_admin::message::{self, CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateBucket};
+use onggi_admin_wire::message::{self, CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateBucket};
 use onggi_cli_support::https::AdminClient;
 use onggi_formats::percent::segment;
 use onggi_minio_data::{Key, Keys, MinioData, Settings, State, Version};

@@ -30,10 +30,10 @@ use http::Method;
 use onggi_cli_support::connection::ConnectionArguments;
 use onggi_cli_support::https::{AdminClient, authority};
 use onggi_cli_support::store::{Call, Store, has_code, status_of, unless_missing};
+use onggi_formats::http::xml_reader::{Element, parse_tree};
 use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_formats::key_pair::{KeyPair, Secret};
 use onggi_minio_data::{MinioData, Secrets, bucket_policy, ellipses};
-use onggi_s3::xml::reader::{Element, parse_tree};
-use onggi_services::{KeyPair, Secret};
 
 use crate::ceph::Ceph;
 use crate::directory::{Directory, keep_readable};

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use http::Method;
 use onggi_cli_support::store::{Call, Store, unless_missing};
-use onggi_s3::xml::reader::Element;
+use onggi_formats::http::xml_reader::Element;
 
 use crate::directory::{Directory, Walk};
 use crate::listing::{Entry, Listing};

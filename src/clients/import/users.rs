@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, anyhow, bail};
 use http::Method;
-use onggi_admin::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, UpdateKey};
+use onggi_admin_wire::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, UpdateKey};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::store::{Call, Store, has_code};
 use onggi_formats::http::timestamp::{parse_iso_8601, unix_seconds};
+use onggi_formats::http::xml_reader::Element;
 use onggi_formats::percent::segment;
 use onggi_minio_data::Iam;
 use onggi_minio_data::policy::to_stored;
-use onggi_s3::xml::reader::Element;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -9,14 +9,14 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Method};
 use md5::{Digest, Md5};
 use onggi_cli_support::store::{Call, has_code, status_of, unless_missing, with_retries};
-use onggi_cluster::metadata::object::alias::id_text;
-use onggi_cluster::metadata::object::import::{Origin, OriginId};
-use onggi_cluster::metadata::object::{ETag, Pairs};
 use onggi_formats::http::etag;
+use onggi_formats::http::origin;
 use onggi_formats::http::timestamp::iso_8601;
 use onggi_formats::http::xml_writer::XmlWriter;
 use onggi_formats::percent::segment;
-use onggi_s3::object::origin;
+use onggi_metadata::object::alias::id_text;
+use onggi_metadata::object::import::{Origin, OriginId};
+use onggi_metadata::object::{ETag, Pairs};
 
 use crate::listing::{Entry, NULL};
 use crate::original::{EtagUnverified, Lock, Opened, SourceVersion, Span, digest, tags_in, text};

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use onggi_cluster::Tolerance;
 use onggi_metadata::membership::text::check_host_port;
+use onggi_types::layout::Tolerance;
 use onggi_types::layout::{Code, SpreadBuckets};
 
 pub trait Setting: Sized {

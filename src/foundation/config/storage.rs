@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use onggi_cluster::Tolerance;
 use onggi_metadata::membership::disk_kind::DiskKind;
 use onggi_types::layout::Code;
+use onggi_types::layout::Tolerance;
 
 use crate::section::section;
 use crate::setting::ByteSize;

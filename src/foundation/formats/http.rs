@@ -1,8 +1,10 @@
 //! Formats of HTTP that S3 and the drive share.
 
 pub mod etag;
+pub mod origin;
 pub mod range;
 pub mod timestamp;
+pub mod xml_reader;
 pub mod xml_reference;
 pub mod xml_writer;
 

@@ -1,7 +1,12 @@
-//! Formats that clients and people write: the dates, ranges, ETags and XML of HTTP, text files as editors save them, and
-//! the Korean translations of refusals.
+//! Formats that clients and people write: the dates, ranges, ETags and XML of HTTP, access keys and ids, the names of
+//! files and users, text files as editors save them, and the Korean translations of refusals.
 
+pub mod aws_id;
+pub mod content_hash;
+pub mod drive_name;
 pub mod http;
+pub mod key_pair;
 pub mod language;
 pub mod percent;
 pub mod text;
+pub mod user_name;

@@ -1,6 +1,5 @@
 //! Principal: the authenticated user of a request.
 
-use std::fmt;
 use std::sync::Arc;
 
 use onggi_cluster::id::UserId;
@@ -13,6 +12,9 @@ use onggi_cluster::metadata::tree::Author;
 use super::key_limits::{IamIdentity, KeyLimits};
 use crate::access::ObjectGrant;
 use crate::access::policy::Facts;
+
+pub use onggi_formats::aws_id::{account_id, parse_account_id};
+pub use onggi_formats::key_pair::Secret;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Principal {
@@ -37,16 +39,6 @@ pub struct Principal {
     pub author: Option<Arc<Author>>,
     /// The request that event notifications describe. Its sender need not be this user.
     pub request: Option<Arc<EventRequest>>,
-}
-
-/// Returns an account number of 12 digits, like those of Amazon. Every user is an account.
-pub fn account_id(user: UserId) -> String {
-    format!("{:012}", user.0)
-}
-
-pub fn parse_account_id(text: &str) -> Option<UserId> {
-    let is_number = text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit());
-    if is_number { text.parse().ok().map(UserId) } else { None }
 }
 
 /// Returns the ARN of an IAM user, or of the owner of an account, whose path is `/`.
@@ -162,27 +154,5 @@ impl Principal {
             }
         }
         facts
-    }
-}
-
-// Secret strings in memory, such as the secret half of an access key.
-
-/// A secret string, which `Debug` does not print.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Arc<str>);
-
-impl Secret {
-    pub fn new(secret: impl Into<Arc<str>>) -> Self {
-        Self(secret.into())
-    }
-
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(…)")
     }
 }

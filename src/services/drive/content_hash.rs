@@ -16,6 +16,7 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::object::ETag;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord};
+use onggi_formats::content_hash::hash_blocks;
 use onggi_storage_engine::env::spawn;
 use onggi_types::format::{Decoder, Encoder, Record};
 use parking_lot::Mutex;
@@ -30,8 +31,7 @@ use crate::drive::entries::Entry;
 use crate::error::{Error, Result};
 use crate::objects::body::{BodyHash, RunningHash};
 
-/// Size of the blocks of Dropbox's content hash. Pieces of a concurrent upload begin at multiples of it.
-pub const BLOCK_BYTES: u64 = 4 << 20;
+pub use onggi_formats::content_hash::BLOCK_BYTES;
 
 /// Digests of a whole file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,23 +114,6 @@ fn decode_hasher<H: SerializableState>(decoder: &mut Decoder<'_>) -> onggi_types
     let bytes = state.len();
     state.copy_from_slice(decoder.raw(bytes)?);
     H::deserialize(&state).map_err(|_| onggi_types::error::Error::corrupt("decode: not the state of a hash"))
-}
-
-/// Hashes `piece`, which follows after `at` bytes. Calls `completed` for every block that it completes.
-pub fn hash_blocks(block: &mut Sha256, at: u64, piece: &[u8], mut completed: impl FnMut([u8; 32])) {
-    let mut at = at;
-    let mut rest = piece;
-    while !rest.is_empty() {
-        let room = BLOCK_BYTES - at % BLOCK_BYTES;
-        let take = rest.len().min(usize::try_from(room).unwrap_or(usize::MAX));
-        let (head, tail) = rest.split_at(take);
-        block.update(head);
-        at += take as u64;
-        rest = tail;
-        if at.is_multiple_of(BLOCK_BYTES) {
-            completed(block.finalize_reset().into());
-        }
-    }
 }
 
 /// A resumable CRC32C: the final value for earlier bytes, and a running digest of later ones. Only final values can be

@@ -11,8 +11,8 @@ use onggi_services::Principal;
 
 use crate::AdminApi;
 use crate::error::Result;
+use crate::host_message::{HostAnswer, HostQuestion, HostReport};
 use crate::message::history::{CountingHost, TotalTraffic, TotalUsage};
-use crate::message::hosts::{HostAnswer, HostQuestion, HostReport};
 
 pub async fn traffic(State(api): State<AdminApi>) -> Json<TotalTraffic> {
     let reports = api.system.ask_hosts(HostQuestion::Traffic).await;

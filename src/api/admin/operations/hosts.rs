@@ -6,7 +6,8 @@ use serde::Deserialize;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::hosts::{Alarm, Host, HostAnswer, HostQuestion, HostReport, Hosts, Requests, Severity};
+use crate::host_message::{HostAnswer, HostQuestion, HostReport};
+use crate::message::hosts::{Alarm, Host, Hosts, Requests, Severity};
 use onggi_observability::recent::Finished;
 
 pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {

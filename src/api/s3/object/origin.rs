@@ -1,14 +1,13 @@
-//! The header by which an import gives a version the time and the place that it had in another store
-//! (docs/cookbook/from-minio.md).
-//! Owns: its text, and who may send it.
+//! The header with which an import gives a version the time and the position in the key's history that it had in
+//! another store (docs/from-minio.md). This module decides who may send it.
 
 use std::time::SystemTime;
 
 use http::HeaderMap;
-use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
+use onggi_formats::http::origin::{HEADER, parse};
 use onggi_formats::http::timestamp::unix_seconds;
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::Action;
@@ -18,22 +17,9 @@ use crate::error::{Result, S3Error};
 use crate::reply;
 use crate::request::Request;
 
-/// The header's name. Because it begins with `x-amz-`, it must be signed, so the holder of a presigned URL cannot add
-/// it.
-pub const HEADER: &str = "x-amz-onggi-origin";
-
 /// How far in the future a version's time may be, in seconds. Signatures allow the same clock skew. A version from the
 /// future would stay the latest, above all versions that are written before its time.
 const AHEAD_S_MAX: u64 = 15 * 60;
-
-pub fn to_text(origin: Origin) -> String {
-    let Origin { version, modified_ms, id } = origin;
-    match id {
-        OriginId::Own => format!("{modified_ms} {version}"),
-        OriginId::Null => format!("{modified_ms} {version} null"),
-        OriginId::Alias(alias) => format!("{modified_ms} {version} {alias}"),
-    }
-}
 
 pub fn from_request(request: &Request) -> Result<Option<Origin>> {
     let Some(text) = request.header(HEADER) else { return Ok(None) };
@@ -77,14 +63,4 @@ pub fn refuse(headers: &HeaderMap) -> Result<Option<Origin>> {
     } else {
         Ok(None)
     }
-}
-
-fn parse(text: &str) -> Option<Origin> {
-    let (modified_ms, rest) = text.split_once(' ')?;
-    let (version, id) = match rest.split_once(' ') {
-        None => (rest, OriginId::Own),
-        Some((version, "null")) => (version, OriginId::Null),
-        Some((version, alias)) => (version, OriginId::Alias(VersionAlias::parse(alias)?)),
-    };
-    Some(Origin { version: VersionId::parse(version)?, modified_ms: modified_ms.parse().ok()?, id })
 }

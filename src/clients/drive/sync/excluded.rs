@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use glob::{MatchOptions, Pattern, PatternError};
+use onggi_formats::drive_name::{self, NameRule};
 use onggi_formats::text;
-use onggi_services::drive::name::{self, NameRule};
 
 use crate::sync::tree::{ancestors, is_below, key, name_of};
 
@@ -204,7 +204,8 @@ impl Excluded {
     pub fn only(self, folders: &[String]) -> Result<Self, NameRule> {
         let folders = folders.iter().map(|folder| folder.replace('\\', "/")).collect::<Vec<_>>();
         let folders = folders.iter().map(|folder| folder.trim_start_matches("./").trim_matches('/'));
-        let only = folders.map(|folder| name::relative_path(folder).map(|_| key(folder))).collect::<Result<_, _>>()?;
+        let only =
+            folders.map(|folder| drive_name::relative_path(folder).map(|_| key(folder))).collect::<Result<_, _>>()?;
         Ok(Self { only, ..self })
     }
 

@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use onggi_cli_support::language::{self, pick};
-use onggi_services::drive::name;
+use onggi_formats::drive_name;
 
 use crate::attributes::{is_executable, is_private};
 use crate::hashed_file::HashedFile;
@@ -95,7 +95,7 @@ impl Scan<'_> {
                 self.found.unsyncable.insert(key(&path), String::new());
                 continue;
             }
-            match name.to_str().map(|_| name::tree_path(&format!("{}/{path}", self.root))) {
+            match name.to_str().map(|_| drive_name::tree_path(&format!("{}/{path}", self.root))) {
                 None => self.mark_unsyncable(
                     &path,
                     pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다").to_owned(),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::SystemTime;
 
-use onggi_services::drive::name;
+use onggi_formats::drive_name;
 use serde::{Deserialize, Serialize};
 
 /// Entries by key. A folder sorts before its contents.
@@ -17,7 +17,7 @@ pub type Tree<T> = BTreeMap<String, T>;
 /// Returns the key of a path. Paths that differ only in case or Unicode normalization have the same key, because they
 /// are the same path in the drive.
 pub fn key(path: &str) -> String {
-    name::folded(path)
+    drive_name::folded(path)
 }
 
 pub fn name_of(path: &str) -> &str {

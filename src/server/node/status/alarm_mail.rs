@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use onggi_admin::message::hosts::{Alarm, HostAnswer, HostQuestion, HostReport};
+use onggi_admin::host_message::{HostAnswer, HostQuestion, HostReport};
+use onggi_admin::message::hosts::Alarm;
 use onggi_admin::router::System;
 use onggi_services::mail::alarms::{AlarmSnapshot, AlarmWatch};
 use tokio::time::sleep;

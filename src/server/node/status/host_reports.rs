@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
-use onggi_admin::message::hosts::{HostAnswer, HostQuestion, HostReport};
+use onggi_admin::host_message::{HostAnswer, HostQuestion, HostReport};
 use onggi_admin::router::System;
 use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
 use onggi_cluster::peer::{Caller, Handler, Method, Payload};

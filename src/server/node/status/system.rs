@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use onggi_admin::message::hosts::{HostQuestion, HostReport};
+use onggi_admin::host_message::{HostQuestion, HostReport};
 use onggi_admin::message::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep};
 use onggi_admin::router::System;
 use onggi_cluster::clock::ClockStatus;

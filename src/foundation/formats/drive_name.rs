@@ -8,8 +8,8 @@ use std::fmt;
 
 use icu_casemap::CaseMapper;
 use icu_normalizer::{ComposingNormalizer, DecomposingNormalizer};
-use onggi_cluster::metadata::limits;
-use onggi_cluster::metadata::tree::{EntryName, TreePath};
+use onggi_metadata::limits;
+use onggi_metadata::tree::{EntryName, TreePath};
 
 const NAME_BYTES_MAX: usize = NAME.max;
 
@@ -84,7 +84,7 @@ pub fn entry_name(text: &str) -> Result<EntryName, NameRule> {
 
 /// Normalizes a name or a part of one, without validating it. Names with equal keys are the same. The key is NFC(full
 /// case folding(NFD(text))).
-pub(super) fn normalize_part(text: &str) -> EntryName {
+pub fn normalize_part(text: &str) -> EntryName {
     let composing = ComposingNormalizer::new_nfc();
     let decomposing = DecomposingNormalizer::new_nfd();
     let decomposed = decomposing.normalize(text);
@@ -101,7 +101,7 @@ pub fn folded(text: &str) -> String {
 
 /// Splits a name into stem and extension, so that a label can be inserted between them: `report (1).pdf`. The stem is
 /// cut if the name would get too long. A folder has no extension.
-pub(super) fn split_extension(name: &EntryName, is_folder: bool) -> (EntryName, EntryName) {
+pub fn split_extension(name: &EntryName, is_folder: bool) -> (EntryName, EntryName) {
     let name = name.name.as_str();
     let is_extension = |extension: &str| {
         let text = &extension[1..];
@@ -275,7 +275,7 @@ mod name_test;
 
 #[cfg(test)]
 mod tests {
-    use crate::drive::name::{
+    use crate::drive_name::{
         COMMENT, DEVICE, LINK_PASSWORD, MEDIA_TYPE, NAME, PARTIAL_UPLOADS, PATH, QUERY, QUERY_WORDS, REVISION_LABEL,
         TextLimit, UPLOAD_METADATA,
     };

@@ -1,6 +1,6 @@
 //! Messages of backups and restores (docs/internals/backup.md). Packs and blobs travel as bytes.
 
-use onggi_cluster::id::BlobId;
+use onggi_metadata::id::BlobId;
 use serde::{Deserialize, Serialize};
 
 /// The most bytes that are read from a blob at once. It is also the size of the blob's files in a backup.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use onggi_config::private_file;
-use onggi_services::{KeyPair, Secret};
+use onggi_formats::key_pair::{KeyPair, Secret};
 
 pub const ACCESS_KEY_VARIABLE: &str = "ONGGI_ROOT_ACCESS_KEY";
 pub const SECRET_KEY_VARIABLE: &str = "ONGGI_ROOT_SECRET_KEY";

@@ -3,9 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::message::Status;
-use onggi_observability::recent::{Finished, LivePage};
-use onggi_observability::traffic::LastDay;
-use onggi_services::buckets::live_events::{EventPage, Watch};
+use onggi_observability::recent::Finished;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
@@ -47,34 +45,4 @@ pub struct Requests {
     pub next: String,
     /// The number of requests that a live trace missed because they did not fit.
     pub missed: u64,
-}
-
-// Messages that machines exchange with each other.
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum HostQuestion {
-    Status,
-    /// Asks for events. The list has the position of the watch on each host that has answered before.
-    Events(Box<Watch>, Vec<(u64, u64)>),
-    Notable,
-    /// Asks for live requests. The list has each host with the `next` of its previous answer.
-    Live(Vec<(u64, u64)>),
-    Traffic,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum HostAnswer {
-    Status(Box<Status>),
-    Events(EventPage),
-    Notable(Vec<Finished>),
-    Live(LivePage),
-    Traffic(LastDay),
-}
-
-pub struct HostReport {
-    pub host: u64,
-    pub nodes: Vec<u64>,
-    pub web_address: String,
-    pub is_up: bool,
-    pub answer: Option<HostAnswer>,
 }

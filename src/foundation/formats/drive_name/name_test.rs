@@ -1,9 +1,9 @@
 use expect_test::{Expect, expect};
 use icu_normalizer::DecomposingNormalizer;
-use onggi_cluster::metadata::tree::EntryName;
+use onggi_metadata::tree::EntryName;
 use proptest::prelude::*;
 
-use crate::drive::name::{entry_name, normalize_part, path_text, split_extension, tree_path};
+use crate::drive_name::{entry_name, normalize_part, path_text, split_extension, tree_path};
 
 fn check_names(names: &[&str], expected: Expect) {
     let shown = names.iter().map(|text| match entry_name(text) {

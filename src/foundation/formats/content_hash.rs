@@ -1,0 +1,23 @@
+//! The blocks of Dropbox's content hash, which is the SHA-256 over the SHA-256 of each 4 MiB of a file.
+
+use sha2::{Digest, Sha256};
+
+/// Size of the blocks of Dropbox's content hash. Pieces of a concurrent upload begin at multiples of it.
+pub const BLOCK_BYTES: u64 = 4 << 20;
+
+/// Hashes `piece`, which follows after `at` bytes. Calls `completed` for every block that it completes.
+pub fn hash_blocks(block: &mut Sha256, at: u64, piece: &[u8], mut completed: impl FnMut([u8; 32])) {
+    let mut at = at;
+    let mut rest = piece;
+    while !rest.is_empty() {
+        let room = BLOCK_BYTES - at % BLOCK_BYTES;
+        let take = rest.len().min(usize::try_from(room).unwrap_or(usize::MAX));
+        let (head, tail) = rest.split_at(take);
+        block.update(head);
+        at += take as u64;
+        rest = tail;
+        if at.is_multiple_of(BLOCK_BYTES) {
+            completed(block.finalize_reset().into());
+        }
+    }
+}
