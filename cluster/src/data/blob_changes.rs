@@ -151,7 +151,7 @@ mod tests {
     fn missing_is_what_is_absent_or_of_another_length() {
         let layout = layout(25, 10);
         assert_eq!(layout.missing(&[]), [0, 1, 2]);
-        assert_eq!(layout.missing(&[(0, 10), (1, 10), (2, 5)]), []);
+        assert!(layout.missing(&[(0, 10), (1, 10), (2, 5)]).is_empty());
         assert_eq!(layout.missing(&[(0, 10), (2, 5)]), [1]);
         assert_eq!(layout.missing(&[(0, 10), (1, 9), (2, 10), (7, 10)]), [1, 2]);
     }
