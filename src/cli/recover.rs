@@ -172,7 +172,7 @@ impl StoppedDisk {
             return Ok(format!("node {node}: nothing to do\n"));
         }
         let line = |(group, is_new): &(onggi_cluster::id::GroupId, bool)| {
-            if is_new {
+            if *is_new {
                 format!("node {node} now continues group {} alone\n", group.0)
             } else {
                 format!("node {node} continues group {} already\n", group.0)
