@@ -1,9 +1,10 @@
-//! Account service: passwords, sign-ins, tokens and app passwords (docs/reference/accounts.md).
-//! Owns: who is admitted and for how long; the order of steps between the system group (passwords) and the owner's
-//! group (grants).
-//! Does not own: the formats of HTTP and OAuth (`onggi-drive`), users and access keys (`identity`), the decisions
-//! in `apply`.
-//! Invariant: no secret is stored, logged or shown twice; a disabled user is locked out on every node within a second.
+//! The account service manages passwords, sign-ins, tokens and app passwords (docs/reference/accounts.md). It decides
+//! who is admitted and for how long, and orders the steps between the system group (passwords) and the owner's group
+//! (grants). The HTTP and OAuth formats are in `onggi-accounts`, users and access keys are in `identity`, and `apply`
+//! makes the final decisions.
+//!
+//! Invariants: no secret is stored, logged or shown twice, and a disabled user is locked out on every node within a
+//! second.
 
 mod access;
 pub(crate) mod by_mail;

@@ -1,6 +1,7 @@
-//! Mail service: people's addresses and choices, and the notices that they get (docs/cookbook/mail.md).
-//! Owns: what is stored for later sending. Does not own: the limits (`apply`), words and SMTP (`onggi-mail`).
-//! Invariant: no request but an operator's test waits for the mail server. Links begin with `mail.web_origin`.
+//! The mail service manages people's addresses and preferences, and queues the notices that they get
+//! (docs/cookbook/mail.md). `apply` enforces the limits, and `onggi-mail` has the wording and the SMTP client.
+//!
+//! Invariants: no request waits for the mail server, except an operator's test. Links begin with `mail.web_origin`.
 
 pub mod alarms;
 mod links;

@@ -1,5 +1,5 @@
-//! Accounts: a user's password, and the grants that let the user in without it (docs/reference/accounts.md).
-//! Invariant: nothing stored here gives access by itself: only hashes are kept.
+//! Accounts: a user's password, and the grants that authenticate the user without it (docs/reference/accounts.md).
+//! Invariant: nothing stored here gives access by itself, because only hashes are kept.
 
 pub(crate) mod apply;
 pub mod departure;

@@ -1,5 +1,5 @@
-//! Rate limits of users, access keys and buckets (docs/reference/accounts.md): records of the system group.
-//! Does not own: enforcing them, which each host does for its own requests.
+//! Rate limits of users, access keys and buckets (docs/reference/accounts.md). They are records of the system group,
+//! and each host enforces them for its own requests.
 //! Invariant: a limit is deleted with its subject, so that a later key or bucket of the same name has none.
 
 use std::ops::ControlFlow;

@@ -1,5 +1,6 @@
 //! User removal: deletes a user, alone or with all files and buckets (docs/reference/accounts.md, "Deleting a user").
-//! Owns: the order of the steps. After a crash at any step, repeating the removal continues from there.
+//! After a crash at any step, repeating the removal continues from there.
+//!
 //! Invariant: the user is disabled first, and no bucket is dropped while another one has to stay.
 
 use onggi_types::format::Level;

@@ -1,8 +1,8 @@
-//! Measures for which owners the leader of a group has worked recently, so that a split can halve the work.
-//! Owns: the number of operations in the last minute, and a sample of their owners, which takes a few KiB for any
-//! number of owners.
-//! Does not own: what counts as an operation (docs/reference/configuration.md), and when a group is split for its work
-//! (`mover::splitter`).
+//! Measures for which owners the leader of a group has worked recently, so that a split can halve the work. It keeps
+//! the number of operations in the last minute, and a sample of their owners, which takes a few KiB for any number of
+//! owners. docs/reference/configuration.md says what counts as an operation, and `mover::splitter` decides when a group
+//! is split.
+//!
 //! Invariant: an operation takes no lock and allocates no memory. It increments a counter, and sometimes stores its
 //! owner.
 

@@ -1,6 +1,5 @@
-//! Writes mail, and sends it by SMTP (docs/cookbook/mail.md).
-//! Owns: the words, the form of a message, and the talk with the server.
-//! Does not own: who gets mail, and when (`services::mail`).
+//! Writes mail and sends it by SMTP (docs/cookbook/mail.md). This crate has the wording, the message format and the
+//! SMTP client. `services::mail` decides who gets mail, and when.
 
 pub mod letter;
 mod refusal;

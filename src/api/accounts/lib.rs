@@ -1,6 +1,5 @@
-//! Accounts over HTTP: OAuth 2, the web page's session, app passwords, sign-ins, the password
-//! (docs/reference/accounts.md).
-//! Owns: the routes and formats. Does not own: the rules (`services::accounts`).
+//! The accounts API: OAuth 2, the web page's session, app passwords, sign-ins and the password
+//! (docs/reference/accounts.md). This crate has the routes and formats; the rules are in `services::accounts`.
 
 mod access_keys;
 mod app_passwords;

@@ -1,6 +1,7 @@
 //! `/oauth2/provider`: takes a browser to the identity provider and back (docs/cookbook/single-sign-on.md).
-//! Invariant: a sign-in ends only in the browser that began it, and leads to a page of this server or, if the person has
-//! agreed on our own page, to an OAuth client.
+//!
+//! Invariant: a sign-in can be finished only in the browser that began it. It leads to a page of this server or, if the
+//! person has consented on our own page, to an OAuth client.
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};

@@ -1,7 +1,9 @@
-//! Takes MinIO's place: translates its command line, its environment and its endpoints below `/minio/`
+//! Lets Onggi replace MinIO, by translating MinIO's command line, its environment and its endpoints below `/minio/`
 //! (docs/cookbook/from-minio.md).
-//! Owns: everything that is spelled as MinIO spells it. The node only sees settings and an `Extension`.
-//! Invariant: a node that was started with Onggi's own command line has none of this.
+//!
+//! Everything that uses MinIO's names is in this crate. The node sees only settings and an `Extension`.
+//!
+//! Invariant: none of this is active in a node that was started with Onggi's own command line.
 
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]

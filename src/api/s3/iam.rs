@@ -1,8 +1,10 @@
-//! IAM and STS: the calls by which tools make identities that have fewer rights than the owner of their account
+//! IAM and STS: the APIs with which tools create identities that have fewer rights than the owner of their account
 //! (docs/reference/accounts.md).
-//! Owns: the protocol, which is a signed form with an `Action`, and an XML document in return. Does not own: what the calls do
-//! (`calls`).
-//! Invariant: a parameter that is not understood is refused, because it could be a limit.
+//!
+//! This module implements the protocol: the request is a signed form with an `Action`, and the response is an XML
+//! document. `calls` implements the actions.
+//!
+//! Invariant: an unknown parameter is refused, because it could be a restriction.
 
 mod answers;
 mod calls;

@@ -1,5 +1,6 @@
-//! Authentication for the drive API and all compatible APIs (docs/reference/accounts.md).
-//! Owns: where a request carries its credentials. Does not own: their verification (`services::accounts`).
+//! Authentication for the drive API and all compatible APIs (docs/reference/accounts.md). This module extracts the
+//! credentials from a request, and `services::accounts` verifies them.
+//!
 //! Invariant: a request that changes something and authenticates with a cookie must prove that one of our pages sent
 //! it.
 

@@ -1,7 +1,8 @@
-//! `onggi admin import`: copies the buckets of another S3 store, or of MinIO's directories
+//! `onggi admin import`: copies the buckets of another S3 store, or of MinIO's data directories
 //! (docs/cookbook/from-minio.md).
-//! Owns: the order of the steps, the settings of buckets, and what is missing or too much in a key.
-//! Invariant: it keeps no state and only reads the source, so a run can end anywhere and be repeated.
+//!
+//! This module orders the steps, copies the settings of buckets, and decides which versions of a key are missing or
+//! surplus. An import keeps no state and only reads the source, so a run can be interrupted anywhere and repeated.
 
 // The `print!` and `println!` macros of this crate replace the standard ones.
 #[macro_use]

@@ -1,5 +1,5 @@
-//! Rates: enforces the operator's limits on requests and bytes per second, for this host (docs/reference/accounts.md).
-//! Does not own: where the limits are stored (`metadata::rate_limit`), and whom a request counts for (`ticket`).
+//! Enforces the operator's limits on requests and bytes per second, for this host (docs/reference/accounts.md). The
+//! limits are stored by `metadata::rate_limit`, and `ticket` decides whom a request counts for.
 //! Invariant: in any span of time, a subject gets no more than its rate allows for that span and one second.
 
 use std::collections::HashMap;

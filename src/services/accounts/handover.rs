@@ -1,7 +1,7 @@
-//! Handover service: copies the files of a user's drive to somebody else, and then deletes the user
-//! (docs/reference/accounts.md, "Deleting a user").
-//! Owns: copying to the other drive, and the progress of this. Does not own: deleting a user with everything that is
-//! left (cluster's metadata client).
+//! The handover service copies the files of a user's drive to another user, and then deletes the user
+//! (docs/reference/accounts.md, "Deleting a user"). It also reports the progress. The cluster's metadata client deletes
+//! the user with everything that is left.
+//!
 //! Invariant: nothing of the user is deleted before every file is in the other drive. Files that an earlier attempt
 //! copied are not copied again.
 

@@ -1,7 +1,8 @@
-//! Single sign-on by OpenID Connect (docs/cookbook/single-sign-on.md).
-//! Owns: the steps of a sign-in, whom the claims admit, and asking the provider again about each person.
-//! Does not own: verifying tokens (`token`), the calls (`provider`), what its word does to a user (`apply`).
-//! Invariant: a person is known by issuer and subject, never by name. Calls that fail lock nobody out before
+//! Single sign-on by OpenID Connect (docs/cookbook/single-sign-on.md). This module runs the steps of a sign-in, decides
+//! from the claims who is admitted, and periodically checks each person with the provider again. `token` verifies
+//! tokens, `provider` makes the calls, and `apply` updates the user from the result.
+//!
+//! Invariants: a person is identified by issuer and subject, never by name. Failed calls lock nobody out before
 //! `unchecked_max` has passed.
 
 mod address;

@@ -1,10 +1,9 @@
-//! IAM users, groups, roles, their policies, and limited access keys: they act for an account, with a part of its rights
-//! (docs/reference/accounts.md).
-//! Owns: their records, changes and queries. Does not own: what a policy allows (services).
-//! Cost: `limited_keys` is linear in the account's keys, and an identity's policies in its groups and attached
-//! policies. See also `rename`, and `index` for accounts without one.
-//! Invariant: limited keys are in a table of their own. Code that does not know limits finds none of them, and so never
-//! takes one for a key with all rights.
+//! Records, changes and queries of IAM users, groups, roles, policies and limited access keys. These act for an
+//! account, with a part of its rights (docs/reference/accounts.md). The services evaluate policies.
+//! Cost: `limited_keys` is linear in the account's keys, and reading an identity's policies is linear in its groups and
+//! attached policies. See also `rename`, and `index` for accounts without an index.
+//! Invariant: limited keys are in a table of their own. Code that does not know about limits never finds one, so it
+//! cannot mistake it for an unrestricted key.
 
 mod index;
 mod list;

@@ -1,8 +1,7 @@
-//! Dropping a bucket with all its contents: one log entry hides it, later ones delete its rows
-//! (docs/reference/accounts.md).
-//! Owns: the release of exactly the bytes that deleted rows referenced.
-//! Cost: dropping a bucket with Object Lock reads its versions (`lock_check`). Clearing is linear in its
-//! limit, and ends when the draft is full.
+//! Drops a bucket with all its contents. One log entry hides the bucket, and later entries delete its rows and release
+//! exactly the bytes that those rows referenced (docs/reference/accounts.md).
+//! Cost: dropping a bucket with Object Lock reads its versions (`lock_check`). Clearing is linear in its limit, and
+//! ends when the draft is full.
 //! Invariant: no other command finds a dropped bucket. Parts that a copy in another bucket references stay until that
 //! copy is deleted.
 

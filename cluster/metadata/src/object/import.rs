@@ -1,6 +1,7 @@
-//! Import: a version of another store gets the time and the place that it had there (docs/cookbook/from-minio.md).
-//! Invariant: an import never replaces a version, except an older null version. It gets no default retention, and is not
-//! reported to notification targets.
+//! Imports a version from another store, with the time and the position among versions that it had there
+//! (docs/cookbook/from-minio.md).
+//! Invariant: an import never replaces a version, except an older null version. It gets no default retention, and is
+//! not reported to notification targets.
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::Versioning;

@@ -1,5 +1,5 @@
 //! The header with which an import gives a version the time and the position in the key's history that it had in
-//! another store (docs/from-minio.md). This module decides who may send it.
+//! another store (docs/cookbook/from-minio.md). This module decides who may send it.
 
 use std::time::SystemTime;
 

@@ -1,5 +1,5 @@
-//! Limited access keys, and the IAM users that may have them (docs/reference/accounts.md).
-//! Owns: looking them up, and what is checked before they are stored. Does not own: what they may do (`key_limits`).
+//! Looks up limited access keys and the IAM users that may have them, and validates both before they are stored
+//! (docs/reference/accounts.md). `key_limits` decides what they may do.
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{

@@ -1,8 +1,9 @@
 //! Temporary credentials: an access key, a secret, and a token that every request has to carry
-//! (docs/reference/accounts.md).
-//! Owns: how long they are valid, and what is in the token. Does not own: who may assume a role (`trust`).
-//! Invariant: nothing is stored. The token has everything, sealed under a key of its own, and each request looks up the
-//! access key and the role again, so a session ends with them.
+//! (docs/reference/accounts.md). This module defines their lifetime and the token's contents. `trust` decides who may
+//! assume a role.
+//!
+//! Invariant: nothing is stored. The token contains the whole session, encrypted under a dedicated key. Each request
+//! looks up the parent access key and the role again, so a session ends when either of them does.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,9 @@
-//! Refuses to start with disks that have each gone on alone (docs/operate/recover.md).
-//! Owns: the advice. Does not own: comparing two disks (`onggi_cluster::recovery`).
-//! Invariant: this runs before any group is opened or taken over, so both histories stay as they are.
+//! Refuses to start after a split brain, in which two sets of disks have each continued without the other
+//! (docs/operate/disks.md).
+//!
+//! This module words the advice to the operator. `onggi_cluster::recovery` compares two disks.
+//!
+//! Invariant: this check runs before any group is opened or taken over, so both histories stay unchanged.
 
 use anyhow::{Result, bail};
 use onggi_cluster::id::NodeId;
