@@ -95,7 +95,7 @@ pub fn check(newest: Level, level: Level) -> Result<()> {
         return Ok(());
     }
     let context = format!(
-        "the cluster writes forms of level {}, and this release knows them up to {}: install the release that the other \
+        "the cluster writes format level {}, and this release knows levels up to {}: install the release that the other \
          nodes run (`onggi admin node list` shows it), and start again",
         level.0, newest.0
     );

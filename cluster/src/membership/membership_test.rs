@@ -163,7 +163,7 @@ async fn a_release_that_is_too_old_is_told_so_and_keeps_its_token() {
     membership.commit(SystemChange::ReportLevel { node: NodeId(1), newest: Level(2) }).await.unwrap();
     let old = request(2);
     let refused = call(&membership, Caller::Join(token), old.to_bytes()).await.unwrap_err();
-    expect!["the cluster writes forms of level 2, and this release knows them up to 1: install the release that the other nodes run (`onggi admin node list` shows it), and start again"]
+    expect!["the cluster writes format level 2, and this release knows levels up to 1: install the release that the other nodes run (`onggi admin node list` shows it), and start again"]
         .assert_eq(&refused);
     let newer = JoinRequest { newest: Level(3), ..old };
     assert_eq!(call(&membership, Caller::Join(token), newer.to_bytes()).await.unwrap().node, NodeId(2));

@@ -51,14 +51,14 @@ impl Run {
         self.now += 1;
         let client = dice as usize % CLIENTS;
         let dice = dice / CLIENTS as u32;
-        if dice % 11 == 0 && !self.lost.is_empty() {
+        if dice.is_multiple_of(11) && !self.lost.is_empty() {
             let mut late = self.lost.remove(dice as usize / 11 % self.lost.len());
             self.happen(&mut late);
             return;
         }
         match self.clients[client].take() {
             None => self.clients[client] = Some(self.call(dice)),
-            Some(pending) if pending.reply.is_none() && dice % 20 == 0 => {
+            Some(pending) if pending.reply.is_none() && dice.is_multiple_of(20) => {
                 self.record(client, &pending, Reply::Unknown);
                 self.lost.push(pending);
             }
@@ -68,7 +68,7 @@ impl Run {
             }
             Some(pending) => {
                 // The operation took effect, but its answer may be lost.
-                let reply = if dice % 23 == 0 { Reply::Unknown } else { pending.reply.clone().unwrap() };
+                let reply = if dice.is_multiple_of(23) { Reply::Unknown } else { pending.reply.clone().unwrap() };
                 self.record(client, &pending, reply);
             }
         }

@@ -148,7 +148,7 @@ fn struct_field(name: &Ident, fields: &Fields) -> Result<TokenStream> {
     let reads = parts.iter().map(Part::read);
     let visits = parts.iter().map(|part| part.visit(name, &quote!(holder)));
     let line = samples(name.to_string(), &quote!(#name), &parts);
-    let samples = sample_impl(name, vec![line], &quote!(__field::Layout::of_field));
+    let samples = sample_impl(name, vec![line], &quote!(__field::Layout::describe_field));
     Ok(quote! {
         impl __field::Field for #name {
             fn write(&self, encoder: &mut Encoder) {
@@ -229,7 +229,7 @@ fn enum_field(name: &Ident, data: &syn::DataEnum) -> Result<TokenStream> {
         visits.push(quote!(Self::#ident #pattern => { #(#visit)* }));
         lines.push(samples(format!("{name} {number} {ident}"), &quote!(#name::#ident), &parts));
     }
-    let samples = sample_impl(name, lines, &quote!(__field::Layout::of_field));
+    let samples = sample_impl(name, lines, &quote!(__field::Layout::describe_field));
     Ok(quote! {
         #(assert!(__field::are_disjoint(<#name as __field::Variants>::TAGS, #nested), "two variants have one number");)*
 
@@ -308,7 +308,7 @@ fn record(input: &DeriveInput) -> Result<TokenStream> {
     let version_at = |level: u8| oldest + levels.iter().filter(|from| **from <= level).count() as u8;
     let (write, read, samples) = if levels.is_empty() {
         let line = format!("{name} as record");
-        let check = quote!(|| __field::Layout::of_record(&<#name as __field::Sample>::samples()));
+        let check = quote!(|| __field::Layout::describe_record(&<#name as __field::Sample>::samples()));
         let samples =
             quote!(__field::in_own_tests!(inventory::submit!(__field::Layout { name: #line, check: #check });););
         (quote!(self.write(encoder);), quote!(__field::Field::read(decoder)), samples)
@@ -325,7 +325,7 @@ fn record(input: &DeriveInput) -> Result<TokenStream> {
         let (writes, reads): (Vec<_>, Vec<_>) = parts.iter().zip(&added).map(code).unzip();
         let line = samples(name.to_string(), &quote!(#name), &parts);
         let pattern = pattern(&parts);
-        let samples = sample_impl(name, vec![line], &quote!(__field::Layout::of_record));
+        let samples = sample_impl(name, vec![line], &quote!(__field::Layout::describe_record));
         (quote!(let Self #pattern = self; #(#writes)*), quote!(Ok(Self { #(#reads)* })), samples)
     };
     let newest = version_at(u8::MAX);

@@ -443,11 +443,11 @@ mod tests {
         let groups = vec![DirectoryGroup { dn: "cn=ops".to_owned(), names: vec!["ops".to_owned()] }];
         let set = PersonChange::SetDirectoryGroups { user: ANN, subject: "old".to_owned(), groups: groups.clone() };
         assert_eq!(group.commit_system(SystemChange::ChangePerson(set.clone())), Outcome::Done);
-        assert_eq!(of_user(&group.records, ANN).unwrap().unwrap().directory_groups, groups);
+        assert_eq!(find_by_user(&group.records, ANN).unwrap().unwrap().directory_groups, groups);
         let link = PersonChange::LinkSubject { user: ANN, subject: "new".to_owned() };
         group.commit_system(SystemChange::ChangePerson(link));
         assert_eq!(group.commit_system(SystemChange::ChangePerson(set)), Outcome::Refused(Refusal::StalePerson));
-        assert!(of_user(&group.records, ANN).unwrap().unwrap().directory_groups.is_empty());
+        assert!(find_by_user(&group.records, ANN).unwrap().unwrap().directory_groups.is_empty());
     }
 
     #[test]

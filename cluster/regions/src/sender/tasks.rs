@@ -2,6 +2,7 @@
 //! Invariant: however a task ends, the same one can start again.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -54,12 +55,11 @@ impl SenderTasks {
     /// Starts a task. Returns `false` if it is already running.
     pub fn begin(&self, task: SenderTask, steps: impl Future<Output = ()> + Send + 'static) -> bool {
         let stop = self.stop.child_token();
-        let is_new =
-            self.with(
-                |running| {
-                    if running.contains_key(&task) { false } else { running.insert(task, stop.clone()).is_none() }
-                },
-            );
+        let is_new = self.with(|running| {
+            let Entry::Vacant(entry) = running.entry(task) else { return false };
+            entry.insert(stop.clone());
+            true
+        });
         if is_new {
             let end = TaskGuard { tasks: self.clone(), task };
             self.tasks.spawn(async move {
