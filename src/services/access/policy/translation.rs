@@ -155,8 +155,14 @@ fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) 
     }
     let document = policy.to_string();
     let bucket = BucketName::parse(&sent.bucket).map_err(untranslatable)?;
-    // A higher level than that of the original would let wildcards allow more actions, and that level is not known.
-    let mut level = Level::FIRST;
+    // The level of the original is not known, and a higher one would let wildcards allow more actions. But below level 3,
+    // `NotPrincipal` exempts all IAM users and roles of an account that it names, so that level would lose a Deny.
+    let statements = values(policy.get_mut("Statement"));
+    let has_exemptions = statements.iter().any(|statement| statement.get("NotPrincipal").is_some());
+    let mut level = if has_exemptions { Level(3) } else { Level::FIRST };
+    if level > sent.level_max {
+        return Err(untranslatable("it has `NotPrincipal`, and not all machines of this region are upgraded"));
+    }
     while let Err(fault) = Policy::parse_stored(&document, &bucket, level) {
         if level >= sent.level_max {
             return Err(untranslatable(fault));
@@ -272,6 +278,16 @@ mod tests {
             let translated = translate_at(Level::NEWEST, json!({"Statement": statement}).to_string());
             assert_eq!((translated.level, translated.problem), (Level(level), None), "{key}");
         }
+    }
+
+    #[test]
+    fn not_principal_exempts_no_iam_user_of_the_account_that_it_names() {
+        let statement = deny_get("NotPrincipal", &json!({"AWS": "000000000002"}));
+        let translated = translate_at(Level::NEWEST, json!({"Statement": statement}).to_string());
+        assert_eq!(translated.problem, None);
+        let bucket = BucketName::parse("pots").unwrap();
+        assert!(Policy::parse_stored(&translated.document, &bucket, translated.level).unwrap().knows_identities);
+        assert_eq!(replacement(Level::FIRST, &statement, "")[0]["Principal"], "*");
     }
 
     #[test]
