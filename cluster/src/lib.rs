@@ -38,4 +38,4 @@ pub use data::{
 };
 pub use error::{Error, ErrorKind, Result};
 pub use hosts::ThisHost;
-pub use raft::{GroupStatus, RaftOptions};
+pub use raft::{GroupStatus, LOG_DIRECTIVES, RaftOptions};

@@ -29,6 +29,10 @@ mod state_machine;
 mod stored_replica;
 pub(crate) mod work;
 
+/// Log levels for openraft. It logs every step at `info`, and `openraft::raft` logs each refused call as an error,
+/// although the caller gets that error anyway. The only error of its heartbeat workers is that their group has stopped.
+pub const LOG_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat::worker=off";
+
 pub use group::{Group, GroupStatus};
 pub use group_keys::{GroupKeys, OwnersRange};
 pub use group_set::{GroupSet, GroupSetOptions, Opening};

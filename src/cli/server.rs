@@ -111,7 +111,7 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
     let Options { welcome, join_token, replaced, extension, warnings } = options;
     let config = Config::load(&inputs)?;
     Exports::new(&config.audit, &config.traces)?.start()?;
-    let log = logging::init(&config.observability).map_err(anyhow::Error::msg)?;
+    let log = logging::init(&config.observability, onggi_cluster::LOG_DIRECTIVES).map_err(anyhow::Error::msg)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     // Installed before the node starts, so that SIGTERM also stops a slow start, and SIGHUP does not end the process.
     let hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;

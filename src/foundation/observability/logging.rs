@@ -12,10 +12,6 @@ use crate::audit::{self, AuditLayer};
 use crate::export;
 use crate::text_lines::TextLines;
 
-/// Log levels for openraft. It logs every step at `info`, and `openraft::raft` logs each refused call as an error,
-/// although the caller gets that error anyway. The only error of its heartbeat workers is that their group has stopped.
-const RAFT_DIRECTIVES: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat::worker=off";
-
 /// The log targets of earlier releases, which operators' directives may still name, and their names today. They are
 /// replaced in this order.
 const FORMER_TARGETS: &[(&str, &str)] = &[
@@ -48,18 +44,21 @@ const NODE_MODULES: &[(&str, &str)] = &[
 ];
 
 /// Changes the log filter of the running process.
-pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
+pub struct LogFilter {
+    handle: reload::Handle<EnvFilter, Registry>,
+    defaults: &'static str,
+}
 
 impl LogFilter {
     /// Applies the current values of `observability.log` and `observability.access_log`.
     pub fn change(&self, config: &ObservabilityConfig) -> Result<(), String> {
-        self.0.reload(filter(config)?).map_err(|error| error.to_string())
+        self.handle.reload(filter(config, self.defaults)?).map_err(|error| error.to_string())
     }
 }
 
-/// Initializes logging, once per process and before the first event. Returns an error if `observability.log` does not
-/// parse.
-pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
+/// Initializes logging, once per process and before the first event. `defaults` are directives that `observability.log`
+/// can override. Returns an error if that setting does not parse.
+pub fn init(config: &ObservabilityConfig, defaults: &'static str) -> Result<LogFilter, String> {
     // If standard error fails, reporting that on standard error would panic.
     let lines = fmt::layer().log_internal_errors(false).with_writer(std::io::stderr);
     let lines = match config.log_format {
@@ -69,7 +68,7 @@ pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
             .boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    let (filter, handle) = reload::Layer::new(filter(config)?);
+    let (filter, handle) = reload::Layer::new(filter(config, defaults)?);
     let installed = match export::audit() {
         None => Registry::default().with(lines.and_then(filter)).try_init(),
         // The audit log does not depend on the log level.
@@ -79,12 +78,12 @@ pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
         }
     };
     installed.map_err(|error| format!("cannot initialize logging: {error}"))?;
-    Ok(LogFilter(handle))
+    Ok(LogFilter { handle, defaults })
 }
 
 /// Checks that `observability.log` parses, and returns the reason if it does not.
 pub fn check(config: &ObservabilityConfig) -> Result<(), String> {
-    filter(config).map(drop)
+    filter(config, "").map(drop)
 }
 
 /// Returns the host name.
@@ -93,10 +92,10 @@ pub fn machine() -> &'static str {
     &NAME
 }
 
-fn filter(config: &ObservabilityConfig) -> Result<EnvFilter, String> {
-    // The operator's directives come last, so they override the default for consensus.
+fn filter(config: &ObservabilityConfig, defaults: &str) -> Result<EnvFilter, String> {
+    // The operator's directives come last, so they override the defaults.
     let access_log = if config.access_log { "" } else { ",onggi::access=off" };
-    let directives = format!("{RAFT_DIRECTIVES},{}{access_log}", config.log);
+    let directives = format!("{defaults},{}{access_log}", config.log);
     let directives = with_current_targets(directives);
     EnvFilter::try_new(&directives).map_err(|error| {
         format!(
@@ -141,11 +140,11 @@ mod tests {
     #[test]
     fn directives_are_checked_at_start() {
         let with = |log: &str| ObservabilityConfig { log: log.into(), ..ObservabilityConfig::default() };
-        assert!(filter(&with("info")).is_ok());
-        assert!(filter(&with("warn,onggi::gateway=debug")).is_ok());
-        let former = filter(&with("warn,onggi::files::auth=debug")).unwrap().to_string();
+        assert!(filter(&with("info"), "").is_ok());
+        assert!(filter(&with("warn,onggi::gateway=debug"), "").is_ok());
+        let former = filter(&with("warn,onggi::files::auth=debug"), "").unwrap().to_string();
         assert!(former.contains("onggi_web_middleware::auth=debug"), "{former}");
-        let problem = filter(&with("info,onggi=lod")).unwrap_err();
+        let problem = filter(&with("info,onggi=lod"), "").unwrap_err();
         assert!(problem.contains("`observability.log`"), "{problem}");
     }
 }
