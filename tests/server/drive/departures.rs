@@ -74,7 +74,8 @@ async fn people_leave_a_team_while_its_space_is_unavailable_and_lose_their_share
         status["outdated"] == false
             && status["groups"].as_array().unwrap().iter().any(|group| group["available"] == false)
     });
-    // The system group may still be electing a leader.
+    // The system group may still be electing a leader. This write can be repeated, even if it commits and reports failure.
+    until("the system group commits", async || node.admin(&["user", "enable", "guest"]).status.success()).await;
     until("ed has left", async || node.admin(&["team", "remove", "sales", "ed"]).status.success()).await;
     until("cho has left", async || node.admin(&["team", "delete", "sales"]).status.success()).await;
 
