@@ -35,8 +35,9 @@ use crate::start::OWN_FOLDER;
 use crate::takeover::among::HostListTakeover;
 use crate::takeover::record::{Record, TakeoverCounts, Trace};
 
-/// The folder of MinIO's own files, and below, the name that it has while it is being removed.
+/// The folder of MinIO's own files.
 const SYSTEM: &str = ".minio.sys";
+/// The name of that folder while it is being removed.
 const SYSTEM_REMOVED: &str = ".minio.sys.removed";
 const REPORT_FILE: &str = "minio-takeover.log";
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -115,7 +115,8 @@ impl<A: Api> Service for Front<A> {
         // An unread body would use up the window that the streams of an HTTP/2 connection share, unless theirs are small.
         let has_own_window = request.version() < Version::HTTP_2 || self.admission.is_memory_scarce();
         let may_wait = has_own_window || request.body().is_end_stream();
-        let slot = self.admission.admit(line.clone(), Arrival { address: client.address, may_wait, is_for_operators });
+        let mut slot =
+            self.admission.admit(line.clone(), Arrival { address: client.address, may_wait, is_for_operators });
         let host = (!is_for_operators).then(|| self.host.clone());
         let request = request.map(|body| NotedBody::new(body, host.clone()));
         let request = request.map(|body| IncomingBody::new(body, self.stall_max, end.bytes_received(), line));
@@ -156,7 +157,9 @@ impl<A: Api> Service for Front<A> {
             slot.answered(status, document_bytes);
         }
         // Errors are short, and must not wait for a limit on bytes.
-        let slot = if status.is_success() { slot } else { None };
+        if !status.is_success() {
+            slot = None;
+        }
         if matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             response.headers_mut().entry(RETRY_AFTER).or_insert(RETRY_AFTER_SECONDS);
             response.headers_mut().extend(A::IS_FOR_AWS_SDKS.then_some(SDK_RETRY_AFTER));

@@ -24,8 +24,7 @@ use crate::setup::service_error_kind;
 /// The name of the inline policy that the document manages for an IAM user.
 const POLICY_NAME: &str = "setup";
 
-/// How often a run is repeated after it conflicted with another node that was in the middle of a step. The pause
-/// between repeats follows.
+/// How often a run is repeated after it conflicted with another node that was in the middle of a step.
 const REPEATS_MAX: u32 = 5;
 const REPEAT_PAUSE: Duration = Duration::from_millis(300);
 

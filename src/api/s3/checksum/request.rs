@@ -91,7 +91,7 @@ pub fn verify_content_md5(expected: &[u8; 16], computed: &[u8; 16]) -> Result<()
         .field("CalculatedDigest", STANDARD.encode(computed)))
 }
 
-/// Verifies a document that changes settings or deletes objects, for which a checksum is required.
+/// Verifies a document against `Content-MD5` and `x-amz-checksum-*`. Fails if the request has neither.
 pub fn verify_document(headers: &HeaderMap, trailer: Option<&str>, document: &[u8]) -> Result<()> {
     let md5 = content_md5(headers)?;
     let checksum = BodyChecksum::parse(headers)?;

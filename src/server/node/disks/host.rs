@@ -229,7 +229,7 @@ impl Host {
         takeover::execute(opened, reports, declared_lost, &witness).await
     }
 
-    /// Finds the disks that have missed a takeover, so that they do not begin a takeover before they have caught up.
+    /// Records the reports of the disks, so that a disk that missed a takeover begins none before it has caught up.
     pub fn compare_logs(&self, reports: Vec<DiskReport>) {
         self.outdated.write().add(reports);
     }

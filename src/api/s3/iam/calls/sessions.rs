@@ -33,7 +33,7 @@ use crate::iam::{IamFault, Result};
 pub const SESSION_SECONDS: u32 = 3600;
 pub const ROLE_SECONDS: RangeInclusive<u32> = SESSION_SECONDS..=12 * 3600;
 const SESSION_SECONDS_MIN: u32 = 900;
-/// The default duration of a session that has the caller's own rights.
+/// The default duration for GetSessionToken and GetFederationToken.
 const SESSION_TOKEN_SECONDS: u32 = 12 * 3600;
 const SESSION_TOKEN_SECONDS_MAX: u32 = 36 * 3600;
 /// The allowed length of `ExternalId`, as in AWS.
@@ -101,7 +101,7 @@ impl Call {
     }
 
     /// Runs AssumeRole. As in MinIO, the session gets the caller's own rights if the call names no role, or a role of
-    /// an account that does not exist here.
+    /// an account that does not exist here. The latter is refused if the caller's account has a role of that name.
     pub(super) async fn assume_role(
         &self,
         services: &Services,
