@@ -29,14 +29,14 @@ const EXPECTED: [&[&str]; 32] = [
     // The test removed the disk of one of several nodes of a process.
     &["Input/output error"],
     &["drive.json is gone"],
-    &["WARN", "node::host", "a disk is not in use", "drive.json is missing"],
-    &["WARN", "node::host", "a disk is not in use", "it is being added to the cluster"],
+    &["WARN", "node::disks::host", "a disk is not in use", "drive.json is missing"],
+    &["WARN", "node::disks::host", "a disk is not in use", "it is being added to the cluster"],
     // All nodes were killed and restart one after the other.
-    &["WARN", "node::local_node", "the node waits for its place in the cluster"],
+    &["WARN", "node::disks::local_node", "the node waits for its place in the cluster"],
     // A node was killed between writing a spare copy and its file.
-    &["WARN", "node::damage_log", "/peer/"],
+    &["WARN", "node::recovery::damage_log", "/peer/"],
     // The test changed a clock.
-    &["WARN", "node::clock", "the clock of this machine is"],
+    &["WARN", "node::status::clock", "the clock of this machine is"],
     // A leader stepped down, or a node stopped, while a heartbeat was being sent.
     &["ERROR", "core::heartbeat::worker", "failed to send"],
     // The test sent the request to a node without a majority.
@@ -47,7 +47,7 @@ const EXPECTED: [&[&str]; 32] = [
     &["WARN", "error=propose in group "],
     &["WARN", "sender::rows", "cannot send an outbox", " in group "],
     // This step of a start fails while other nodes are down, and is repeated later.
-    &["WARN", "node::registration", "the node is not registered yet"],
+    &["WARN", "node::disks::registration", "the node is not registered yet"],
     // A node that was down or has no majority cannot know where a group is.
     &["WARN", "placement::mover", "trying again"],
 ];
