@@ -69,6 +69,30 @@ pub fn signed_for(
     access_key: &str,
     secret_key: &str,
 ) -> Request<Full<Bytes>> {
+    signed_with(SignableBody::Bytes(body), service, method, url, body, access_key, secret_key)
+}
+
+/// Like `signed_for`, but the signature does not cover the body.
+pub fn unsigned_payload_for(
+    service: &str,
+    method: Method,
+    url: &str,
+    body: &[u8],
+    access_key: &str,
+    secret_key: &str,
+) -> Request<Full<Bytes>> {
+    signed_with(SignableBody::UnsignedPayload, service, method, url, body, access_key, secret_key)
+}
+
+fn signed_with(
+    payload: SignableBody<'_>,
+    service: &str,
+    method: Method,
+    url: &str,
+    body: &[u8],
+    access_key: &str,
+    secret_key: &str,
+) -> Request<Full<Bytes>> {
     let identity = Credentials::new(access_key, secret_key, None, None, "test").into();
     let mut settings = SigningSettings::default();
     settings.percent_encoding_mode = PercentEncodingMode::Single;
@@ -87,7 +111,7 @@ pub fn signed_for(
         Request::builder().method(method.clone()).uri(url).body(Full::new(Bytes::copy_from_slice(body))).unwrap();
     let host = request.uri().authority().unwrap().to_string();
     let headers = [("host", host.as_str())].into_iter();
-    let signable = SignableRequest::new(method.as_str(), url, headers, SignableBody::Bytes(body)).unwrap();
+    let signable = SignableRequest::new(method.as_str(), url, headers, payload).unwrap();
     let (instructions, _) = sign(signable, &parameters).unwrap().into_parts();
     request.headers_mut().insert("host", host.parse().unwrap());
     // Hyper omits it for an empty body, and a PUT without a length is refused with 411.

@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use serde_json::json;
 
 use crate::accounts::web::{PASSWORD, Page, Proof, call, create_user, get, sign_in};
-use crate::http::{s3, send, signed, signed_for};
+use crate::http::{s3, send, signed, signed_for, unsigned_payload_for};
 use crate::node::{Node, error_of, onggi};
 
 #[tokio::test]
@@ -244,13 +244,16 @@ async fn every_route_is_for_admins() {
         let status = async |request| send(&[&node.authority()], request).await.unwrap().status();
         let unsigned = http::Request::builder().method(method.clone()).uri(&url).body(Default::default()).unwrap();
         assert_eq!(status(unsigned).await, StatusCode::UNAUTHORIZED, "{method} {path} unsigned");
+        // The routes of backups stream their bodies, so they take no signature of the body.
+        let is_streamed = path.starts_with("/backup/") || path.starts_with("/restores/");
+        let sign = if is_streamed { unsigned_payload_for } else { signed_for };
         for (service, (access_key, secret_key), refused) in [
             ("s3", root, StatusCode::BAD_REQUEST),
             ("onggi-admin", (root.0, guest.1), StatusCode::FORBIDDEN),
             ("onggi-admin", ("nobody", root.1), StatusCode::FORBIDDEN),
             ("onggi-admin", guest, StatusCode::FORBIDDEN),
         ] {
-            let request = signed_for(service, method.clone(), &url, b"{}", access_key, secret_key);
+            let request = sign(service, method.clone(), &url, b"{}", access_key, secret_key);
             assert_eq!(status(request).await, refused, "{method} {path} for {service} by {access_key}");
         }
         let by = async |proof| call(&node, proof, method.clone(), &format!("/admin/v1{path}"), None).await.status;
