@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 from contextlib import ExitStack
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -126,7 +126,7 @@ def test_the_life_of_a_key(https_server, s3, bucket, new_key):
     assert read(s3, bucket, "moved") == (b"old", other)
 
 
-FAR_AHEAD = datetime(2100, 1, 1, tzinfo=timezone.utc)
+FAR_AHEAD = datetime(2100, 1, 1, tzinfo=UTC)
 
 
 def test_a_key_stays_while_a_locked_version_needs_it(https_server, new_key):
