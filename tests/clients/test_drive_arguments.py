@@ -10,7 +10,7 @@ from pathlib import Path
 
 import tusclient
 
-DOORS = Path(__file__).parents[2] / "src" / "drive" / "compat"
+DOORS = Path(__file__).parents[2] / "src" / "api" / "drive" / "compat"
 
 
 def table(door: str) -> dict:
