@@ -257,13 +257,11 @@ async fn every_route_is_for_admins() {
             assert_eq!(status(request).await, refused, "{method} {path} for {service} by {access_key}");
         }
         let by = async |proof| call(&node, proof, method.clone(), &format!("/admin/v1{path}"), None).await.status;
-        assert_eq!(by(guest_page.proof()).await, StatusCode::FORBIDDEN, "{method} {path} on the page of a guest");
+        // The routes of backups take no session of the web page at all.
+        let page_refused = if is_streamed { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN };
+        assert_eq!(by(guest_page.proof()).await, page_refused, "{method} {path} on the page of a guest");
         if method != Method::GET {
-            assert_eq!(
-                by(root_page.forged()).await,
-                StatusCode::FORBIDDEN,
-                "{method} {path} by a page of another site"
-            );
+            assert_eq!(by(root_page.forged()).await, page_refused, "{method} {path} by a page of another site");
         }
         for program in [Proof::Bearer(&token), Proof::Basic("root", &app_password)] {
             let refused = by(program).await;
