@@ -131,9 +131,13 @@ async fn nodes_are_upgraded_one_at_a_time_and_newer_forms_come_after_the_last() 
     nodes.stop(LAST).await;
     let body = Bytes::from_static(b"while the old one was away");
     put(nodes.on(FIRST), bucket, "away", &body).await.unwrap();
+    // The status of a replica can lag behind its last reply, but not behind the reply before that.
+    put(nodes.on(FIRST), bucket, "still away", &body).await.unwrap();
+    // Either of the two may lead later, so the follower must purge as far as the leader, even if it has applied less.
+    let replica = |node: NodeId| nodes.on(node).groups().find(nodes.group()).unwrap();
+    let applied = replica(FIRST).status().applied_index.max(replica(ALL[1]).status().applied_index).unwrap();
     for node in [FIRST, ALL[1]] {
-        let group = nodes.on(node).groups().find(nodes.group()).unwrap();
-        group.purge_through(group.status().applied_index.unwrap(), WAIT_MAX).await.unwrap();
+        replica(node).purge_through(applied, WAIT_MAX).await.unwrap();
     }
     let before = nodes.snapshots_to(LAST);
     nodes.run_release(LAST, OLD).await;
