@@ -60,7 +60,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("src/foundation/admission/ticket.rs", 1),
     ("src/api/drive/compat/webdav/chunks.rs", 1),
     ("src/server/gateway/listener.rs", 1),
-    ("src/server/gateway/unread_body.rs", 1),
+    ("src/server/gateway/body/unread.rs", 1),
     ("src/adapters/ldap/transport.rs", 1),
     ("src/api/minio/takeover.rs", 1),
     ("src/api/minio/takeover/offer.rs", 1),

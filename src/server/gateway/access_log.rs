@@ -17,9 +17,9 @@ use onggi_observability::traces::Traced;
 use parking_lot::Mutex;
 
 use crate::activity::RequestGuard;
+use crate::body::OnEnd;
 use crate::connection::ConnectionInfo;
 use crate::front::OperationName;
-use crate::tracked_body::OnEnd;
 
 /// Observers that are called after each request.
 pub struct Observers {

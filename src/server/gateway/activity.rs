@@ -16,7 +16,7 @@ use onggi_admission::{self as admission, ConnectionShare};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-use crate::unread_body::Linger;
+use crate::body::Linger;
 
 /// After a stop, how long a connection without a request stays open for one that is already on its way.
 const STOP_GRACE: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use onggi_s3::reply::Reply;
 use onggi_s3::{RequestInfo, S3Api};
 use onggi_services::{Secret, Services};
 
-use crate::unread_body::RequestBody;
+use crate::body::RequestBody;
 
 /// The parts of a running node that an extension may use.
 #[derive(Clone, Copy)]

@@ -18,13 +18,8 @@ use tracing::Instrument;
 
 use crate::access_log::{Observers, RequestEnd, RequestId};
 use crate::activity::RequestGuard;
-use crate::awaited_body::AwaitedBody;
+use crate::body::{ReceivedBody, Receiving, RequestBody, Sending, SentBody, UnreadBody};
 use crate::connection::{BoxError, ConnectionInfo, Service};
-use crate::gathered_body::GatheredBody;
-use crate::metered_body::MeteredBody;
-use crate::noted_body::NotedBody;
-use crate::tracked_body::{IncomingBody, TrackedBody};
-use crate::unread_body::{RequestBody, UnreadBody};
 
 /// In seconds, for 429 and 503 responses without their own `Retry-After`. Without it, some clients retry at once and
 /// others never.
@@ -42,7 +37,7 @@ const CHARGED_DOCUMENT_BYTES_MIN: u64 = 16 << 10;
 pub trait Api: Clone + Send + Sync + 'static {
     const NAME: &'static str;
     const IS_FOR_AWS_SDKS: bool = false;
-    type Body: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static;
+    type Body: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static;
 
     fn handle(
         &self,
@@ -98,7 +93,7 @@ impl<A: Api> Front<A> {
 }
 
 impl<A: Api> Service for Front<A> {
-    type Body = NotedBody<MeteredBody<TrackedBody<A::Body, RequestEnd>>>;
+    type Body = SentBody<A::Body, RequestEnd>;
 
     async fn call(
         &self,
@@ -118,10 +113,14 @@ impl<A: Api> Service for Front<A> {
         let mut slot =
             self.admission.admit(line.clone(), Arrival { address: client.address, may_wait, is_for_operators });
         let host = (!is_for_operators).then(|| self.host.clone());
-        let request = request.map(|body| NotedBody::new(body, host.clone()));
-        let request = request.map(|body| IncomingBody::new(body, self.stall_max, end.bytes_received(), line));
-        let request = request.map(|body| AwaitedBody::new(GatheredBody::new(body), slot.as_ref()));
-        let request = request.map(|body| MeteredBody::for_request(body, slot.clone()));
+        let receiving = Receiving {
+            stall_max: self.stall_max,
+            bytes_received: end.bytes_received(),
+            connection: line,
+            slot: slot.clone(),
+            host: host.clone(),
+        };
+        let request = request.map(|body| ReceivedBody::new(body, receiving));
         let (mut request, unread_body) = UnreadBody::wrap_request(request);
         let mut response = if slot.is_some() || A::is_for_monitoring(&request) {
             if let Some(slot) = &slot {
@@ -166,11 +165,11 @@ impl<A: Api> Service for Front<A> {
         }
         unread_body.settle(&mut response).await;
         end.answered(response.status(), response.extensions().get::<OperationName>().copied());
-        let length = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        let response = response.map(|body| TrackedBody::new(body, length, end));
-        let response =
-            response.map(|body| MeteredBody::for_response(body, slot, document_bytes >= CHARGED_DOCUMENT_BYTES_MIN));
-        response.map(|body| NotedBody::new(body, host))
+        let content_length =
+            response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+        let has_charged_pieces = document_bytes >= CHARGED_DOCUMENT_BYTES_MIN;
+        let sending = Sending { content_length, slot, has_charged_pieces, host };
+        response.map(|body| SentBody::new(body, sending, end))
     }
 
     fn reclaim_connection(&self) {

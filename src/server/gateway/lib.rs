@@ -6,18 +6,13 @@
 
 pub mod access_log;
 mod activity;
-mod awaited_body;
+pub mod body;
 pub mod connection;
 pub mod cors;
 pub mod extension;
 pub mod front;
-mod gathered_body;
 pub mod listener;
-mod metered_body;
-mod noted_body;
 mod plain_http;
 pub mod s3;
 pub mod tls;
-mod tracked_body;
-pub mod unread_body;
 pub mod web;

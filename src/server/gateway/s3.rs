@@ -12,9 +12,9 @@ use onggi_s3::{RequestInfo, S3Api};
 use onggi_web_middleware::auth::COOKIE_NAME;
 
 use crate::access_log::RequestId;
+use crate::body::RequestBody;
 use crate::connection::ConnectionInfo;
 use crate::front::{Api, OperationName};
-use crate::unread_body::RequestBody;
 
 impl Api for S3Api {
     const NAME: &'static str = "s3";

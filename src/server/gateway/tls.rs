@@ -32,8 +32,8 @@ use tokio_util::sync::CancellationToken;
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, Tag};
 
+use crate::body::Linger;
 use crate::connection::BoxError;
-use crate::unread_body::Linger;
 
 pub use local_authority::{AuthorityFiles, LocalAuthority, is_authority_key};
 

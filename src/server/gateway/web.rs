@@ -30,10 +30,10 @@ use onggi_web_middleware::routes::get;
 use serde_json::json;
 
 use crate::access_log::RequestId;
+use crate::body::RequestBody;
 use crate::connection::ConnectionInfo;
 use crate::cors::Cors;
 use crate::front::{Api, OperationName};
-use crate::unread_body::RequestBody;
 use crate::{plain_http, s3};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -19,21 +19,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONNECTION, EXPECT};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
-use http_body_util::BodyExt;
-use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Frame, SizeHint};
 use onggi_storage_engine::env::spawn;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Sleep, sleep, timeout};
 
+use crate::body::RequestBody;
 use crate::connection::BoxError;
 
-/// A request's body, as APIs receive it.
-pub type RequestBody = BoxBody<Bytes, BoxError>;
-
 /// The longest body that is drained. Reading a longer one costs more than a new connection.
-const DRAINED_BYTES_MAX: u64 = 64 * 1024;
+const DRAINED_BYTES_MAX: usize = 64 * 1024;
 /// The longest time for which draining delays the response.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -107,23 +104,25 @@ where
 }
 
 /// Reads and discards a small body. Returns true if its end was reached.
-async fn drain<B: Body<Data = Bytes> + Unpin>(body: B) -> bool {
-    if body.size_hint().lower() > DRAINED_BYTES_MAX {
-        return false;
-    }
-    let all = async {
-        let mut body = body;
-        let mut bytes = 0;
+async fn drain<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin>(body: B) -> bool {
+    body.size_hint().lower() <= DRAINED_BYTES_MAX as u64 && discard(body, DRAINED_BYTES_MAX, DRAIN_TIME_MAX).await
+}
+
+/// Reads and discards a body until a limit is exceeded. Returns true if its end was reached.
+async fn discard<B>(body: B, bytes_max: usize, time_max: Duration) -> bool
+where
+    B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin,
+{
+    let mut body = Limited::new(body, bytes_max);
+    let to_the_end = async {
         while let Some(frame) = body.frame().await {
-            let Ok(frame) = frame else { return false };
-            bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
-            if bytes > DRAINED_BYTES_MAX {
+            if frame.is_err() {
                 return false;
             }
         }
         true
     };
-    tokio::time::timeout(DRAIN_TIME_MAX, all).await.unwrap_or(false)
+    timeout(time_max, to_the_end).await.unwrap_or(false)
 }
 
 /// The request's body while the API has it. Dropping it returns the body to `home`.
@@ -174,15 +173,8 @@ const STREAM_LINGER_MAX: Duration = Duration::from_secs(2);
 
 /// Discards the rest of an HTTP/2 request's body for a while. Dropping the body at once would reset its stream. RFC
 /// 9113 §8.1 allows that after the response, but curl before version 8 then reports an error in place of the response.
-async fn linger_on_stream<B: Body<Data = Bytes> + Unpin>(mut body: B) {
-    let all = async {
-        let mut bytes = 0;
-        while bytes <= LINGER_BYTES_MAX {
-            let Some(Ok(frame)) = body.frame().await else { return };
-            bytes += frame.data_ref().map_or(0, Bytes::len);
-        }
-    };
-    let _ = tokio::time::timeout(STREAM_LINGER_MAX, all).await;
+async fn linger_on_stream<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin>(body: B) {
+    discard(body, LINGER_BYTES_MAX, STREAM_LINGER_MAX).await;
 }
 
 pub struct Linger {
@@ -246,13 +238,13 @@ mod tests {
     async fn a_small_body_is_read_and_the_connection_goes_on() {
         assert!(!closes(put(body_with_length(1)), 412).await);
         assert!(!closes(put(body_with_length(1)), 200).await);
-        assert!(!closes(put(body_with_length(DRAINED_BYTES_MAX as usize)), 503).await);
+        assert!(!closes(put(body_with_length(DRAINED_BYTES_MAX)), 503).await);
     }
 
     #[tokio::test]
     async fn an_answer_before_any_other_body_ends_the_connection() {
-        assert!(closes(put(body_with_length(DRAINED_BYTES_MAX as usize + 1)), 200).await);
-        assert!(closes(put(body_with_length(DRAINED_BYTES_MAX as usize + 1)), 412).await);
+        assert!(closes(put(body_with_length(DRAINED_BYTES_MAX + 1)), 200).await);
+        assert!(closes(put(body_with_length(DRAINED_BYTES_MAX + 1)), 412).await);
         let mut held_back = put(body_with_length(1));
         held_back.headers_mut().insert("expect", HeaderValue::from_static("100-continue"));
         assert!(closes(held_back, 412).await);
