@@ -6,7 +6,6 @@
 //! Members of a shared folder have access only through `read_within` and `change`, which check their membership, their
 //! team and the folder. The WebDAV records are the exception (`dav`).
 
-pub mod across;
 pub mod activity;
 pub mod actor;
 pub mod attributes;
@@ -15,6 +14,7 @@ pub mod comments;
 pub mod concatenation;
 pub mod content_hash;
 pub mod contents;
+pub mod copy;
 pub mod dav;
 pub(crate) mod departure;
 pub(crate) mod drive_bucket;

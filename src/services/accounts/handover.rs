@@ -9,13 +9,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::UserRecord;
-use onggi_cluster::metadata::limits::MEDIA_TYPE_BYTES;
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_cluster::metadata::tree::command::{At, WriteMode};
-use onggi_cluster::metadata::tree::{EntryKind, FileRecord};
+use onggi_cluster::metadata::tree::command::At;
 use onggi_storage_engine::env::spawn;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -25,18 +22,14 @@ use crate::accounts::identity::IdentityService;
 use crate::buckets::BucketService;
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
-use crate::drive::attributes::Attributes;
-use crate::drive::entries::Entry;
-use crate::drive::feed::Item;
-use crate::drive::name::tree_path;
-use crate::drive::new_file::{FileClaims, FileTarget};
+use crate::drive::copy::{Copier, CopyPolicy};
 use crate::error::{Error, Result};
 use crate::name::BucketName;
 
 /// Maximum number of concurrent handovers on a node. Each reads and writes as fast as it can.
 const CONCURRENT_HANDOVERS_MAX: usize = 4;
-/// The number of files that are copied concurrently, so that small files share a disk sync.
 const FILES_AT_ONCE: usize = 16;
+/// The number of buckets per read.
 const PAGE: usize = 1_000;
 /// Name of the device in the history of the files.
 const DEVICE: &str = "handover";
@@ -192,76 +185,19 @@ impl HandoverService {
     }
 
     async fn copy(&self, way: &HandoverRoute, progress: &watch::Sender<Handover>) -> Result<()> {
-        self.make_folder(way, "").await?;
-        let root = At::Entry(EntryId::ROOT);
-        let mut page = self.drive.list(&way.from, root, true, PAGE).await?;
-        loop {
-            let mut files = Vec::new();
-            // A folder precedes its content.
-            for item in page.items {
-                let Item::Entry(entry) = item else { continue };
-                match &entry.record.kind {
-                    EntryKind::Folder(_) => self.make_folder(way, &entry.path).await?,
-                    EntryKind::File(file) => files.push((entry.path.clone(), file.clone(), entry)),
-                }
-            }
-            let copies = stream::iter(files).map(|(path, file, entry)| async move {
-                self.copy_file(way, &path, &file, entry).await?;
-                progress.send_modify(|progress| {
-                    progress.files_done += 1;
-                    progress.bytes_done += file.head.bytes;
-                });
-                Ok::<_, Error>(())
-            });
-            copies.buffer_unordered(FILES_AT_ONCE).try_collect::<()>().await?;
-            if !page.has_more {
-                return Ok(());
-            }
-            page = self.drive.next_page(&way.from, page.next, PAGE).await?;
-        }
-    }
-
-    async fn make_folder(&self, way: &HandoverRoute, path: &str) -> Result<()> {
-        let path = tree_path(&format!("{}{path}", way.folder))?;
-        match self.drive.create_folder(&way.to, path, false).await {
-            Ok(_) | Err(Error::Refused(Refusal::EntryExists { is_folder: true, .. })) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn copy_file(&self, way: &HandoverRoute, path: &str, file: &FileRecord, entry: Entry) -> Result<()> {
-        let head = &file.head;
-        let path = tree_path(&format!("{}{path}", way.folder))?;
-        if self.is_copied(way, At::Path(path.clone()), file).await? {
-            return Ok(());
-        }
-        let source = self.drive.file(&way.from, At::Entry(entry.record.id), Some(head.rev)).await?;
-        let pieces = self.drive.read_file(&source, 0..head.bytes).await?.into_pieces();
-        let target = FileTarget {
-            path,
-            revises: None,
-            mode: WriteMode::Add,
-            // Somebody may have put another file there.
-            autorename: true,
-            client_modified_ms: Some(head.client_modified_ms.unwrap_or(head.modified_ms)),
-            // An older release accepted longer media types.
-            media_type: head.headers.content_type.clone().filter(|text| text.len() <= MEDIA_TYPE_BYTES),
-            attributes: Attributes::from_revision(head),
+        let copier = Copier {
+            drive: &self.drive,
+            from: &way.from,
+            to: &way.to,
+            policy: CopyPolicy::Resume,
+            concurrency: FILES_AT_ONCE,
         };
-        let claims = FileClaims { bytes: Some(head.bytes), content_hash: head.content_hash, md5: None };
-        self.drive.put_file(&way.to, target, claims, pieces).await.map(drop)
-    }
-
-    /// Returns whether an earlier attempt copied the file.
-    async fn is_copied(&self, way: &HandoverRoute, at: At, file: &FileRecord) -> Result<bool> {
-        match self.drive.entry(&way.to, at).await {
-            Ok(there) => Ok(there.record.file().is_some_and(|there| {
-                there.head.bytes == file.head.bytes
-                    && there.head.content_hash.is_some()
-                    && there.head.content_hash == file.head.content_hash
-            })),
-            Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(false),
-            Err(error) => Err(error),
-        }
+        let count_file = |bytes: u64| {
+            progress.send_modify(|progress| {
+                progress.files_done += 1;
+                progress.bytes_done += bytes;
+            });
+        };
+        copier.copy_drive(&way.folder, &count_file).await
     }
 }

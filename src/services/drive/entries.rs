@@ -1,20 +1,14 @@
-//! Entries: looks them up, and creates, moves, copies, deletes and restores them.
+//! Entries: looks them up, and creates, moves, deletes and restores them.
 
-use onggi_cluster::HeldView;
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::bucket;
-use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
-use onggi_cluster::metadata::tree::query::{LocatedEntry, OriginalsPage, Route, Walk, WalkPage, Whereabouts};
-use onggi_cluster::metadata::tree::{self, CopyRecord, EntryRecord, Totals, TrashRecord, TreePath};
-use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::env::spawn;
+use onggi_cluster::metadata::tree::query::{LocatedEntry, Route, Walk, WalkPage, Whereabouts};
+use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
 
-use crate::access::standing;
 use crate::drive::DriveService;
 use crate::drive::actor::{Actor, RenameReason};
-use crate::drive::feed::tree_version;
 use crate::drive::name::path_text;
 use crate::drive::rewind::BRAKE;
 use crate::error::{Error, Result};
@@ -73,33 +67,13 @@ impl DriveService {
         self.change_entry(actor, TreeChange::Move { from, to, rename }).await.map(Entry::from)
     }
 
-    /// Copies a file or folder. `rev` selects a revision of a file other than the head.
-    pub async fn copy_entry(
-        &self,
-        actor: &Actor,
-        from: At,
-        rev: Option<u64>,
-        to: TreePath,
-        autorename: bool,
-    ) -> Result<Entry> {
-        let rename = self.rename_for(actor, &from, &to, autorename).await?;
-        let copy = TreeChange::Copy { from: from.clone(), rev, to: to.clone(), rename: rename.clone() };
-        match self.change_entry(actor, copy).await {
-            Err(Error::Refused(Refusal::TooManyEntries { .. })) if actor.has_whole_tree() => {
-                let owner = self.as_owner(actor.clone(), tree::MemberRole::Editor).await?;
-                self.copy_large_folder(&owner, from, to, rename).await
-            }
-            copied => copied.map(Entry::from),
-        }
-    }
-
-    async fn rename_for(
+    pub(super) async fn rename_for(
         &self,
         actor: &Actor,
         from: &At,
         to: &TreePath,
         autorename: bool,
-    ) -> Result<Option<onggi_cluster::metadata::tree::command::AutoRename>> {
+    ) -> Result<Option<AutoRename>> {
         if !autorename {
             return Ok(None);
         }
@@ -202,102 +176,5 @@ impl DriveService {
             trash: trash.bytes + trash.revision_bytes,
             total: total + self.metadata.bytes_under_other_keys(&actor.principal, None).await?,
         })
-    }
-}
-
-// Copies a folder that has more entries than one command can copy, in steps. The original is read from one snapshot,
-// and a copy that cannot be finished is removed. The cluster's `apply` performs each step, and the tree job removes the
-// copy if this node crashes.
-
-/// The number of entries that one command copies; `STEP_ROWS` is the number of rows that one command removes. Each
-/// command takes some ten milliseconds, so that other commands can run in between.
-const STEP_ENTRIES: usize = 1000;
-
-const STEP_ROWS: u32 = 1000;
-
-/// The most copies that are read to report their progress.
-const COPIES_MAX: usize = 1000;
-
-/// A copy that has made no step for this long counts as abandoned.
-const STEP_MS_MAX: u64 = 60_000;
-
-/// The folder that is copied, in a snapshot.
-struct Original {
-    moment: HeldView,
-    tree: TreeSpace,
-    folder: EntryId,
-}
-
-impl DriveService {
-    /// Returns the copies of large folders that any node is making.
-    pub async fn copies_in_progress(&self, actor: &Actor) -> Result<Vec<CopyRecord>> {
-        let mut copies = self.read(actor, |view, tree| tree::query::copies(view, tree, None, COPIES_MAX)).await?;
-        let since_ms = self.metadata.earliest_ms().saturating_sub(STEP_MS_MAX);
-        copies.retain(|copy| copy.arrival.is_none() && !copy.purging && copy.changed_ms >= since_ms);
-        Ok(copies)
-    }
-
-    /// Copies a large folder in steps. The copy continues if the caller is dropped, because connections that wait for a
-    /// long time often break.
-    pub(crate) async fn copy_large_folder(
-        &self,
-        actor: &Actor,
-        from: At,
-        to: TreePath,
-        rename: Option<AutoRename>,
-    ) -> Result<Entry> {
-        let service = self.clone();
-        let actor = actor.clone();
-        let run = async move { service.copy_in_steps(&actor, from, to, rename).await };
-        spawn(standing::in_request_scope(run)).await.map_err(|panic| {
-            onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy a folder", panic)
-        })?
-    }
-
-    async fn copy_in_steps(&self, actor: &Actor, from: At, to: TreePath, rename: Option<AutoRename>) -> Result<Entry> {
-        let tree = self.read(actor, |_, tree| Ok(tree)).await?;
-        let moment = self.metadata.snapshot(actor.principal.owner_key()).await?;
-        let mut moment = moment.with_version(move |view| tree_version(view, tree));
-        let found = moment.read(move |view| tree::query::find(view, tree, &from)).await?;
-        let folder = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?.record.id;
-        let mut original = Original { moment, tree, folder };
-        let copy = match self.change(actor, TreeChange::BeginCopy { from: folder, to, rename }).await? {
-            Outcome::CopyBegun { copy } => copy,
-            outcome => return Err(Error::unexpected(outcome)),
-        };
-        let copied = self.fill_and_link(actor, &mut original, copy).await;
-        if copied.is_err()
-            && let Err(error) = self.drop_copy(actor, copy).await
-        {
-            tracing::info!(%error, copy = copy.0, "an incomplete copy of a folder is removed later");
-        }
-        copied
-    }
-
-    async fn fill_and_link(&self, actor: &Actor, original: &mut Original, copy: EntryId) -> Result<Entry> {
-        let tree = original.tree;
-        let folder = original.folder;
-        let mut after = None;
-        loop {
-            let read = move |view: &dyn MetadataView| tree::query::originals(view, tree, folder, after, STEP_ENTRIES);
-            let OriginalsPage { entries, next } = original.moment.read(read).await?;
-            self.change(actor, TreeChange::FillCopy { copy, entries }).await?;
-            after = next;
-            if after.is_none() {
-                return self.change_entry(actor, TreeChange::LinkCopy { copy }).await.map(Entry::from);
-            }
-        }
-    }
-
-    async fn drop_copy(&self, actor: &Actor, copy: EntryId) -> Result<()> {
-        loop {
-            match self.change(actor, TreeChange::DropCopy { copy, limit: STEP_ROWS }).await {
-                Ok(Outcome::Purged { more: true }) => {}
-                // `NoSuchCopy` may mean that the copy was linked and only the response was lost.
-                Ok(Outcome::Purged { more: false }) | Err(Error::Refused(Refusal::NoSuchCopy)) => return Ok(()),
-                Ok(outcome) => return Err(Error::unexpected(outcome)),
-                Err(error) => return Err(error),
-            }
-        }
     }
 }

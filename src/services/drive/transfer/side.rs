@@ -16,12 +16,13 @@ use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
+use crate::drive::copy::drop_hidden_copy;
 use crate::drive::feed::tree_version;
 use crate::drive::transfer::actor_of;
 use crate::error::{Error, Result};
 
-/// The number of links per read, and of rows that one command removes.
-const PAGE: u32 = 1_000;
+/// The number of links per read.
+const PAGE: usize = 1_000;
 /// The most links that a folder may have, because they are all transferred in one command.
 const LINKS_MAX: usize = 5_000;
 
@@ -86,13 +87,7 @@ impl TransferSide {
     }
 
     pub async fn drop_copy(&self, copy: EntryId) -> Result<()> {
-        loop {
-            match self.change(TreeChange::DropCopy { copy, limit: PAGE }).await {
-                Ok(Outcome::Purged { more: true }) => {}
-                Ok(_) | Err(Error::Refused(Refusal::NoSuchCopy)) => return Ok(()),
-                Err(error) => return Err(error),
-            }
-        }
+        drop_hidden_copy(copy, |step| self.change(step)).await
     }
 
     /// Returns the seq of the tree, and the contents of a folder at that moment.
@@ -122,7 +117,7 @@ impl TransferSide {
         let metadata = &self.drive.metadata;
         let mut after = None;
         loop {
-            let page = self.read(move |view, tree| tree::query::links(view, tree, after, PAGE as usize)).await?;
+            let page = self.read(move |view, tree| tree::query::links(view, tree, after, PAGE)).await?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.link);
             let links = metadata.read_system(move |view| {
@@ -150,7 +145,7 @@ impl TransferSide {
             let page = self.read(move |view, tree| {
                 let mut inside = Vec::new();
                 let mut last = None;
-                for link in tree::query::links(view, tree, after, PAGE as usize)? {
+                for link in tree::query::links(view, tree, after, PAGE)? {
                     last = Some(link.link);
                     inside.extend(names_below(view, tree, folder, link.entry)?.map(|names| (names, link)));
                 }

@@ -10,7 +10,7 @@ use onggi_cluster::metadata::tree::command::{At, SaveFile, WriteMode};
 use onggi_cluster::metadata::tree::helper_files::{is_backup_of, is_random};
 use onggi_cluster::metadata::tree::{EntryName, TreePath};
 use onggi_formats::http::timestamp::http_date;
-use onggi_services::drive::across::CrossTreeCopy;
+use onggi_services::drive::copy::CrossTreeCopy;
 use onggi_services::drive::entries::Entry;
 use onggi_services::{Error, RESOLVE_ATTEMPTS_MAX};
 

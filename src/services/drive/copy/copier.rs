@@ -1,0 +1,127 @@
+//! Copies files and folders from one tree to another. Trees share no data, so the bytes are read and stored again. A
+//! copy has the current revision of each file, with its time and attributes.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::limits::MEDIA_TYPE_BYTES;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::command::{At, WriteMode};
+use onggi_cluster::metadata::tree::query::Walked;
+use onggi_cluster::metadata::tree::{RevisionRecord, TreePath};
+
+use crate::drive::actor::Actor;
+use crate::drive::attributes::Attributes;
+use crate::drive::entries::Entry;
+use crate::drive::feed::Item;
+use crate::drive::new_file::{FileClaims, FileTarget};
+use crate::drive::revisions::StoredFile;
+use crate::drive::whole_folder::Member;
+use crate::drive::{DriveService, name};
+use crate::error::{Error, Result};
+
+/// The number of entries per read of a whole drive.
+const PAGE: usize = 1_000;
+
+/// What a copier does with a file that it cannot store as it is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CopyPolicy {
+    /// The copy fails, and the client decides what to do.
+    Strict,
+    /// The copy continues an earlier attempt, and has no client to ask. A file that is already there is skipped, and a
+    /// file whose name is taken gets another one.
+    Resume,
+}
+
+pub(crate) struct Copier<'a> {
+    pub drive: &'a DriveService,
+    pub from: &'a Actor,
+    pub to: &'a Actor,
+    pub policy: CopyPolicy,
+    /// The number of entries that are copied concurrently, so that small files share a disk sync.
+    pub concurrency: usize,
+}
+
+impl Copier<'_> {
+    /// Copies a whole drive of any size into `folder`, which it creates. It calls `on_file` with the size of each file
+    /// that has arrived. Entries that change in the meantime may be left out.
+    pub async fn copy_drive(&self, folder: &str, on_file: &(dyn Fn(u64) + Sync)) -> Result<()> {
+        self.ensure_folder(name::tree_path(folder)?).await?;
+        let mut page = self.drive.list(self.from, At::Entry(EntryId::ROOT), true, PAGE).await?;
+        loop {
+            let mut members = Vec::new();
+            for item in page.items {
+                if let Item::Entry(Entry { path, record }) = item {
+                    members.push(Member::from(Walked { path: path.trim_start_matches('/').to_owned(), record }));
+                }
+            }
+            self.copy_members(&members, folder, on_file).await?;
+            if !page.has_more {
+                return Ok(());
+            }
+            page = self.drive.next_page(self.from, page.next, PAGE).await?;
+        }
+    }
+
+    /// Copies the members of a folder to the same paths below `folder`. It calls `on_file` with the size of each file
+    /// that has arrived.
+    pub async fn copy_members(&self, members: &[Member], folder: &str, on_file: &(dyn Fn(u64) + Sync)) -> Result<()> {
+        let indexes = stream::iter(0..members.len()).map(Ok);
+        indexes.try_for_each_concurrent(self.concurrency, |at| self.copy_member(&members[at], folder, on_file)).await
+    }
+
+    async fn copy_member(&self, member: &Member, folder: &str, on_file: &(dyn Fn(u64) + Sync)) -> Result<()> {
+        let path = name::tree_path(&format!("{folder}/{}", member.path))?;
+        let Some(listed) = member.file else { return self.ensure_folder(path).await };
+        let file = self.drive.file(self.from, At::Entry(listed.entry), None).await?;
+        let is_copied = self.policy == CopyPolicy::Resume && self.has_content_at(&path, &file.revision).await?;
+        if !is_copied {
+            self.copy_file(&file, path, WriteMode::Add).await?;
+        }
+        on_file(listed.bytes);
+        Ok(())
+    }
+
+    async fn ensure_folder(&self, path: TreePath) -> Result<()> {
+        match self.drive.create_folder(self.to, path, false).await {
+            // An earlier attempt may have created the folder, or the concurrent copy of an entry inside it.
+            Ok(_) | Err(Error::Refused(Refusal::EntryExists { is_folder: true, .. })) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether the target has a file at `path` with the same bytes as `revision`.
+    async fn has_content_at(&self, path: &TreePath, revision: &RevisionRecord) -> Result<bool> {
+        match self.drive.entry(self.to, At::Path(path.clone())).await {
+            Ok(there) => Ok(there.record.file().is_some_and(|there| {
+                there.head.bytes == revision.bytes
+                    && there.head.content_hash.is_some()
+                    && there.head.content_hash == revision.content_hash
+            })),
+            Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores a file at `path` in the target, and returns the copy.
+    pub async fn copy_file(&self, file: &StoredFile, path: TreePath, mode: WriteMode) -> Result<Entry> {
+        let revision = &file.revision;
+        let mut target = FileTarget {
+            path,
+            revises: None,
+            mode,
+            autorename: false,
+            client_modified_ms: Some(revision.client_modified_ms.unwrap_or(revision.modified_ms)),
+            media_type: revision.headers.content_type.clone(),
+            attributes: Attributes::from_revision(revision),
+        };
+        if self.policy == CopyPolicy::Resume {
+            target.autorename = true;
+            // An older release accepted longer media types.
+            target.media_type.take_if(|text| text.len() > MEDIA_TYPE_BYTES);
+        }
+        let claims = FileClaims { bytes: Some(revision.bytes), content_hash: revision.content_hash, md5: None };
+        let pieces = self.drive.read_file(file, 0..revision.bytes).await?.into_pieces();
+        let stored = self.drive.put_file(self.to, target, claims, pieces).await;
+        stored.map(Entry::from).map_err(Error::into_source_error)
+    }
+}
