@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 import boto3
 import minio
 import pytest
+import requests
 import urllib3
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
@@ -125,6 +126,15 @@ def test_a_watch_of_all_buckets_leaves_out_a_denied_one(store, tmp_path):
         s3.put_object(Bucket=bucket, Key="k", Body=b"x")
         s3.get_object(Bucket=bucket, Key="k")["Body"].read()
     assert events(answer, 2) == [("s3:BucketCreated:*", "shown", ""), ("s3:ObjectAccessed:Get", "shown", "k")]
+
+
+def test_a_watch_sees_a_bucket_that_the_web_page_deletes(store):
+    client(store).create_bucket(Bucket="on-the-page")
+    answer = watch(store, "", events=["s3:BucketRemoved:*"])
+    page = requests.Session()
+    opened = page.post(f"{store.console}/console/session", json={"user": ROOT, "password": PASSWORD})
+    page.delete(f"{store.console}/account/buckets/on-the-page", headers={"X-Onggi-Csrf": opened.json()["csrf"]}).raise_for_status()
+    assert events(answer, 1) == [("s3:BucketRemoved:*", "on-the-page", "")]
 
 
 def test_a_watch_needs_its_right_as_long_as_it_lasts(store, tmp_path):

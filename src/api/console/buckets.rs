@@ -1,7 +1,8 @@
 //! `/account/buckets`: the S3 buckets of the signed-in user, for the web page. Programs use S3.
 //!
-//! This module admits only users of the web page, and reserves settings, restoring and the details of objects for the
-//! owner of a bucket. `s3` and `services` decide what S3 allows and does.
+//! The handlers are adapters between JSON and the S3 crate. Each describes its request as an S3 request, lets
+//! `S3Api` admit it, and calls the function that S3's own handler calls. This module adds only that the caller must use
+//! the web page, and that settings, restoring and the details of objects are reserved for the owner of a bucket.
 //!
 //! Invariant: before an operation runs, the same permissions have been checked as for a signed S3 request.
 
@@ -32,17 +33,16 @@ use onggi_drive::text_form;
 use onggi_formats::percent::segment;
 use onggi_s3::S3Api;
 use onggi_s3::bucket::logging;
-use onggi_s3::event_message::event_request;
+use onggi_s3::error::S3Error;
 use onggi_s3::reply::Reply;
+use onggi_s3::request::Request as S3Request;
 use onggi_s3::router::{Operation, Query as S3Query, Route, Target};
-use onggi_s3::{RequestInfo, bucket};
-use onggi_s3::{authorize, condition_keys};
+use onggi_s3::{RequestInfo, authorize, bucket};
 use onggi_services::Services;
-use onggi_services::access::authorization::Admission;
 use onggi_services::access::policy::NO_FACTS;
 use onggi_services::accounts::AccountError;
 use onggi_services::buckets::BucketSummary;
-use onggi_services::{BucketName, Error, ObjectTarget, Principal};
+use onggi_services::{BucketName, ObjectTarget, Principal};
 use onggi_web_middleware::auth::{self, AuthError};
 use onggi_web_middleware::error_json::ErrorJson;
 use onggi_web_middleware::routes;
@@ -119,61 +119,46 @@ impl FromRequestParts<BucketApi> for PageUser {
 }
 
 impl PageUser {
-    /// Checks that S3 allows the user the operation. `query` has the parameters that an S3 client would send. In
-    /// another user's bucket, the principal of the result is that bucket's owner.
+    /// Lets S3 admit the operation. `query` has the parameters that an S3 client would send.
     async fn admit(
         &self,
         api: &BucketApi,
         operation: Operation,
         target: Target,
         query: &[(&str, &str)],
-    ) -> Result<Admission> {
+    ) -> Result<S3Request> {
+        self.admit_with_headers(api, operation, target, query, HeaderMap::new()).await
+    }
+
+    async fn admit_with_headers(
+        &self,
+        api: &BucketApi,
+        operation: Operation,
+        target: Target,
+        query: &[(&str, &str)],
+        mut headers: HeaderMap,
+    ) -> Result<S3Request> {
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
         let route = Route { operation, target, query: S3Query::parse(&query)? };
-        let now = api.services().accounts.latest_time();
-        let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers, now);
-        let request = event_request(&sender, &self.info.id);
-        let mut admission = authorize::admit(api.services(), sender, &route, &self.headers).await?;
-        admission.principal.request = Some(request);
-        if admission.restricted.is_none() {
-            self.require_own(api, route.target.bucket()?).await?;
+        headers.extend(self.headers.clone());
+        let admitted = api.s3.admit_for(self.principal.clone(), route, headers, &self.info).await;
+        let request = admitted.map_err(with_rate_limit)?;
+        // S3 leaves this check to the operation, but some handlers answer without running one.
+        if request.restricted.is_none() {
+            self.require_own(api, request.bucket()?).await?;
         }
-        if let Target::Bucket { bucket } | Target::Object { bucket, .. } = &route.target {
-            let entered = match admission.principal.needs {
-                Some(_) => ticket::enter_bucket_later(bucket.as_str(), None).await,
-                None => ticket::enter_bucket(bucket.as_str()),
-            };
-            entered.map_err(DriveError::from)?;
-        }
-        Ok(admission)
+        Ok(request)
     }
 
     async fn require_own(&self, api: &BucketApi, bucket: &BucketName) -> Result<()> {
         Ok(api.services().buckets.get(&self.principal, bucket).await.map(drop)?)
     }
 
-    /// Turns a 404 into "access denied" where S3 would. Only a user who could find out from a listing may learn that a
-    /// key is missing.
-    async fn hide_missing(&self, api: &BucketApi, object: &ObjectTarget, error: BucketError) -> BucketError {
-        if error.0.status != StatusCode::NOT_FOUND {
-            return error;
-        }
-        let now = api.services().accounts.latest_time();
-        let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers, now);
-        match api.services().policies.admit(sender, &object.bucket).await {
-            Ok(Admission { restricted, .. }) if !authorize::hides_missing(restricted.as_ref(), object.key.as_str()) => {
-                error
-            }
-            Ok(_) => Error::AccessDenied.into(),
-            Err(error) => error.into(),
-        }
-    }
-
     /// Returns whether S3 would allow the user the operation in its plain form, without the optional headers that a
     /// request can add.
     async fn may(&self, api: &BucketApi, operation: Operation, target: Target, query: &[(&str, &str)]) -> Result<bool> {
         match logging::unlogged(self.admit(api, operation, target, query)).await {
-            Ok(Admission { restricted: Some(restricted), .. }) => {
+            Ok(S3Request { restricted: Some(restricted), .. }) => {
                 Ok(authorize::may(Some(&restricted), &authorize::resolved_access(&restricted, &NO_FACTS)?))
             }
             Err(error) if error.0.status == StatusCode::FORBIDDEN => Ok(false),
@@ -202,12 +187,17 @@ impl PageUser {
             .map_err(|error| DriveError::invalid(format!("the address is not valid: {error}")))?;
         request.headers_mut().extend(self.headers.clone());
         request.headers_mut().extend(sent.headers);
-        match api.s3.run_for(self.principal.clone(), request, &self.info).await {
-            // S3 answers a rate limit with 503, like any other overload, so the cause is restored here.
-            Err(_) if ticket::is_over_rate() => Err(DriveError::from(Overload::Rate).into()),
-            reply => Ok(reply?),
-        }
+        api.s3.run_for(self.principal.clone(), request, &self.info).await.map_err(with_rate_limit)
     }
+}
+
+/// Converts an error of S3. S3 answers a rate limit with 503, like any other overload, so the cause is restored here.
+fn with_rate_limit(error: S3Error) -> BucketError {
+    if ticket::is_over_rate() { DriveError::from(Overload::Rate).into() } else { error.into() }
+}
+
+fn s3_target(object: &ObjectTarget) -> Target {
+    Target::Object { bucket: object.bucket.clone(), key: object.key.to_string() }
 }
 
 /// The headers and the body of an S3 request.
@@ -246,13 +236,23 @@ struct BucketJson {
     versions: u64,
     /// Everything that counts towards the quota: all versions, and unfinished uploads.
     bytes: u64,
-    /// `off`, `enabled`, `suspended`, or `revisions` for the bucket of the drive.
-    versioning: &'static str,
+    versioning: VersioningJson,
     /// Whether objects can be locked.
     object_lock: bool,
     /// Whether everybody, or everybody with an account, has some access to the bucket. Single objects may be public,
     /// too.
     public: bool,
+}
+
+/// Whether a bucket keeps versions. The bucket of the drive has `revisions`.
+#[derive(Serialize, ToSchema)]
+#[schema(as = BucketVersioning)]
+#[serde(rename_all = "snake_case")]
+enum VersioningJson {
+    Off,
+    Enabled,
+    Suspended,
+    Revisions,
 }
 
 impl From<BucketSummary> for BucketJson {
@@ -264,10 +264,10 @@ impl From<BucketSummary> for BucketJson {
             versions: counters.versions,
             bytes: counters.bytes,
             versioning: match bucket.versioning {
-                Versioning::Never => "off",
-                Versioning::Enabled => "enabled",
-                Versioning::Suspended => "suspended",
-                Versioning::Revisions => "revisions",
+                Versioning::Never => VersioningJson::Off,
+                Versioning::Enabled => VersioningJson::Enabled,
+                Versioning::Suspended => VersioningJson::Suspended,
+                Versioning::Revisions => VersioningJson::Revisions,
             },
             object_lock: bucket.object_lock.is_some(),
             public: is_public,
@@ -382,18 +382,13 @@ pub async fn delete(
     let name = BucketName::parse(&name)?;
     user.require_own(&api, &name).await?;
     let target = Target::Bucket { bucket: name.clone() };
-    let Admission { principal, restricted, .. } = user.admit(&api, Operation::DeleteBucket, target, &[]).await?;
+    let request = user.admit(&api, Operation::DeleteBucket, target, &[]).await?;
     if name.is_drive() {
         return Err(
             DriveError::conflict("conflict", "this bucket is your drive: delete its files on the page Files").into()
         );
     }
-    if with_objects {
-        authorize::require_unlimited(restricted.as_ref())?;
-        api.services().buckets.force_delete_own(&principal, &name).await?;
-    } else {
-        api.services().buckets.delete(&principal, &name).await?
-    }
+    bucket::remove_bucket(api.services(), &request, with_objects).await?;
     Ok(Json(Done {}))
 }
 

@@ -14,7 +14,7 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::metadata::bucket::{BucketRecord, Ownership};
 use onggi_formats::http::host_of;
@@ -22,9 +22,8 @@ use onggi_observability::access;
 use onggi_services::access::authorization::{Admission, RequestSender};
 use onggi_services::access::policy::RequestOrigin;
 use onggi_services::access::standing;
-use onggi_services::{BoxError, BucketName, Principal, Secret, Services};
+use onggi_services::{BucketName, Principal, Secret, Services};
 
-use crate::auth::body::BodyIntegrity;
 use crate::auth::{AuthOptions, Authenticator, SignedRequest, anonymous_body_integrity, look_up_secret, session_token};
 use crate::bucket::logging::RequestFacts;
 use crate::bucket::website::{SiteRequest, WebsiteReadMode};
@@ -355,6 +354,10 @@ impl S3Api {
     async fn run(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Result<Reply> {
         let operation = route.operation;
         let request = self.admit(request, route, info).await?;
+        self.run_admitted(operation, request).await
+    }
+
+    async fn run_admitted(&self, operation: Operation, request: Request) -> Result<Reply> {
         let key = request.target.object().map_or("", |(_, key)| key);
         let hides_missing_keys = authorize::hides_missing(request.restricted.as_ref(), key);
         let reply = operation.run(&self.services, request).await;
@@ -366,11 +369,26 @@ impl S3Api {
         let route = router::route(request.method(), request.uri(), request.headers(), &[])?;
         let operation = route.operation;
         let (head, document) = request.into_parts();
-        let body = RequestBody::new(Full::new(document).map_err(BoxError::from).boxed(), BodyIntegrity::Unsigned);
+        let mut request = self.admit_for(user, route, head.headers, info).await?;
+        request.body = RequestBody::from_bytes(document);
+        self.run_admitted(operation, request).await
+    }
+
+    /// Authorizes and counts a request of a user whom another API has authenticated, exactly as a signed request. The
+    /// result has an empty body, which the caller replaces if the operation reads one.
+    pub async fn admit_for(
+        &self,
+        user: Principal,
+        route: Route,
+        mut headers: HeaderMap,
+        info: &RequestInfo,
+    ) -> Result<Request> {
+        remove_unset(&mut headers);
         let now = self.services.accounts.latest_time();
-        let sender = condition_keys::sender(Some(user), info.origin(), None, &head.headers, now);
-        let request = self.admit_as(sender, head, body, route, info).await?;
-        operation.run(&self.services, request).await
+        let sender = condition_keys::sender(Some(user), info.origin(), None, &headers, now);
+        let (mut head, ()) = http::Request::new(()).into_parts();
+        head.headers = headers;
+        self.admit_as(sender, head, RequestBody::from_bytes(Bytes::new()), route, info).await
     }
 
     /// Authenticates the request and determines the owner in whose name it runs. The body has not been read at this

@@ -361,21 +361,6 @@ pub fn authorize_copied_part(services: &Services, restricted: Option<&Restricted
     authorize_resolved(services, restricted, access, Vec::new()).map(drop)
 }
 
-/// Authorizes the completion of an upload for a caller who was admitted to upload a part of it, as happens on the web
-/// page.
-pub fn authorize_completion(
-    services: &Services,
-    restricted: Option<&RestrictedCaller>,
-    condition: &WriteCondition,
-) -> Result<()> {
-    let Some(restricted) = restricted else { return Ok(()) };
-    let mut access = restricted.admitted.first().ok_or(ErrorCode::AccessDenied)?.clone();
-    let mut facts = Facts::default();
-    condition_keys::add_write(&mut facts, true, condition);
-    access.facts.overlay(&facts);
-    authorize_resolved(services, restricted, access, Vec::new()).map(drop)
-}
-
 pub fn may(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
     require(restricted, access).is_ok()
 }
@@ -463,10 +448,10 @@ pub async fn authorize_against_existing(
 }
 
 /// Authorizes each deletion of a request separately, and replaces the denied ones by their errors.
-pub async fn authorize_deletions<E: From<S3Error>>(
+pub async fn authorize_deletions(
     services: &Services,
     (bucket_owner, restricted): (&Principal, Option<&RestrictedCaller>),
-    deletions: &mut [Result<Deletion, E>],
+    deletions: &mut [Result<Deletion>],
     bypasses_governance: bool,
 ) {
     let Some(restricted) = restricted else { return };
@@ -486,7 +471,7 @@ pub async fn authorize_deletions<E: From<S3Error>>(
         };
         match decided {
             Ok(()) => allowed.extend(accesses),
-            Err(denied) => *result = Err(denied.into()),
+            Err(denied) => *result = Err(denied),
         }
         // Evaluating a policy may take a millisecond for each key, so let other requests run in between.
         tokio::task::yield_now().await;

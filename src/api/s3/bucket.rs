@@ -37,6 +37,7 @@ use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
 use crate::request_fields::{Document, TAG};
+use crate::service_error::OperationError;
 use crate::xml::reader::{malformed, parse};
 use crate::xml::{Owner, parse_tags, write_tags};
 use crate::{authorize, listing, object_lock, owner};
@@ -219,15 +220,26 @@ async fn may_be_created_again(
 const FORCE: &str = "x-minio-force-delete";
 
 pub async fn delete_bucket(services: &Services, request: Request) -> Result<Reply> {
+    let with_objects = is_forced(&request)?;
+    // `remove_bucket` denies a restricted caller, who must not learn the settings of the bucket first.
+    if with_objects && request.restricted.is_none() {
+        check_forced_deletion(services, &request.principal, request.bucket()?).await?;
+    }
+    remove_bucket(services, &request, with_objects).await?;
+    Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+/// Runs DeleteBucket without writing its response.
+pub async fn remove_bucket(services: &Services, request: &Request, with_objects: bool) -> Result<(), OperationError> {
     let bucket = request.bucket()?;
-    if is_forced(&request)? {
+    if with_objects {
         authorize::require_unlimited(request.restricted.as_ref())?;
-        drop_bucket(services, &request.principal, bucket).await?;
+        services.buckets.force_delete_own(&request.principal, bucket).await?;
     } else {
-        services.buckets.delete(&request.principal, bucket).await?
+        services.buckets.delete(&request.principal, bucket).await?;
     }
     services.live_events.bucket_changed(BUCKET_REMOVED, &request.principal, bucket.as_str());
-    Ok(reply::empty(StatusCode::NO_CONTENT))
+    Ok(())
 }
 
 /// Returns whether a MinIO client wants to delete a bucket with all objects, or all keys with a prefix.
@@ -239,8 +251,8 @@ pub(crate) fn is_forced(request: &Request) -> Result<bool> {
     }
 }
 
-/// Deletes a bucket with all objects.
-async fn drop_bucket(services: &Services, principal: &Principal, name: &BucketName) -> Result<()> {
+/// Refuses the buckets that MinIO's header for a forced deletion must not delete.
+async fn check_forced_deletion(services: &Services, principal: &Principal, name: &BucketName) -> Result<()> {
     let bucket = services.buckets.get(principal, name).await?;
     if bucket.object_lock.is_some() {
         // This is MinIO's response.
@@ -249,7 +261,7 @@ async fn drop_bucket(services: &Services, principal: &Principal, name: &BucketNa
     if bucket.versioning == Versioning::Revisions {
         return Err(Error::Refused(Refusal::WrongBucketKind).into());
     }
-    Ok(services.buckets.force_delete_own(principal, name).await?)
+    Ok(())
 }
 
 const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");

@@ -8,13 +8,15 @@
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use http::HeaderMap;
-use http_body::Body as _;
-use http_body_util::BodyExt;
+use http_body::{Body as _, Frame};
 use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
 use md5::{Digest, Md5};
 use onggi_admission::ticket;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType};
+use parking_lot::Mutex;
 
 use crate::auth::body::{BodyDecoder, BodyIntegrity};
 use crate::checksum::request::{BodyChecksum, ExpectedValue, content_md5, verify_content_md5, verify_document};
@@ -50,6 +52,19 @@ pub enum DocumentChecksum {
 impl RequestBody {
     pub fn new(incoming: Incoming, integrity: BodyIntegrity) -> Self {
         Self { incoming, integrity }
+    }
+
+    /// Makes a body from a document that another API has received.
+    pub fn from_bytes(document: Bytes) -> Self {
+        Self::new(Full::new(document).map_err(BoxError::from).boxed(), BodyIntegrity::Unsigned)
+    }
+
+    /// Makes a body from data that another API is receiving.
+    pub fn from_stream(data: BoxStream<'static, Result<Bytes, BoxError>>) -> Self {
+        // `Incoming` must be `Sync`. The mutex provides that, and is never contended.
+        let data = Mutex::new(data);
+        let frames = futures::stream::poll_fn(move |cx| data.lock().poll_next_unpin(cx).map_ok(Frame::data));
+        Self::new(BoxBody::new(StreamBody::new(frames)), BodyIntegrity::Unsigned)
     }
 
     /// Converts the body to the data of an object or a part.
@@ -115,7 +130,7 @@ fn check_size(bytes: u64) -> Result<()> {
     Ok(())
 }
 
-pub fn checksum_claim(checksum: Option<BodyChecksum>) -> ChecksumClaim {
+pub(crate) fn checksum_claim(checksum: Option<BodyChecksum>) -> ChecksumClaim {
     match checksum {
         None => ChecksumClaim::None,
         Some(BodyChecksum { algorithm, expected: ExpectedValue::Trailer }) => ChecksumClaim::Trailer(algorithm),
@@ -175,8 +190,7 @@ async fn next_data(incoming: &mut Incoming) -> Result<Option<Bytes>> {
 mod tests {
     use std::convert::Infallible;
 
-    use http_body_util::{Empty, StreamBody};
-    use hyper::body::Frame;
+    use http_body_util::Empty;
 
     use crate::request_body::*;
 

@@ -23,6 +23,36 @@ pub const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
 /// Minimum size of all parts except the last one (Amazon S3 User Guide, "Multipart upload limits").
 const PART_BYTES_MIN: &str = "5242880";
 
+/// Why an operation failed, for the operations that the web page runs, too. An error of the services keeps its type,
+/// because the web page has codes of its own for such errors.
+#[derive(Debug)]
+pub enum OperationError {
+    /// The request is not valid in S3, or a policy denies it.
+    Protocol(S3Error),
+    Service(Error),
+}
+
+impl From<S3Error> for OperationError {
+    fn from(error: S3Error) -> Self {
+        Self::Protocol(error)
+    }
+}
+
+impl From<Error> for OperationError {
+    fn from(error: Error) -> Self {
+        Self::Service(error)
+    }
+}
+
+impl From<OperationError> for S3Error {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::Protocol(error) => error,
+            OperationError::Service(error) => error.into(),
+        }
+    }
+}
+
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
         match error {

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use onggi_drive::error::DriveError;
 use onggi_s3::error::{ErrorCode, S3Error};
+use onggi_s3::service_error::OperationError;
 use onggi_services::Error;
 
 pub type Result<T> = std::result::Result<T, BucketError>;
@@ -20,6 +21,15 @@ impl From<DriveError> for BucketError {
 impl From<Error> for BucketError {
     fn from(error: Error) -> Self {
         Self(error.into())
+    }
+}
+
+impl From<OperationError> for BucketError {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::Protocol(error) => error.into(),
+            OperationError::Service(error) => error.into(),
+        }
     }
 }
 

@@ -12,13 +12,9 @@ use http::header::{
     IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,
 };
 use http::{HeaderMap, Method, StatusCode};
-use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::lock::RetentionMode;
-use onggi_cluster::metadata::object::query::{
-    After, ListObjects, ListVersions, ListedVersion, ObjectPage, VersionPage,
-};
+use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion, ObjectPage, VersionPage};
 use onggi_cluster::metadata::object::{ObjectRecord, VersionKind, VersionRecord};
-use onggi_cluster::metadata::outcome::Refusal;
 use onggi_drive::entry_json::Done;
 use onggi_drive::error::DriveError;
 use onggi_drive::file_bytes::FileBytes;
@@ -27,26 +23,25 @@ use onggi_drive::request::{Document, Origin};
 use onggi_drive::{file_metadata, text_form};
 use onggi_formats::http::etag;
 use onggi_formats::percent::segment;
-use onggi_s3::api::note_object;
 use onggi_s3::authorize;
 use onggi_s3::bucket::{logging, versioning};
-use onggi_s3::error::ErrorCode;
+use onggi_s3::listing::ENTRIES_MAX;
 use onggi_s3::object::copy::{CopySource, admit_copy};
+use onggi_s3::object::delete::{DeleteEntry, OBJECTS_MAX, delete_entries};
+use onggi_s3::object::{list as s3_list, list_versions};
+use onggi_s3::request::Request as S3Request;
 use onggi_s3::router::{Operation, Target};
-use onggi_services::access::authorization::{Admission, RestrictedCaller};
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::Action;
-use onggi_services::objects::{CopyOptions, Deletion};
+use onggi_services::objects::CopyOptions;
 use onggi_services::{BucketName, Error, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX};
 use onggi_web_middleware::error_json::ErrorJson;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::buckets::BucketApi;
 use crate::buckets::error::{BucketError, Result};
-use crate::buckets::{PageUser, S3RequestParts};
+use crate::buckets::{BucketApi, PageUser, S3RequestParts, s3_target};
 
-/// The most objects in a response or a request, as in S3.
-const OBJECTS_MAX: usize = 1000;
 const ETAG_NAME: &str = "ETag";
 
 #[derive(Deserialize, ToSchema)]
@@ -96,10 +91,18 @@ struct ObjectJson {
     /// through S3.
     #[schema(format = DateTime)]
     retained_until: Option<String>,
-    /// `governance` or `compliance`.
-    retention: Option<&'static str>,
+    retention: Option<RetentionModeJson>,
     /// Whether a legal hold protects the version.
     held: bool,
+}
+
+/// The mode of the retention that locks a version.
+#[derive(Serialize, ToSchema)]
+#[schema(as = RetentionMode)]
+#[serde(rename_all = "snake_case")]
+enum RetentionModeJson {
+    Governance,
+    Compliance,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -135,15 +138,15 @@ impl ObjectJson {
                 .collect(),
             retained_until: retention.map(|retention| text_form::time(retention.until_s.saturating_mul(1000))),
             retention: retention.map(|retention| match retention.mode {
-                RetentionMode::Governance => "governance",
-                RetentionMode::Compliance => "compliance",
+                RetentionMode::Governance => RetentionModeJson::Governance,
+                RetentionMode::Compliance => RetentionModeJson::Compliance,
             }),
             held: record.lock.legal_hold == Some(true),
         }
     }
 
     /// Removes all details that S3's listings do not have, unless the user owns the bucket and may read them.
-    fn redact_for(mut self, admission: &Admission) -> Self {
+    fn redact_for(mut self, request: &S3Request) -> Self {
         let may_read = |restricted: &RestrictedCaller| {
             let Ok(key) = ObjectKey::parse(self.key.as_str()) else { return false };
             let tags = self.tags.iter().map(|tag| (tag.name.clone(), tag.value.clone())).collect();
@@ -162,7 +165,7 @@ impl ObjectJson {
             };
             restricted.is_owner() && version.is_ok_and(|version| all.into_iter().all(|actions| may(version, actions)))
         };
-        if admission.restricted.as_ref().is_none_or(may_read) {
+        if request.restricted.as_ref().is_none_or(may_read) {
             return self;
         }
         self.headers.retain(|header| header.name == ETAG_NAME);
@@ -206,28 +209,26 @@ pub async fn list(
     Document(asked): Document<List>,
 ) -> Result<Json<Page>> {
     let List { prefix, recursive, deleted, after } = asked;
-    let bucket = BucketName::parse(&name)?;
-    let delimiter = (!recursive).then(|| "/".to_owned());
-    let operation = if deleted { Operation::ListObjectVersions } else { Operation::ListObjectsV2 };
-    let said = [("prefix", prefix.as_str()), ("delimiter", delimiter.as_deref().unwrap_or(""))];
-    let target = Target::Bucket { bucket: bucket.clone() };
-    let admission = user.admit(&api, operation, target, &said[..if recursive { 1 } else { 2 }]).await?;
-    let listing = &api.services().listing;
-    let limit = OBJECTS_MAX;
+    let target = Target::Bucket { bucket: BucketName::parse(&name)? };
+    let mut query = vec![("prefix", prefix.as_str())];
+    if !recursive {
+        query.push(("delimiter", "/"));
+    }
     if deleted {
         // Continuing after a whole key skips its older versions.
-        let after = after.map(|key| (key, VersionSelector::Latest));
-        let list = ListVersions { prefix, delimiter, after: None, limit };
-        let VersionPage { versions, common_prefixes, next } =
-            listing.versions(&admission.principal, &bucket, list, after).await?;
+        query.extend(after.as_deref().map(|key| ("key-marker", key)));
+        let request = user.admit(&api, Operation::ListObjectVersions, target, &query).await?;
+        let (_, VersionPage { versions, common_prefixes, next }) =
+            list_versions::read_page(api.services(), &request).await?;
         let latest = versions.into_iter().filter(|version| version.is_latest);
-        let objects = latest.map(|version| ObjectJson::from(version).redact_for(&admission)).collect();
+        let objects = latest.map(|version| ObjectJson::from(version).redact_for(&request)).collect();
         return Ok(Json(Page { objects, folders: common_prefixes, next: next.map(|next| next.key) }));
     }
-    let list = ListObjects { prefix, delimiter, after: after.map(After::Marker), limit };
-    let ObjectPage { objects, common_prefixes, next } = listing.objects(&admission.principal, &bucket, list).await?;
+    query.extend(after.as_deref().map(|marker| ("marker", marker)));
+    let request = user.admit(&api, Operation::ListObjects, target, &query).await?;
+    let (_, ObjectPage { objects, common_prefixes, next }) = s3_list::read_page(api.services(), &request).await?;
     let objects =
-        objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true).redact_for(&admission)).collect();
+        objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true).redact_for(&request)).collect();
     Ok(Json(Page { objects, folders: common_prefixes, next }))
 }
 
@@ -262,21 +263,17 @@ pub async fn versions(
     Path(name): Path<String>,
     Document(ListOfKey { key, before }): Document<ListOfKey>,
 ) -> Result<Json<VersionsOfKey>> {
-    let bucket = BucketName::parse(&name)?;
-    let target = Target::Bucket { bucket: bucket.clone() };
-    let said = [("prefix", key.as_str())];
-    let admission = user.admit(&api, Operation::ListObjectVersions, target, &said).await?;
-    let after = match before {
-        Some(version) => Some((key.clone(), versioning::parse_id(Some(&version))?)),
-        None => None,
-    };
-    let list = ListVersions { prefix: key.clone(), delimiter: None, after: None, limit: OBJECTS_MAX };
-    let VersionPage { versions, next, .. } =
-        api.services().listing.versions(&admission.principal, &bucket, list, after).await?;
+    let target = Target::Bucket { bucket: BucketName::parse(&name)? };
+    let mut query = vec![("prefix", key.as_str())];
+    if let Some(version) = &before {
+        query.extend([("key-marker", key.as_str()), ("version-id-marker", version.as_str())]);
+    }
+    let request = user.admit(&api, Operation::ListObjectVersions, target, &query).await?;
+    let (_, VersionPage { versions, next, .. }) = list_versions::read_page(api.services(), &request).await?;
     let has_more = next.is_some_and(|next| next.key == key);
     // The key itself sorts before all longer keys with this prefix.
     let versions = versions.into_iter().take_while(|version| version.key == key);
-    let versions = versions.map(|version| ObjectJson::from(version).redact_for(&admission)).collect();
+    let versions = versions.map(|version| ObjectJson::from(version).redact_for(&request)).collect();
     Ok(Json(VersionsOfKey { versions, has_more }))
 }
 
@@ -310,10 +307,7 @@ pub async fn download(
     // The key is parsed first, because an empty key would turn this into a request for the bucket.
     let object = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key.as_str())? };
     let path = format!("/{}/{}{version}", object.bucket, segment(&key));
-    let (head, body) = match user.run_anywhere(&api, Method::GET, &path, sent).await {
-        Ok(reply) => reply.into_parts(),
-        Err(error) => return Err(user.hide_missing(&api, &object, error).await),
-    };
+    let (head, body) = user.run_anywhere(&api, Method::GET, &path, sent).await?.into_parts();
     let mut response = Response::new(Body::new(body));
     *response.status_mut() = head.status;
     for name in [CONTENT_LENGTH, CONTENT_RANGE, CONTENT_ENCODING, ETAG, LAST_MODIFIED] {
@@ -337,12 +331,6 @@ pub async fn download(
 pub struct Version {
     key: String,
     version: Option<String>,
-}
-
-impl Version {
-    fn selector(&self) -> Result<VersionSelector> {
-        Ok(versioning::parse_id(self.version.as_deref())?)
-    }
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -386,35 +374,13 @@ pub async fn delete(
     }
     let bucket = BucketName::parse(&name)?;
     let target = Target::Bucket { bucket: bucket.clone() };
-    let admission = user.admit(&api, Operation::DeleteObjects, target, &[]).await?;
-    let parse = |object: &Version| -> Result<Deletion> {
-        note_object(&bucket, &object.key, object.version.as_deref());
-        let key = ObjectKey::parse(object.key.as_str())?;
-        Ok(Deletion { key, version: object.selector()?, condition: WriteCondition::None })
-    };
-    let mut deletions: Vec<Result<Deletion>> = objects.iter().map(parse).collect();
-    authorize::authorize_deletions(
-        api.services(),
-        (&admission.principal, admission.restricted.as_ref()),
-        &mut deletions,
-        false,
-    )
-    .await;
-    let valid = deletions.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
-    let mut decided =
-        api.services().objects.delete_many(&admission.principal, &bucket, valid, false).await?.into_iter();
-    let results = objects.into_iter().zip(deletions).map(|(Version { key, version }, deletion)| {
-        let deleted = deletion.and_then(|deletion| {
-            let deleted = decided.next().unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
-            Ok(if deleted.delete_marker { deleted.id_text(deletion.version) } else { None })
-        });
-        let code = |error: &BucketError| match error.0.status {
-            StatusCode::FORBIDDEN => ErrorCode::AccessDenied,
-            _ => ErrorCode::InvalidRequest,
-        };
-        logging::note_deletion(&key, version.as_deref(), deleted.as_ref().err().map(code));
-        match deleted {
-            Ok(mark) => DeletedObject { key, mark, error: None },
+    let request = user.admit(&api, Operation::DeleteObjects, target, &[]).await?;
+    let entries: Vec<_> =
+        objects.into_iter().map(|Version { key, version }| DeleteEntry::unconditional(key, version)).collect();
+    let outcomes = delete_entries(api.services(), request.actor(), &bucket, &entries, false).await?;
+    let results = entries.into_iter().zip(outcomes).map(|(DeleteEntry { key, .. }, outcome)| {
+        match outcome.map_err(BucketError::from) {
+            Ok(deleted) => DeletedObject { key, mark: deleted.delete_marker_version_id, error: None },
             Err(error) => DeletedObject { key, mark: None, error: Some(error.0.message) },
         }
     });
@@ -448,18 +414,20 @@ pub async fn restore(
     Ok(Json(Done {}))
 }
 
+/// Copies a version onto its own key. It is authorized like a CopyObject, but does not run as one: CopyObject would
+/// drop the object's website redirect, and refuse an object that is larger than 5 GiB or has a customer's key (SSE-C).
 async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget, version: &str) -> Result<()> {
-    let target = || Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
-    let reading = user.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
-    let Admission { principal, restricted, .. } = user.admit(api, Operation::CopyObject, target(), &[]).await?;
+    let reading = user.admit(api, Operation::GetObject, s3_target(&object), &[("versionId", version)]).await?;
+    let writing = user.admit(api, Operation::CopyObject, s3_target(&object), &[]).await?;
     let version = versioning::parse_id(Some(version))?;
     let objects = &api.services().objects;
-    logging::note_source(&reading, &object, version, false);
+    let admission = api.services().policies.admit(reading.sender(), &object.bucket).await?;
+    logging::note_source(&admission, &object, version, false);
     let named = CopySource { bucket: object.bucket.clone(), key: object.key.to_string(), version };
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = objects.find(&reading.principal, &object, version).await?;
         let tags = &source.object.tags;
-        let actor = (&principal, restricted.as_ref());
+        let actor = writing.actor();
         if !tags.is_empty() {
             authorize::require(
                 actor.1,
@@ -469,7 +437,7 @@ async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget,
         let redirect = source.object.headers.website_redirect_location.clone();
         let options = CopyOptions { redirect, ..CopyOptions::default() };
         admit_copy(api.services(), actor, (&source, &object), &options, named.facts(), &HeaderMap::new()).await?;
-        match objects.copy(&principal, &source, object.clone(), options).await {
+        match objects.copy(&writing.principal, &source, object.clone(), options).await {
             Err(Error::Vanished) => {}
             copied => return copied.map(drop).map_err(BucketError::from),
         }
@@ -480,29 +448,22 @@ async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget,
 async fn remove_delete_markers(api: &BucketApi, user: &PageUser, object: ObjectTarget) -> Result<()> {
     let ObjectTarget { bucket, key } = object;
     let target = Target::Bucket { bucket: bucket.clone() };
-    let Admission { principal, restricted, .. } = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
-    note_object(&bucket, key.as_str(), None);
-    let list = ListVersions { prefix: key.as_str().to_owned(), delimiter: None, after: None, limit: OBJECTS_MAX };
-    let versions = api.services().listing.versions(&principal, &bucket, list, None).await?.versions;
-    let mut of_key =
-        versions.into_iter().take_while(|version| version.key == key.as_str()).map(|version| version.record);
-    let marks: Vec<VersionRecord> =
-        of_key.by_ref().take_while(|record| record.kind == VersionKind::DeleteMarker).collect();
-    if marks.is_empty() {
+    let request = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
+    let limit = ENTRIES_MAX as usize;
+    let list = ListVersions { prefix: key.to_string(), delimiter: None, after: None, limit };
+    let versions = api.services().listing.versions(&request.principal, &bucket, list, None).await?.versions;
+    let markers: Vec<_> = versions
+        .into_iter()
+        .take_while(|version| version.key == key.as_str() && version.record.kind == VersionKind::DeleteMarker)
+        .map(|marker| DeleteEntry::unconditional(marker.key, Some(marker.record.id_text())))
+        .collect();
+    if markers.is_empty() {
         return Err(DriveError::conflict("conflict", "the object is not deleted").into());
     }
-    let deletion = |mark: &VersionRecord| {
-        let version = if mark.is_null { VersionSelector::Null } else { mark.selector() };
-        Ok(Deletion { key: key.clone(), version, condition: WriteCondition::None })
-    };
-    let mut deletions: Vec<Result<Deletion>> = marks.iter().map(deletion).collect();
-    authorize::authorize_deletions(api.services(), (&principal, restricted.as_ref()), &mut deletions, false).await;
-    let deletions = deletions.into_iter().collect::<Result<_>>()?;
-    let results = api.services().objects.delete_many(&principal, &bucket, deletions, false).await?;
-    for mark in &marks {
-        logging::note_deletion(key.as_str(), Some(&mark.id_text()), None);
+    for outcome in delete_entries(api.services(), request.actor(), &bucket, &markers, false).await? {
+        outcome?;
     }
-    results.into_iter().try_for_each(|result| result.map(drop)).map_err(|refusal| Error::Refused(refusal).into())
+    Ok(())
 }
 
 /// The longest validity of a link, which is the limit of Signature Version 4.
@@ -544,12 +505,14 @@ pub async fn link(
         return Err(DriveError::invalid(format!("`seconds` must be from 1 to {LINK_SECONDS_MAX}")).into());
     }
     let object = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key)? };
-    let target = Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
     let version = asked.version.as_deref();
-    let said: Vec<_> = version.map(|version| ("versionId", version)).into_iter().collect();
-    let principal = user.admit(&api, Operation::GetObject, target, &said).await?.principal;
-    if let Err(error) = api.services().objects.find(&principal, &object, versioning::parse_id(version)?).await {
-        return Err(user.hide_missing(&api, &object, error.into()).await);
+    let query: Vec<_> = version.map(|version| ("versionId", version)).into_iter().collect();
+    let request = user.admit(&api, Operation::GetObject, s3_target(&object), &query).await?;
+    if let Err(error) = api.services().objects.find(&request.principal, &object, request.version()?).await {
+        let error = BucketError::from(error);
+        let is_hidden = error.0.status == StatusCode::NOT_FOUND
+            && authorize::hides_missing(request.restricted.as_ref(), object.key.as_str());
+        return Err(if is_hidden { Error::AccessDenied.into() } else { error });
     }
     // The URL is signed with the user's key, not with the key of the owner in whose name the object was found.
     let base = api.drive.s3_address(&origin);

@@ -58,7 +58,7 @@ pub async fn rights(
     let object = || Target::Object { bucket: bucket.clone(), key: format!("{folder}{PLACEHOLDER_NAME}") };
     let listing = [("prefix", folder.as_str()), ("delimiter", "/")];
     let rights = Rights {
-        list: user.may(&api, Operation::ListObjectsV2, whole(), &listing).await?,
+        list: user.may(&api, Operation::ListObjects, whole(), &listing).await?,
         list_versions: user.may(&api, Operation::ListObjectVersions, whole(), &listing).await?,
         upload: user.may(&api, Operation::PutObject, object(), &[]).await?,
         delete: user.may(&api, Operation::DeleteObject, object(), &[]).await?,

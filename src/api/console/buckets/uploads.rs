@@ -8,12 +8,10 @@ use std::ops::RangeInclusive;
 use axum::Json;
 use axum::extract::{Path, Query, Request, State};
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt as _;
-use http::header::{CONTENT_RANGE, LOCATION};
+use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, IF_NONE_MATCH, LOCATION};
 use http::request::Parts;
-use http::{HeaderMap, StatusCode};
-use onggi_cluster::metadata::object::ObjectHeaders;
-use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::upload::{PartRecord, PartReference};
 use onggi_drive::entry_json::Done;
@@ -22,31 +20,28 @@ use onggi_drive::operations::{resume_upload, upload as of_drive};
 use onggi_drive::request;
 use onggi_drive::text_form::UploadRange;
 use onggi_formats::percent::segment;
-use onggi_s3::authorize;
 use onggi_s3::bucket::logging;
-use onggi_s3::checksum::request::{BodyChecksum, content_md5};
-use onggi_s3::object::new_object::NewObject;
-use onggi_s3::request::upload_id;
-use onggi_s3::request_body::checksum_claim;
-use onggi_s3::router::{Operation, Target};
-use onggi_services::access::authorization::{Admission, RestrictedCaller};
+use onggi_s3::object::multipart::{self, PartList};
+use onggi_s3::object::write;
+use onggi_s3::request::Request as S3Request;
+use onggi_s3::request_body::RequestBody;
+use onggi_s3::router::Operation;
 use onggi_services::drive::parts_upload::PARTS_MAX;
-use onggi_services::objects::PutOptions;
-use onggi_services::objects::multipart::{CompleteOptions, CreateOptions, UploadTarget};
-use onggi_services::{Body, BodyClaims, BodyPiece, BucketName, Error, ObjectKey, ObjectTarget, Principal, Services};
+use onggi_services::{BucketName, Error, ObjectKey, ObjectTarget};
 use onggi_web_middleware::error_json::ErrorJson;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::buckets::BucketApi;
-use crate::buckets::PageUser;
 use crate::buckets::error::Result;
+use crate::buckets::{BucketApi, PageUser, s3_target};
 
 const MIB: u64 = 1 << 20;
 /// Size of the pieces, unless the file would have too many.
 const PIECE_BYTES: u64 = 8 * MIB;
 /// How many names are tried for a file that must not replace another one.
 const NAMES_MAX: u32 = 100;
+/// The value of `If-None-Match` with which a write does not replace an object.
+const ANY_OBJECT: HeaderValue = HeaderValue::from_static("*");
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
@@ -112,33 +107,20 @@ pub async fn upload(
     let (head, body) = request.into_parts();
     let UploadQuery { upload_type, key, if_exists } = request::query(&head.uri)?;
     let target = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key)? };
-    let (Admission { principal, restricted, .. }, target, condition) =
-        free_target(&api, &user, target, if_exists).await?;
-    let actor = (&principal, restricted.as_ref());
-    let unsaid = HeaderMap::new();
-    let key = target.key.to_string();
     match upload_type.as_deref() {
         None | Some("media") => {
-            let headers = object_headers_for(request::content_type(&head.headers));
-            let mut options = PutOptions { headers, condition, ..PutOptions::default() };
-            options.acl = NewObject::for_put(&options).admit(api.services(), actor, &target.bucket, &unsaid).await?;
-            let body = upload_body(&head.headers, body, request::content_length(&head.headers))?;
-            api.services().objects.put(&principal, target, options, body).await?;
+            let mut headers = body_headers(&head.headers);
+            headers.extend(head.headers.get(CONTENT_TYPE).map(|media_type| (CONTENT_TYPE, media_type.clone())));
+            if if_exists != IfExists::Replace {
+                headers.insert(IF_NONE_MATCH, ANY_OBJECT);
+            }
+            let mut put = admit_free_key(&api, &user, Operation::PutObject, &target, if_exists, headers).await?;
+            let key = put.object()?.key.to_string();
+            put.body = RequestBody::from_stream(request::pieces(body));
+            write::store_object(api.services(), put).await?;
             Ok(Json(Uploaded { key }).into_response())
         }
-        Some("resumable") => {
-            let mut options = CreateOptions {
-                headers: object_headers_for(request::text(&head.headers, "x-upload-content-type")),
-                initiator: restricted
-                    .as_ref()
-                    .filter(|restricted| !restricted.is_owner())
-                    .and_then(RestrictedCaller::user),
-                ..CreateOptions::default()
-            };
-            options.acl = NewObject::for_upload(&options).admit(api.services(), actor, &target.bucket, &unsaid).await?;
-            let location = begin(api.services(), &principal, (target, condition), options, &head).await?;
-            Ok((StatusCode::OK, [(LOCATION, location)], Json(Uploaded { key })).into_response())
-        }
+        Some("resumable") => begin(&api, &user, &target, if_exists, &head).await,
         Some(other) => {
             let shown = other.escape_debug();
             Err(DriveError::invalid(format!("`uploadType` must be `media` or `resumable`, not `{shown}`")).into())
@@ -146,41 +128,37 @@ pub async fn upload(
     }
 }
 
-fn s3_target(object: &ObjectTarget) -> Target {
-    Target::Object { bucket: object.bucket.clone(), key: object.key.to_string() }
+/// Returns the headers with which S3 verifies a body: its length and its checksums.
+fn body_headers(headers: &HeaderMap) -> HeaderMap {
+    let verifies = |name: &str| matches!(name, "content-length" | "content-md5") || name.starts_with("x-amz-checksum-");
+    headers
+        .iter()
+        .filter(|(name, _)| verifies(name.as_str()))
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
 }
 
-fn object_headers_for(media_type: Option<&str>) -> ObjectHeaders {
-    ObjectHeaders { content_type: media_type.map(str::to_owned), ..ObjectHeaders::default() }
-}
-
-fn upload_body(headers: &HeaderMap, body: axum::body::Body, bytes: Option<u64>) -> Result<Body> {
-    let claims = BodyClaims { md5: content_md5(headers)?, checksum: checksum_claim(BodyChecksum::parse(headers)?) };
-    Ok(Body { pieces: request::pieces(body).map(|piece| piece.map(BodyPiece::Data)).boxed(), bytes, claims })
-}
-
-/// Returns the key under which to store the object, and the condition for the write. An existing object is refused
-/// before the data is sent.
-async fn free_target(
+/// Admits a write under the key that `if_exists` chooses. An existing object is refused before the data is sent.
+async fn admit_free_key(
     api: &BucketApi,
     user: &PageUser,
-    target: ObjectTarget,
+    operation: Operation,
+    target: &ObjectTarget,
     if_exists: IfExists,
-) -> Result<(Admission, ObjectTarget, WriteCondition)> {
+    headers: HeaderMap,
+) -> Result<S3Request> {
     let names = if if_exists == IfExists::Rename { NAMES_MAX } else { 1 };
     for number in 0..names {
         let key = ObjectKey::parse(numbered(target.key.as_str(), number))?;
         let candidate = ObjectTarget { bucket: target.bucket.clone(), key };
         // Each candidate is authorized, because a policy may allow a key but not the same key with a number.
-        let admission = user.admit(api, Operation::PutObject, s3_target(&candidate), &[]).await?;
+        let request = user.admit_with_headers(api, operation, s3_target(&candidate), &[], headers.clone()).await?;
         if if_exists == IfExists::Replace {
-            return Ok((admission, candidate, WriteCondition::None));
+            return Ok(request);
         }
-        match api.services().objects.find(&admission.principal, &candidate, VersionSelector::Latest).await {
+        match api.services().objects.find(&request.principal, &candidate, VersionSelector::Latest).await {
             Ok(_) => {}
-            Err(Error::Refused(Refusal::NoSuchKey) | Error::DeleteMarker { .. }) => {
-                return Ok((admission, candidate, WriteCondition::MustNotExist));
-            }
+            Err(Error::Refused(Refusal::NoSuchKey) | Error::DeleteMarker { .. }) => return Ok(request),
             Err(error) => return Err(error.into()),
         }
     }
@@ -211,37 +189,70 @@ pub struct Session {
     new: bool,
 }
 
+/// Begins a multipart upload, and answers with the address of its session.
 async fn begin(
-    services: &Services,
-    principal: &Principal,
-    (target, condition): (ObjectTarget, WriteCondition),
-    options: CreateOptions,
+    api: &BucketApi,
+    user: &PageUser,
+    target: &ObjectTarget,
+    if_exists: IfExists,
     head: &Parts,
-) -> Result<String> {
+) -> Result<Response> {
+    let media_type = head.headers.get("x-upload-content-type");
+    let headers = media_type.map(|media_type| (CONTENT_TYPE, media_type.clone())).into_iter().collect();
+    let create = admit_free_key(api, user, Operation::CreateMultipartUpload, target, if_exists, headers).await?;
     let size = of_drive::announced_length(&head.headers)?.filter(|size| *size > 0).ok_or_else(|| {
         DriveError::invalid("a `resumable` upload must begin with the size of the object in X-Upload-Content-Length")
     })?;
-    let ObjectTarget { bucket, key } = target.clone();
-    let upload = services.multipart.create(principal, target, options).await?.upload;
+    let upload = multipart::begin_upload(api.services(), &create).await?.upload;
+    let ObjectTarget { bucket, key } = create.object()?;
     let origin = request::origin(&head.uri, &head.headers);
-    let key = segment(key.as_str());
-    let piece = piece_bytes(size);
-    let new = condition != WriteCondition::None;
-    Ok(format!("{origin}/account/buckets/{bucket}/upload/{upload}?key={key}&size={size}&piece={piece}&new={new}"))
+    let new = if_exists != IfExists::Replace;
+    let query = format!("key={}&size={size}&piece={}&new={new}", segment(key.as_str()), piece_bytes(size));
+    let location = format!("{origin}/account/buckets/{bucket}/upload/{upload}?{query}");
+    Ok((StatusCode::OK, [(LOCATION, location)], Json(Uploaded { key: key.to_string() })).into_response())
 }
 
 fn piece_bytes(size: u64) -> u64 {
     PIECE_BYTES.max(size.div_ceil(u64::from(PARTS_MAX)).next_multiple_of(MIB))
 }
 
+/// A piece of a file, as a part of its multipart upload.
+struct SentPart {
+    number: u16,
+    bytes: u64,
+    /// The offset in the file after the piece.
+    end: u64,
+}
+
 impl Session {
-    fn target(&self, bucket: &str, upload: &str) -> Result<UploadTarget> {
-        let target = ObjectTarget { bucket: BucketName::parse(bucket)?, key: ObjectKey::parse(self.key.as_str())? };
-        Ok(UploadTarget { target, upload: upload_id(upload)? })
+    fn object(&self, bucket: &str) -> Result<ObjectTarget> {
+        Ok(ObjectTarget { bucket: BucketName::parse(bucket)?, key: ObjectKey::parse(self.key.as_str())? })
     }
 
-    fn condition(&self) -> WriteCondition {
-        if self.new { WriteCondition::MustNotExist } else { WriteCondition::None }
+    /// Returns the part that a request sends, or `None` if the request only queries the progress.
+    fn sent_part(&self, headers: &HeaderMap) -> Result<Option<SentPart>> {
+        match request::text(headers, CONTENT_RANGE.as_str()).and_then(UploadRange::parse) {
+            None => {
+                Err(DriveError::invalid("Content-Range must be `bytes first-last/total` or `bytes */total`").into())
+            }
+            Some(UploadRange::Query { .. }) => Ok(None),
+            Some(UploadRange::Piece { first, last, .. }) => {
+                let number = self.part_number(&(first..=last)).ok_or_else(|| {
+                    DriveError::invalid(format!("pieces have {} bytes each, but for the last one", self.piece))
+                })?;
+                Ok(Some(SentPart { number, bytes: last - first + 1, end: last + 1 }))
+            }
+        }
+    }
+
+    /// Returns the headers with which S3 checks the size of the completed object, and whether it may replace another.
+    fn completion_headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-amz-mp-object-size", self.size.into());
+        if self.new {
+            headers.insert(IF_NONE_MATCH, ANY_OBJECT);
+        }
+        headers
     }
 
     /// Returns the number of the part that a piece becomes.
@@ -287,63 +298,49 @@ pub async fn resume(
     request: Request,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
-    let target = session.target(&bucket, &upload)?;
-    let said = [("uploadId", upload.as_str())];
-    let Admission { principal, restricted, .. } =
-        user.admit(&api, Operation::UploadPart, s3_target(&target.target), &said).await?;
-    let range = request::text(&head.headers, CONTENT_RANGE.as_str()).and_then(UploadRange::parse);
-    match range {
-        None => {
-            return Err(DriveError::invalid("Content-Range must be `bytes first-last/total` or `bytes */total`").into());
-        }
-        Some(UploadRange::Query { .. }) => {}
-        Some(UploadRange::Piece { first, last, .. }) => {
-            let number = session.part_number(&(first..=last)).ok_or_else(|| {
-                DriveError::invalid(format!("pieces have {} bytes each, but for the last one", session.piece))
-            })?;
-            let body = upload_body(&head.headers, body, Some(last - first + 1))?;
-            api.services().multipart.put_part(&principal, &target, number, None, body).await?;
-            if last + 1 < session.size {
-                return Ok(resume_upload::incomplete(last + 1));
-            }
+    let object = session.object(&bucket)?;
+    let of_upload = [("uploadId", upload.as_str())];
+    // A query of the progress is admitted like a part. Only an admitted caller learns that the range is not valid.
+    let sent = session.sent_part(&head.headers);
+    let mut query = of_upload.to_vec();
+    let mut headers = body_headers(&head.headers);
+    let number;
+    if let Ok(Some(part)) = &sent {
+        number = part.number.to_string();
+        query.push(("partNumber", number.as_str()));
+        headers.insert(CONTENT_LENGTH, part.bytes.into());
+    }
+    let mut put = user.admit_with_headers(&api, Operation::UploadPart, s3_target(&object), &query, headers).await?;
+    let principal = put.principal.clone();
+    let target = put.upload()?;
+    if let Some(part) = sent? {
+        put.body = RequestBody::from_stream(request::pieces(body));
+        multipart::store_part(api.services(), put).await?;
+        if part.end < session.size {
+            return Ok(resume_upload::incomplete(part.end));
         }
     }
     // Completion looks up the parts on the user's behalf, so it needs ListParts. Otherwise the user could complete an
     // upload that somebody else began.
     if api.services().multipart.find(&principal, &target).await?.is_some() {
-        logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&target.target), &said)).await?;
+        logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&object), &of_upload)).await?;
     }
-    authorize::authorize_completion(api.services(), restricted.as_ref(), &session.condition())?;
-    finish(api.services(), &principal, &session, target).await
-}
-
-/// Completes the upload if all parts are there.
-async fn finish(
-    services: &Services,
-    principal: &Principal,
-    session: &Session,
-    target: UploadTarget,
-) -> Result<Response> {
-    let parts = match services.multipart.parts(principal, &target, 0, usize::from(PARTS_MAX)).await {
-        Ok(page) => match received(&page.parts) {
-            received if received < session.size => return Ok(resume_upload::incomplete(received)),
-            _ => page.parts,
-        },
+    let parts = match api.services().multipart.parts(&principal, &target, 0, usize::from(PARTS_MAX)).await {
+        Ok(page) if received(&page.parts) < session.size => {
+            return Ok(resume_upload::incomplete(received(&page.parts)));
+        }
+        Ok(page) => page.parts,
         // A completed upload no longer exists either. Completing it again returns the same response.
         Err(Error::Refused(Refusal::NoSuchUpload)) => Vec::new(),
         Err(error) => return Err(error.into()),
     };
+    let operation = Operation::CompleteMultipartUpload;
+    let headers = session.completion_headers();
+    let complete = user.admit_with_headers(&api, operation, s3_target(&object), &of_upload, headers).await?;
     let reference = |part: PartRecord| PartReference { number: part.number, md5: part.md5, checksum: None };
-    let options = CompleteOptions {
-        parts: parts.into_iter().map(reference).collect(),
-        checksum: None,
-        checksum_type: None,
-        expected_bytes: Some(session.size),
-        condition: session.condition(),
-        customer_key: None,
-    };
-    services.multipart.complete(principal, target, options).await?;
-    Ok(Json(Uploaded { key: session.key.clone() }).into_response())
+    let parts = PartList::Given(parts.into_iter().map(reference).collect());
+    multipart::complete_upload(api.services(), complete, parts).await?;
+    Ok(Json(Uploaded { key: session.key }).into_response())
 }
 
 /// Cancel an upload
@@ -358,11 +355,9 @@ pub async fn cancel(
     Path((bucket, upload)): Path<(String, String)>,
     Query(session): Query<Session>,
 ) -> Result<Json<Done>> {
-    let target = session.target(&bucket, &upload)?;
-    let said = [("uploadId", upload.as_str())];
-    let operation = Operation::AbortMultipartUpload;
-    let principal = user.admit(&api, operation, s3_target(&target.target), &said).await?.principal;
-    api.services().multipart.abort(&principal, target, None).await?;
+    let target = s3_target(&session.object(&bucket)?);
+    let abort = user.admit(&api, Operation::AbortMultipartUpload, target, &[("uploadId", upload.as_str())]).await?;
+    multipart::abort_upload(api.services(), &abort).await?;
     Ok(Json(Done {}))
 }
 

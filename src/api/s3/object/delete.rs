@@ -4,8 +4,9 @@ use http::{HeaderValue, StatusCode};
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, Refusal};
 use onggi_formats::http::xml_writer::XmlWriter;
+use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::objects::Deletion;
-use onggi_services::{Error, ObjectKey, Services};
+use onggi_services::{BucketName, Error, ObjectKey, Principal, Services};
 
 use crate::api::note_object;
 use crate::authorize;
@@ -18,7 +19,7 @@ use crate::reply::{self, Reply};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
-use crate::service_error::{DELETE_MARKER, VERSION_ID};
+use crate::service_error::{DELETE_MARKER, OperationError, VERSION_ID};
 use crate::xml::reader::{malformed, parse};
 
 /// The elements of the DeleteObjects document. `LastModifiedTime` and `Size` are accepted here, and refused separately
@@ -28,7 +29,8 @@ pub const DOCUMENT: Document =
 
 // DeleteObjects: up to 1,000 keys in the request, with one result for each in the response.
 
-const OBJECTS_MAX: usize = 1000;
+/// The most keys in one request.
+pub const OBJECTS_MAX: usize = 1000;
 
 #[derive(Debug, PartialEq)]
 pub struct DeleteRequest {
@@ -68,6 +70,12 @@ pub fn parse_request(document: &[u8]) -> Result<DeleteRequest> {
     }
     let quiet = root.text("Quiet").is_some_and(|quiet| quiet.eq_ignore_ascii_case("true"));
     Ok(DeleteRequest { quiet, objects })
+}
+
+impl DeleteEntry {
+    pub fn unconditional(key: String, version_id: Option<String>) -> Self {
+        Self { key, version_id, condition: WriteCondition::None, not_implemented: false }
+    }
 }
 
 /// The result of one key.
@@ -138,7 +146,6 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
     Ok(reply)
 }
 
-/// Deletes all keys in a single log entry. Each key has its own result, and a missing key counts as deleted.
 pub async fn delete_objects(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     // The document is read only after the access to the bucket has been checked.
@@ -146,26 +153,51 @@ pub async fn delete_objects(services: &Services, request: Request) -> Result<Rep
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let delete = parse_request(&document)?;
     let bypass = bypasses_governance(&request.headers)?;
-
-    delete.objects.iter().for_each(|entry| note_object(&bucket, &entry.key, entry.version_id.as_deref()));
-    let mut parsed: Vec<Result<Deletion>> = delete.objects.iter().map(deletion).collect();
-    authorize::authorize_deletions(services, (&request.principal, request.restricted.as_ref()), &mut parsed, bypass)
-        .await;
-    let valid = parsed.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
-    let mut decided = services.objects.delete_many(&request.principal, &bucket, valid, bypass).await?.into_iter();
-    let replies: Vec<_> = parsed
+    let actor = (&request.principal, request.restricted.as_ref());
+    let outcomes = delete_entries(services, actor, &bucket, &delete.objects, bypass).await?;
+    let replies: Vec<_> = outcomes
         .into_iter()
         .zip(&delete.objects)
-        .map(|(deletion, entry)| DeleteReply {
+        .map(|(outcome, entry)| DeleteReply {
             key: &entry.key,
             version_id: entry.version_id.as_deref(),
-            outcome: deletion.and_then(|deletion| deleted(&deletion, decided.next())),
+            outcome: outcome.map_err(S3Error::from),
         })
         .collect();
-    for DeleteReply { key, version_id, outcome } in &replies {
-        logging::note_deletion(key, *version_id, outcome.as_ref().err().map(|error| error.code));
-    }
     Ok(reply::xml(to_xml(&replies, delete.quiet)))
+}
+
+/// Runs DeleteObjects without reading or writing its documents. All keys are deleted in a single log entry. Each entry
+/// has its own result, and a missing key counts as deleted.
+pub async fn delete_entries(
+    services: &Services,
+    (principal, restricted): (&Principal, Option<&RestrictedCaller>),
+    bucket: &BucketName,
+    entries: &[DeleteEntry],
+    bypasses_governance: bool,
+) -> Result<Vec<Result<DeletedObject, OperationError>>, OperationError> {
+    entries.iter().for_each(|entry| note_object(bucket, &entry.key, entry.version_id.as_deref()));
+    let mut parsed: Vec<Result<Deletion>> = entries.iter().map(deletion).collect();
+    authorize::authorize_deletions(services, (principal, restricted), &mut parsed, bypasses_governance).await;
+    let valid = parsed.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
+    // The results are in the order of the valid deletions.
+    let mut decided = services.objects.delete_many(principal, bucket, valid, bypasses_governance).await?.into_iter();
+    let mut outcomes = Vec::with_capacity(entries.len());
+    for (deletion, entry) in parsed.into_iter().zip(entries) {
+        let (error_code, outcome) = match deletion {
+            Err(error) => (Some(error.code), Err(error.into())),
+            Ok(deletion) => match decided.next().unwrap_or(Err(Refusal::NoSuchKey)) {
+                Ok(deleted) => (None, Ok(deleted_object(&deletion, &deleted))),
+                Err(refusal) => {
+                    let code = S3Error::from(Error::Refused(refusal.clone())).code;
+                    (Some(code), Err(Error::Refused(refusal).into()))
+                }
+            },
+        };
+        logging::note_deletion(&entry.key, entry.version_id.as_deref(), error_code);
+        outcomes.push(outcome);
+    }
+    Ok(outcomes)
 }
 
 fn deletion(entry: &DeleteEntry) -> Result<Deletion> {
@@ -176,15 +208,9 @@ fn deletion(entry: &DeleteEntry) -> Result<Deletion> {
     Ok(Deletion { key: ObjectKey::parse(entry.key.as_str())?, version, condition: entry.condition.clone() })
 }
 
-/// Converts the service's result for one deletion. `decided` is the next of its results, which are in the order of the
-/// valid deletions.
-fn deleted(deletion: &Deletion, decided: Option<Result<ObjectDeleted, Refusal>>) -> Result<DeletedObject> {
-    let deleted = decided.unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
-    let version = deleted.id_text(deletion.version);
-    Ok(DeletedObject {
-        delete_marker: deleted.delete_marker,
-        delete_marker_version_id: if deleted.delete_marker { version } else { None },
-    })
+fn deleted_object(deletion: &Deletion, deleted: &ObjectDeleted) -> DeletedObject {
+    let delete_marker_version_id = if deleted.delete_marker { deleted.id_text(deletion.version) } else { None };
+    DeletedObject { delete_marker: deleted.delete_marker, delete_marker_version_id }
 }
 
 #[cfg(test)]

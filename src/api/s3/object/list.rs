@@ -13,6 +13,7 @@ use crate::listing::{self, Listing};
 use crate::owner;
 use crate::reply::{self, Reply};
 use crate::request::Request;
+use crate::service_error::OperationError;
 use crate::xml::{KeyEncoding, Owner, write_checksum_kind};
 
 pub struct ObjectEntry<'a> {
@@ -89,15 +90,19 @@ impl ObjectListing<'_> {
 }
 
 pub async fn list_objects(services: &Services, request: Request) -> Result<Reply> {
-    let listing = Listing::parse(&request.query, "max-keys")?;
-    let marker = request.query.get("marker").unwrap_or("");
-    let after = (!marker.is_empty()).then(|| After::Marker(marker.to_owned()));
-    let bucket = request.bucket()?;
-    let page = services.listing.objects(&request.principal, bucket, listing.objects(after)).await?;
-
+    let (listing, page) = read_page(services, &request).await?;
     let owner = owner::from_principal(&request.principal);
-    let document = document(bucket, &listing, &page, Some(&owner));
-    Ok(reply::xml(document.to_v1(marker, page.next.as_deref())))
+    let document = document(request.bucket()?, &listing, &page, Some(&owner));
+    Ok(reply::xml(document.to_v1(request.query.get("marker").unwrap_or(""), page.next.as_deref())))
+}
+
+/// Runs ListObjects without writing its response. Returns the parameters of the request, and the page.
+pub async fn read_page(services: &Services, request: &Request) -> Result<(Listing, ObjectPage), OperationError> {
+    let listing = Listing::parse(&request.query, "max-keys")?;
+    let marker = request.query.get("marker").filter(|marker| !marker.is_empty());
+    let after = marker.map(|marker| After::Marker(marker.to_owned()));
+    let page = services.listing.objects(&request.principal, request.bucket()?, listing.objects(after)).await?;
+    Ok((listing, page))
 }
 
 /// Builds the part of the response that ListObjects and ListObjectsV2 have in common.

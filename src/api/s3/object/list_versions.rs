@@ -1,7 +1,7 @@
 //! ListObjectVersions: versions and delete markers, interleaved, newest first within a key.
 
 use onggi_cluster::metadata::object::command::VersionSelector;
-use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion};
+use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion, VersionPage};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
 use onggi_formats::http::etag;
 use onggi_formats::http::timestamp::iso_8601;
@@ -15,6 +15,7 @@ use crate::listing::{Listing, MarkedPage};
 use crate::owner;
 use crate::reply::{self, Reply};
 use crate::request::Request;
+use crate::service_error::OperationError;
 use crate::xml::write_checksum_kind;
 
 pub struct VersionEntry<'a> {
@@ -69,20 +70,30 @@ fn write_version(xml: &mut XmlWriter, page: &MarkedPage<'_>, version: &VersionEn
     });
 }
 
-pub async fn list_object_versions(services: &Services, request: Request) -> Result<Reply> {
+/// Runs ListObjectVersions without writing its response. Returns the parameters of the request, and the page.
+pub async fn read_page(services: &Services, request: &Request) -> Result<(Listing, VersionPage), OperationError> {
     let listing = Listing::parse(&request.query, "max-keys")?;
-    let key_marker = request.query.get("key-marker").unwrap_or("");
-    let version_marker = request.query.get("version-id-marker").unwrap_or("");
     let list = ListVersions {
         prefix: listing.prefix.clone(),
         delimiter: listing.delimiter.clone(),
         after: None,
         limit: listing.limit as usize,
     };
+    let (key_marker, version_marker) = markers(request);
     let after = parse_markers(key_marker, version_marker)?;
-    let bucket = request.bucket()?;
-    let page = services.listing.versions(&request.principal, bucket, list, after).await?;
+    let page = services.listing.versions(&request.principal, request.bucket()?, list, after).await?;
+    Ok((listing, page))
+}
 
+/// Returns the key and the version ID after which the listing starts. Each is empty if the request has none.
+fn markers(request: &Request) -> (&str, &str) {
+    (request.query.get("key-marker").unwrap_or(""), request.query.get("version-id-marker").unwrap_or(""))
+}
+
+pub async fn list_object_versions(services: &Services, request: Request) -> Result<Reply> {
+    let (listing, page) = read_page(services, &request).await?;
+    let (key_marker, version_marker) = markers(&request);
+    let bucket = request.bucket()?;
     let marked = MarkedPage {
         bucket: bucket.as_str(),
         listing: &listing,

@@ -12,7 +12,7 @@ use onggi_services::Services;
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::objects::Written;
 use onggi_services::objects::encryption::CustomerKey;
-use onggi_services::objects::multipart::{CompleteOptions, CreateOptions};
+use onggi_services::objects::multipart::{CompleteOptions, CreateOptions, CreatedUpload, StoredPart};
 
 use crate::bucket::{encryption, lifecycle};
 use crate::checksum::request::{completed_checksum, upload_checksum};
@@ -26,6 +26,7 @@ use crate::reply::{self, Reply, write_new_version, write_part_checksum};
 use crate::request::Request;
 use crate::request_body::DocumentChecksum;
 use crate::request_fields::Document;
+use crate::service_error::OperationError;
 use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{KeyEncoding, Owner, write_checksum, write_checksum_kind};
 use crate::{authorize, conditional, headers, object_lock, owner};
@@ -170,6 +171,20 @@ const CHECKSUM_ALGORITHM: HeaderName = HeaderName::from_static("x-amz-checksum-a
 const CHECKSUM_TYPE: HeaderName = HeaderName::from_static("x-amz-checksum-type");
 
 pub async fn create_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
+    let begun = begin_upload(services, &request).await?;
+    let (bucket, key) = request.target.object()?;
+    let mut reply = reply::xml(initiated(bucket.as_str(), key, &begun.upload.to_string()));
+    lifecycle::write_abort_headers(begun.expiry.as_ref(), reply.headers_mut());
+    encryption::write(&begun.encryption, reply.headers_mut());
+    if let Some((algorithm, kind)) = upload_checksum(&request.headers)? {
+        reply::insert(reply.headers_mut(), CHECKSUM_ALGORITHM, checksum::algorithm_name(algorithm));
+        reply::insert(reply.headers_mut(), CHECKSUM_TYPE, checksum::type_name(kind));
+    }
+    Ok(reply)
+}
+
+/// Runs CreateMultipartUpload without writing its response.
+pub async fn begin_upload(services: &Services, request: &Request) -> Result<CreatedUpload, OperationError> {
     let target = request.object()?;
     let mut options = CreateOptions {
         headers: headers::object_headers(&request.headers)?,
@@ -188,29 +203,11 @@ pub async fn create_multipart_upload(services: &Services, request: Request) -> R
     };
     let new = NewObject::for_upload(&options);
     options.acl = new.admit(services, request.actor(), &target.bucket, &request.headers).await?;
-    let bound = options.checksum;
-    let begun = services.multipart.create(&request.principal, target.clone(), options).await?;
-
-    let document = initiated(target.bucket.as_str(), target.key.as_str(), &begun.upload.to_string());
-    let mut reply = reply::xml(document);
-    lifecycle::write_abort_headers(begun.expiry.as_ref(), reply.headers_mut());
-    encryption::write(&begun.encryption, reply.headers_mut());
-    if let Some((algorithm, kind)) = bound {
-        reply::insert(reply.headers_mut(), CHECKSUM_ALGORITHM, checksum::algorithm_name(algorithm));
-        reply::insert(reply.headers_mut(), CHECKSUM_TYPE, checksum::type_name(kind));
-    }
-    Ok(reply)
+    Ok(services.multipart.create(&request.principal, target, options).await?)
 }
 
 pub async fn upload_part(services: &Services, request: Request) -> Result<Reply> {
-    let target = request.upload()?;
-    let number = request.required_part_number()?;
-    let customer_key = encryption::customer_key(&request.headers, request.origin)?;
-    encryption::require_same_as_upload(services, &request).await?;
-    let key = customer_key.as_ref();
-    let body = request.body.into_upload(&request.headers)?;
-    let part = services.multipart.put_part(&request.principal, &target, number, key, body).await;
-    let part = part.map_err(encryption::copy_or_part_error)?;
+    let part = store_part(services, request).await.map_err(part_error)?;
     let mut reply = reply::empty(StatusCode::OK);
     reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag { md5: part.md5, parts: None }));
     write_part_checksum(reply.headers_mut(), part.checksum.as_ref());
@@ -218,7 +215,36 @@ pub async fn upload_part(services: &Services, request: Request) -> Result<Reply>
     Ok(reply)
 }
 
-pub async fn complete_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
+/// Runs UploadPart without writing its response.
+pub async fn store_part(services: &Services, request: Request) -> Result<StoredPart, OperationError> {
+    let target = request.upload()?;
+    let number = request.required_part_number()?;
+    let customer_key = encryption::customer_key(&request.headers, request.origin)?;
+    encryption::require_same_as_upload(services, &request).await?;
+    let body = request.body.into_upload(&request.headers)?;
+    Ok(services.multipart.put_part(&request.principal, &target, number, customer_key.as_ref(), body).await?)
+}
+
+fn part_error(error: OperationError) -> S3Error {
+    match error {
+        OperationError::Protocol(error) => error,
+        OperationError::Service(error) => encryption::copy_or_part_error(error),
+    }
+}
+
+/// Where the list of parts for a completion comes from.
+pub enum PartList {
+    /// The body of the request is a CompleteMultipartUpload document.
+    InBody,
+    Given(Vec<PartReference>),
+}
+
+/// Runs CompleteMultipartUpload without writing its response.
+pub async fn complete_upload(
+    services: &Services,
+    request: Request,
+    parts: PartList,
+) -> Result<Written, OperationError> {
     let target = request.upload()?;
     let (checksum, checksum_type) = completed_checksum(&request.headers)?;
     let condition = conditional::write_condition(&request.headers)?;
@@ -229,17 +255,25 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     encryption::require_same_as_upload(services, &request).await?;
     let expected_bytes = request.number_header("x-amz-mp-object-size")?;
-    // The checksum in the headers is that of the object, not of this document.
-    let document = request.body.into_document(&request.headers, DocumentChecksum::NotNeeded).await?;
-    let parts = parse_complete(&document)?;
-
+    let parts = match parts {
+        PartList::Given(parts) => parts,
+        // The checksum in the headers is that of the object, not of this document.
+        PartList::InBody => {
+            parse_complete(&request.body.into_document(&request.headers, DocumentChecksum::NotNeeded).await?)?
+        }
+    };
     let options = CompleteOptions { customer_key, parts, checksum, checksum_type, expected_bytes, condition };
-    let object = target.target.clone();
-    let completed = services.multipart.complete(&request.principal, target, options).await;
-    let Written { object: written, expiry, encryption, alias } = completed.map_err(encryption::copy_or_part_error)?;
+    Ok(services.multipart.complete(&request.principal, target, options).await?)
+}
+
+pub async fn complete_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
+    let object = request.upload()?.target;
+    let bucket_url = request.bucket_url.clone();
+    let completed = complete_upload(services, request, PartList::InBody).await;
+    let Written { object: written, expiry, encryption, alias } = completed.map_err(part_error)?;
     let path = KeyEncoding::Url.encode(object.key.as_str());
     let document = Completed {
-        location: &format!("{}/{path}", request.bucket_url),
+        location: &format!("{bucket_url}/{path}"),
         bucket: object.bucket.as_str(),
         key: object.key.as_str(),
         etag: &written.etag,
@@ -257,7 +291,7 @@ const IF_INITIATED: &str = "x-amz-if-match-initiated-time";
 
 pub async fn abort_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
     let initiated_s = initiated_s(&request)?;
-    match abort(services, &request, initiated_s).await {
+    match abort_upload(services, &request).await.map_err(S3Error::from) {
         // With this condition, a missing upload is not an error (Amazon S3 API Reference).
         Err(error) if error.code == ErrorCode::NoSuchUpload && initiated_s.is_some() => {}
         aborted => aborted?,
@@ -265,8 +299,9 @@ pub async fn abort_multipart_upload(services: &Services, request: Request) -> Re
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
-async fn abort(services: &Services, request: &Request, initiated_s: Option<u64>) -> Result<()> {
-    Ok(services.multipart.abort(&request.principal, request.upload()?, initiated_s).await?)
+/// Runs AbortMultipartUpload without writing its response.
+pub async fn abort_upload(services: &Services, request: &Request) -> Result<(), OperationError> {
+    Ok(services.multipart.abort(&request.principal, request.upload()?, initiated_s(request)?).await?)
 }
 
 fn initiated_s(request: &Request) -> Result<Option<u64>> {

@@ -1,5 +1,5 @@
-//! Authorization of a new object. It is the same for every kind of write: a PUT, a form, a copy, the start of a
-//! multipart upload, or an upload on the web page.
+//! Authorization of a new object. It is the same for every kind of write: a PUT, a form, a copy, or the start of
+//! a multipart upload.
 
 use http::HeaderMap;
 use onggi_cluster::metadata::acl::Acl;

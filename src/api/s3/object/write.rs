@@ -12,13 +12,24 @@ use crate::object::new_object::NewObject;
 use crate::object::{copy, origin};
 use crate::reply::{self, Reply};
 use crate::request::Request;
+use crate::service_error::OperationError;
 use crate::{authorize, condition_keys, conditional, headers, object_lock};
 use onggi_services::access::authorization::RestrictedCaller;
 use onggi_services::access::policy::{Access, AccessTarget, Action};
-use onggi_services::objects::{PutOptions, RenameOptions};
+use onggi_services::objects::{PutOptions, RenameOptions, Written};
 use onggi_services::{ObjectKey, Services};
 
 pub async fn put_object(services: &Services, request: Request) -> Result<Reply> {
+    let written = store_object(services, request).await?;
+    let mut reply = reply::written(&written.object);
+    origin::write_alias(written.alias, reply.headers_mut());
+    lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
+    encryption::write(&written.encryption, reply.headers_mut());
+    Ok(reply)
+}
+
+/// Runs PutObject without writing its response.
+pub async fn store_object(services: &Services, request: Request) -> Result<Written, OperationError> {
     let target = request.object()?;
     let mut options = PutOptions {
         headers: headers::object_headers(&request.headers)?,
@@ -34,12 +45,7 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
     options.acl =
         NewObject::for_put(&options).admit(services, request.actor(), &target.bucket, &request.headers).await?;
     let body = request.body.into_upload(&request.headers)?;
-    let written = services.objects.put(&request.principal, target, options, body).await?;
-    let mut reply = reply::written(&written.object);
-    origin::write_alias(written.alias, reply.headers_mut());
-    lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
-    encryption::write(&written.encryption, reply.headers_mut());
-    Ok(reply)
+    Ok(services.objects.put(&request.principal, target, options, body).await?)
 }
 
 pub async fn rename_object(services: &Services, request: Request) -> Result<Reply> {
