@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // Checks that the committed build of the web page equals a new build of its sources, and that its first load is small.
-// With --lint: checks its sources and its tests with ESLint, and the types of its sources.
+// With --lint: checks its sources and its tests with ESLint, and its sources against the types of the server's APIs.
 // Owns: a copy of the sources in ${XDG_CACHE_HOME:-~/.cache}/onggi-console, with what npm installs. Nothing is written
 // to the tree.
 import { execFileSync } from 'node:child_process'
@@ -49,7 +49,8 @@ function installed() {
   cpSync(join(page, 'app'), sources, { recursive: true, filter: (file) => !file.includes('node_modules') })
   // The page shares its Korean refusals with the server.
   cpSync(join(page, '../../foundation/formats/language'), join(room, 'foundation/formats/language'), { recursive: true })
-  const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', 'ignore', 'inherit'], env: { ...process.env, ONGGI_CONSOLE_OUT: out } })
+  const env = { ...process.env, ONGGI_CONSOLE_OUT: out, ONGGI_CONSOLE_DOCS: join(page, '../../../docs') }
+  const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', 'ignore', 'inherit'], env })
   npm('ci', '--ignore-scripts')
   return { sources, npm }
 }

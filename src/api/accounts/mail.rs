@@ -107,10 +107,18 @@ struct OpenMailLink {
 
 #[derive(Serialize, ToSchema)]
 struct MailLink {
-    /// `invitation`, `password` or `address`.
-    kind: &'static str,
+    kind: MailLinkKind,
     user: String,
     address: String,
+}
+
+/// What a mailed link is for.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum MailLinkKind {
+    Invitation,
+    Password,
+    Address,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -243,9 +251,9 @@ pub async fn open_link(State(accounts): State<Accounts>, from: PeerAddress, requ
     let OpenMailLink { token } = request_body::json(request).await?;
     let link = accounts.mail.open_link(&Secret::new(token), from.ip()).await?;
     let kind = match link.kind {
-        MailKind::Invitation => "invitation",
-        MailKind::Address => "address",
-        _ => "password",
+        MailKind::Invitation => MailLinkKind::Invitation,
+        MailKind::Address => MailLinkKind::Address,
+        _ => MailLinkKind::Password,
     };
     Ok(crate::json(&MailLink { kind, user: link.name, address: link.address }))
 }

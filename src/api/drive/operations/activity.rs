@@ -40,8 +40,7 @@ pub struct ActivityJson {
 
 #[derive(Serialize, ToSchema)]
 struct EventJson {
-    /// `added`, `changed`, `restored`, `renamed`, `moved`, `moved_out` or `deleted`.
-    action: &'static str,
+    action: EventAction,
     #[schema(format = DateTime)]
     time: String,
     entry: EntryJson,
@@ -50,6 +49,19 @@ struct EventJson {
     /// `author` and `device` are only known for contents and deletions.
     author: Option<String>,
     device: Option<String>,
+}
+
+/// What happened to an entry.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum EventAction {
+    Added,
+    Changed,
+    Restored,
+    Renamed,
+    Moved,
+    MovedOut,
+    Deleted,
 }
 
 /// List what happened below a folder, newest first
@@ -70,13 +82,13 @@ pub async fn activity(
     let names = api.shares().names(happened.iter().filter_map(|one| Some(one.by.as_ref()?.user)).collect()).await?;
     let event = |ActivityItem { action, time_ms, by, item }| {
         let (action, former_name) = match action {
-            Action::Added => ("added", None),
-            Action::Changed => ("changed", None),
-            Action::Restored => ("restored", None),
-            Action::Renamed { from } => ("renamed", from),
-            Action::Moved => ("moved", None),
-            Action::MovedOut => ("moved_out", None),
-            Action::Deleted => ("deleted", None),
+            Action::Added => (EventAction::Added, None),
+            Action::Changed => (EventAction::Changed, None),
+            Action::Restored => (EventAction::Restored, None),
+            Action::Renamed { from } => (EventAction::Renamed, from),
+            Action::Moved => (EventAction::Moved, None),
+            Action::MovedOut => (EventAction::MovedOut, None),
+            Action::Deleted => (EventAction::Deleted, None),
         };
         let author = by.as_ref().and_then(|by| names.get(&by.user).cloned());
         let time = text_form::time(time_ms);

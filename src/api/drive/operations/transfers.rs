@@ -37,10 +37,8 @@ pub struct TransferJson {
     to: String,
     /// Whether the folder goes to the caller.
     incoming: bool,
-    /// `offered`, `copying`, `switching` or `stopping`; in the end `done`, `declined`, `cancelled` or `failed`.
-    state: &'static str,
-    /// Why it has failed: `quota_exceeded`, `grown` (beyond the offer), `gone` (the folder or a user) or `other`.
-    reason: Option<String>,
+    state: TransferStateJson,
+    reason: Option<TransferFailure>,
     /// Whether the server's disks are full: a transfer that is `copying` waits for space, and one that has `failed` has
     /// waited too long.
     no_space: bool,
@@ -51,6 +49,31 @@ pub struct TransferJson {
     bytes_done: u64,
     #[schema(format = DateTime)]
     created: String,
+}
+
+/// The state of a transfer. It ends as `done`, `declined`, `cancelled` or `failed`.
+#[derive(Serialize, ToSchema)]
+#[schema(as = TransferState)]
+#[serde(rename_all = "snake_case")]
+enum TransferStateJson {
+    Offered,
+    Copying,
+    Switching,
+    Stopping,
+    Done,
+    Declined,
+    Cancelled,
+    Failed,
+}
+
+/// Why a transfer has failed. `grown`: the folder has grown beyond the offer. `gone`: the folder or a user was deleted.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum TransferFailure {
+    QuotaExceeded,
+    Grown,
+    Gone,
+    Other,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -145,17 +168,21 @@ impl TransferReference {
 impl TransferJson {
     fn new(actor: &Actor, Transfer { record, from, to, copied }: Transfer) -> Self {
         let (state, reason) = match record.state {
-            TransferState::Offered => ("offered", None),
-            TransferState::Copying | TransferState::WaitingForSpace => ("copying", None),
-            TransferState::Switching => ("switching", None),
-            TransferState::Stopping(_) => ("stopping", None),
-            TransferState::Ended(TransferEnd::Done) => ("done", None),
-            TransferState::Ended(TransferEnd::Declined) => ("declined", None),
-            TransferState::Ended(TransferEnd::Cancelled) => ("cancelled", None),
-            TransferState::Ended(TransferEnd::QuotaExceeded) => ("failed", Some("quota_exceeded")),
-            TransferState::Ended(TransferEnd::Grown) => ("failed", Some("grown")),
-            TransferState::Ended(TransferEnd::Gone) => ("failed", Some("gone")),
-            TransferState::Ended(TransferEnd::Failed | TransferEnd::NoSpace) => ("failed", Some("other")),
+            TransferState::Offered => (TransferStateJson::Offered, None),
+            TransferState::Copying | TransferState::WaitingForSpace => (TransferStateJson::Copying, None),
+            TransferState::Switching => (TransferStateJson::Switching, None),
+            TransferState::Stopping(_) => (TransferStateJson::Stopping, None),
+            TransferState::Ended(TransferEnd::Done) => (TransferStateJson::Done, None),
+            TransferState::Ended(TransferEnd::Declined) => (TransferStateJson::Declined, None),
+            TransferState::Ended(TransferEnd::Cancelled) => (TransferStateJson::Cancelled, None),
+            TransferState::Ended(TransferEnd::QuotaExceeded) => {
+                (TransferStateJson::Failed, Some(TransferFailure::QuotaExceeded))
+            }
+            TransferState::Ended(TransferEnd::Grown) => (TransferStateJson::Failed, Some(TransferFailure::Grown)),
+            TransferState::Ended(TransferEnd::Gone) => (TransferStateJson::Failed, Some(TransferFailure::Gone)),
+            TransferState::Ended(TransferEnd::Failed | TransferEnd::NoSpace) => {
+                (TransferStateJson::Failed, Some(TransferFailure::Other))
+            }
         };
         Self {
             id: format!("{:016x}", record.id),
@@ -164,7 +191,7 @@ impl TransferJson {
             to,
             incoming: record.to == actor.user(),
             state,
-            reason: reason.map(str::to_owned),
+            reason,
             no_space: matches!(
                 record.state,
                 TransferState::WaitingForSpace | TransferState::Ended(TransferEnd::NoSpace)

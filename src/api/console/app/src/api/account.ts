@@ -1,25 +1,19 @@
 // API calls for the user's account: quota, devices, passwords, keys.
-import { call } from './http'
+import { request } from './request'
 import type { Second } from './session'
-import type { AccessKey, Account, AppPassword, CreatedKey, Device, KeyDoor, Usage } from './types'
+import type { KeyDoor } from './types'
 
-export const account = () => call<Account>('GET', '/account')
-export const usage = () => call<Usage>('GET', '/account/usage')
-export const revokeDevice = (id: string) => call('DELETE', `/account/sessions/${encodeURIComponent(id)}`)
-export const createAppPassword = (name: string) => call<AppPassword>('POST', '/account/app_passwords', { name })
-export const revokeAppPassword = (id: string) => call('DELETE', `/account/app_passwords/${encodeURIComponent(id)}`)
-export const changePassword = (old: string, next: string, second?: Second) => call('POST', '/account/password', { old, new: next, ...second })
-
-export async function devices(): Promise<Device[]> {
-  return (await call<{ sessions: Device[] }>('GET', '/account/sessions')).sessions
-}
-
-export async function appPasswords(): Promise<AppPassword[]> {
-  return (await call<{ app_passwords: AppPassword[] }>('GET', '/account/app_passwords')).app_passwords
-}
+export const account = () => request('GET', '/account')
+export const usage = () => request('GET', '/account/usage')
+export const devices = async () => (await request('GET', '/account/sessions')).sessions
+export const revokeDevice = (id: string) => request('DELETE', '/account/sessions/{id}', { path: { id } })
+export const appPasswords = async () => (await request('GET', '/account/app_passwords')).app_passwords
+export const createAppPassword = (name: string) => request('POST', '/account/app_passwords', { body: { name } })
+export const revokeAppPassword = (id: string) => request('DELETE', '/account/app_passwords/{id}', { path: { id } })
+export const changePassword = (old: string, next: string, second?: Second) => request('POST', '/account/password', { body: { old, new: next, ...second } })
 
 export const accessKeys: KeyDoor = {
-  list: async () => (await call<{ access_keys: AccessKey[] }>('GET', '/account/access_keys')).access_keys,
-  create: (key) => call<CreatedKey>('POST', '/account/access_keys', key),
-  remove: (key) => call('DELETE', `/account/access_keys/${encodeURIComponent(key)}`),
+  list: async () => (await request('GET', '/account/access_keys')).access_keys,
+  create: (body) => request('POST', '/account/access_keys', { body }),
+  remove: (access_key) => request('DELETE', '/account/access_keys/{access_key}', { path: { access_key } }),
 }

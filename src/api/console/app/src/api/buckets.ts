@@ -1,81 +1,40 @@
 // API calls for the S3 buckets of the signed-in user.
-import { ApiError, call, exchange } from './http'
+import { ApiError, exchange } from './http'
+import { request, type Schema } from './request'
 
-export interface Bucket {
-  name: string
-  created: string
-  objects: number
-  versions: number
-  /** All versions and unfinished uploads, as they count towards the quota. */
-  bytes: number
-  /** `revisions` if the bucket is the user's drive. */
-  versioning: 'off' | 'enabled' | 'suspended' | 'revisions'
-  object_lock: boolean
-  public: boolean
-}
-
+export type Bucket = Schema['Bucket']
 /** A version of an object, or the mark that it was deleted. */
-export interface ObjectVersion {
-  key: string
-  version: string
-  latest: boolean
-  deleted: boolean
-  size: number
-  modified: string
-  media_type: string
-  tags: { name: string; value: string }[]
-  /** The ETag, stored headers and the user's metadata. */
-  headers: { name: string; value: string }[]
-  retained_until: string | null
-  retention: 'governance' | 'compliance' | null
-  held: boolean
-}
-
-export interface ObjectPage {
-  objects: ObjectVersion[]
-  /** The keys of folders, which end in a slash. */
-  folders: string[]
-  next: string | null
-}
-
+export type ObjectVersion = Schema['Object']
+export type ObjectPage = Schema['ObjectPage']
 /** An object, or with a `version` one of its versions. */
-export interface Named {
-  key: string
-  version?: string
-}
-
-export interface Deleted {
-  key: string
-  /** The version that marks the object as deleted. Deleting it restores the object. */
-  mark: string | null
-  error: string | null
-}
-
+export type Named = Schema['ObjectVersion']
+export type Deleted = Schema['DeletedObject']
 /** What the user may do in a folder of a bucket, which may be of somebody else. */
-export type Rights = Record<'list' | 'list_versions' | 'upload' | 'delete' | 'delete_versions', boolean>
+export type Rights = Schema['BucketRights']
 
 /** A setting, by its name in S3. */
 export type Setting = 'cors' | 'encryption' | 'lifecycle' | 'notification' | 'object-lock' | 'policy' | 'replication' | 'tagging' | 'versioning' | 'website'
 
 const at = (bucket: string, rest = '') => `/account/buckets/${encodeURIComponent(bucket)}${rest}`
-const post = <T>(bucket: string, operation: string, body: unknown, signal?: AbortSignal) =>
-  call<T>('POST', at(bucket, `/${operation}`), body, signal)
 
 /** The user's own buckets, and the names of those of their team spaces. */
-export const allBuckets = () => call<{ buckets: Bucket[]; of_spaces?: string[] }>('GET', '/account/buckets')
+export const allBuckets = () => request('GET', '/account/buckets')
 export const buckets = async () => (await allBuckets()).buckets
-export const createBucket = (bucket: { name: string; versioning: boolean; object_lock: boolean }) => call('POST', '/account/buckets', bucket)
-export const deleteBucket = (name: string, withObjects: boolean) => call('DELETE', at(name, withObjects ? '?with_objects=true' : ''))
+export const createBucket = (body: Pick<Schema['CreateBucket'], 'name' | 'versioning' | 'object_lock'>) => request('POST', '/account/buckets', { body })
+export const deleteBucket = (bucket: string, withObjects: boolean) =>
+  request('DELETE', '/account/buckets/{bucket}', { path: { bucket }, query: withObjects ? { with_objects: true } : {} })
 
-export const rights = (bucket: string, folder: string) => call<Rights>('GET', at(bucket, `/rights?${new URLSearchParams({ folder })}`))
-export const list = (bucket: string, wish: { prefix: string; after?: string; recursive?: boolean; deleted?: boolean }, signal?: AbortSignal) =>
-  post<ObjectPage>(bucket, 'list', wish, signal)
+export const rights = (bucket: string, folder: string) => request('GET', '/account/buckets/{bucket}/rights', { path: { bucket }, query: { folder } })
+export const list = (bucket: string, body: Schema['ListObjects'], signal?: AbortSignal) =>
+  request('POST', '/account/buckets/{bucket}/list', { path: { bucket }, body, signal })
 export const versions = (bucket: string, key: string, before?: string) =>
-  post<{ versions: ObjectVersion[]; has_more: boolean }>(bucket, 'versions', { key, before })
-export const remove = async (bucket: string, objects: Named[]) => (await post<{ results: Deleted[] }>(bucket, 'delete', { objects })).results
+  request('POST', '/account/buckets/{bucket}/versions', { path: { bucket }, body: { key, before } })
+export const remove = async (bucket: string, objects: Named[]) =>
+  (await request('POST', '/account/buckets/{bucket}/delete', { path: { bucket }, body: { objects } })).results
 /** Restores a deleted object, or makes an older version the latest one. */
-export const restore = (bucket: string, object: Named) => post(bucket, 'restore', object)
-export const link = async (bucket: string, object: Named & { seconds: number }) => (await post<{ url: string }>(bucket, 'link', object)).url
+export const restore = (bucket: string, body: Named) => request('POST', '/account/buckets/{bucket}/restore', { path: { bucket }, body })
+export const link = async (bucket: string, body: Schema['LinkToObject']) =>
+  (await request('POST', '/account/buckets/{bucket}/link', { path: { bucket }, body })).url
 
 /** Returns the URL of an object's content, to display it (`inline`) or to save it. */
 export function objectAddress(bucket: string, { key, version }: Named, inline = false): string {

@@ -1,5 +1,6 @@
 // API calls for second factors, and the browser's part of passkeys.
 import { ApiError, call } from './http'
+import { request, type Schema } from './request'
 import type { Second } from './session'
 
 /** How a user whose password was right can go on, besides with a recovery code. */
@@ -8,35 +9,16 @@ export interface Offer {
   passkey_options: string | null
 }
 
-export interface Factors {
-  required: boolean
-  authenticator: boolean
-  passkeys: { id: string; name: string; origin: string; created: string }[]
-  recovery_codes: number
-  /** Where the password is changed. */
-  password: 'local' | 'directory' | 'provider'
-}
-
+export type Factors = Schema['SecondFactors']
 /** Allows one change. */
-export interface Ticket {
-  ticket: string
-  secret: string
-  uri: string
-  passkey_options: string | null
-  needs_new_password: boolean
-}
+export type Ticket = Schema['FactorTicket']
+export type Change = Omit<Schema['ChangeFactors'], 'ticket'>
 
-export type Change =
-  | { action: 'add_authenticator'; otp: string; new_password?: string }
-  | { action: 'add_passkey'; name: string; passkey: string; new_password?: string }
-  | { action: 'remove_passkey'; id: string }
-  | { action: 'remove_authenticator' | 'new_recovery_codes' }
-
-const OWN = '/account/second_factor'
-export const factors = () => call<Factors>('GET', OWN)
-export const begin = (user: string, password: string, second: Second = {}) => call<Ticket>('POST', `${OWN}/begin`, { user, password, ...second })
+export const factors = () => request('GET', '/account/second_factor')
+export const begin = (user: string, password: string, second: Second = {}) => request('POST', '/account/second_factor/begin', { body: { user, password, ...second } })
 /** Returns new recovery codes, if there are any. */
-export const change = async ({ ticket }: Ticket, change: Change) => (await call<{ recovery_codes: string[] }>('POST', `${OWN}/change`, { ticket, ...change })).recovery_codes
+export const change = async ({ ticket }: Ticket, change: Change) =>
+  (await request('POST', '/account/second_factor/change', { body: { ticket, ...change } })).recovery_codes
 
 export const offerOf = (error: unknown): Offer | null => (error instanceof ApiError && 'passkey_options' in error.details ? (error.details as unknown as Offer) : null)
 

@@ -1,9 +1,10 @@
 // API calls about mail: a person's own settings, mailed links, and those of administrators.
 import { call } from './http'
+import { request, type Schema } from './request'
 import type { Second } from './session'
 
-export type MailLanguage = 'en' | 'ko'
-export type MailKind = 'shares' | 'uploads' | 'mentions' | 'alarms'
+export type MailLanguage = Schema['LanguageOfMail']
+export type MailKind = Schema['KindOfMail']
 
 /** Each in its own language. */
 export const languages = [
@@ -11,21 +12,8 @@ export const languages = [
   ['ko', '한국어'],
 ] as const
 
-export interface MailSettings {
-  available: boolean
-  address: string | null
-  pending_address: string | null
-  managed: boolean
-  needs_password: boolean
-  language: MailLanguage
-  muted: MailKind[]
-}
-
-export interface MailLink {
-  kind: 'invitation' | 'password' | 'address'
-  user: string
-  address: string
-}
+export type MailSettings = Schema['MailSettings']
+export type MailLink = Schema['MailLink']
 
 export interface MailStatus {
   server: string | null
@@ -44,13 +32,13 @@ export interface Invitation {
   language: MailLanguage
 }
 
-export const settings = () => call<MailSettings>('GET', '/account/mail')
-export const choose = (choice: { language?: MailLanguage; muted?: MailKind[] }) => call<MailSettings>('POST', '/account/mail', choice)
+export const settings = () => request('GET', '/account/mail')
+export const choose = (body: Schema['ChooseMail']) => request('POST', '/account/mail', { body })
 /** An empty address removes the present one. */
-export const changeAddress = (address: string, password: string, second?: Second) => call<MailSettings>('POST', '/account/mail/address', { address, password, ...second })
-export const forgotten = (user: string) => call('POST', '/account/mail/forgotten', { user })
-export const openLink = (token: string) => call<MailLink>('POST', '/account/mail/link', { token })
-export const useLink = (token: string, password: string) => call('POST', '/account/mail/link/use', { token, password })
+export const changeAddress = (address: string, password: string, second?: Second) => request('POST', '/account/mail/address', { body: { address, password, ...second } })
+export const forgotten = (user: string) => request('POST', '/account/mail/forgotten', { body: { user } })
+export const openLink = (token: string) => request('POST', '/account/mail/link', { body: { token } })
+export const useLink = (token: string, password: string) => request('POST', '/account/mail/link/use', { body: { token, password } })
 
 const ofUser = (name: string) => `/admin/v1/users/${encodeURIComponent(name)}/mail`
 

@@ -2,6 +2,7 @@
 // shares, all other paths are in the user's own drive. Names cannot contain colons, so no folder of the user's own can
 // have such a name. Ids and cursors of the server get the same prefix.
 import { call } from './http'
+import type { Answer, Body, Only, Route } from './request'
 
 const SHARED = /^\/:(\d+-[0-9a-f]{16})/
 
@@ -32,7 +33,12 @@ export function placed<T>(answer: T, root: string): T {
 }
 
 /** Calls an operation for an item in the drive to which it belongs, which may be another user's. */
-export async function callAt<T>(route: string, thing: string, body: (inner: string) => unknown, signal?: AbortSignal): Promise<T> {
+export async function callAt<P extends Route<'POST'>, B extends Body<'POST', P>>(
+  route: P,
+  thing: string,
+  body: (inner: string) => Only<B, Body<'POST', P>>,
+  signal?: AbortSignal,
+): Promise<Answer<'POST', P>> {
   const { root, inner } = placeOf(thing)
-  return placed(await call<T>('POST', root ? `${route}?root=${root}` : route, body(inner), signal), root)
+  return placed(await call<Answer<'POST', P>>('POST', root ? `${route}?root=${root}` : route, body(inner), signal), root)
 }

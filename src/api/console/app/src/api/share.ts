@@ -1,21 +1,13 @@
 // API calls for visitors with a share link, who need no account.
-import { call } from './http'
-import type { Entry, FileEntry, Role } from './types'
+import { request, type Schema } from './request'
+import type { FileEntry } from './types'
 
-export interface Shared {
-  entry: Entry
-  role: Role
-  /** Only for the role `drop`. */
-  owner?: string
-  entries: Entry[]
-  cursor: string
-  has_more: boolean
-}
+export type Shared = Schema['SharedPage']
 
 const base = (token: string) => `/s/${encodeURIComponent(token)}`
 
-export const unlock = (token: string, password: string) => call('POST', `${base(token)}/unlock`, { password })
-export const list = (token: string, path: string, cursor?: string) => call<Shared>('POST', `${base(token)}/list`, { path, cursor })
+export const unlock = (token: string, password: string) => request('POST', '/s/{token}/unlock', { path: { token }, body: { password } })
+export const list = (token: string, path: string, cursor?: string | null) => request('POST', '/s/{token}/list', { path: { token }, body: { path, cursor } })
 
 export function contentAddress(token: string, path: string, inline: boolean): string {
   const query = new URLSearchParams({ path })

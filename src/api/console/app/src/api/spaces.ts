@@ -2,7 +2,7 @@
 import { call } from './http'
 import type { MemberRole } from './members'
 import { placeOf } from './place'
-import type { Account } from './types'
+import { request } from './request'
 
 export interface Space {
   id: number
@@ -21,7 +21,7 @@ export interface SpaceMember {
 const SPACES = '/admin/v1/spaces'
 const named = (name: string) => `${SPACES}/${encodeURIComponent(name)}`
 
-export const account = (home: string) => call<Account>('GET', `/account?root=${placeOf(home).root}`)
+export const account = (home: string) => request('GET', '/account', { query: { root: placeOf(home).root } })
 
 export const list = async () => (await call<{ spaces: Space[] }>('GET', SPACES)).spaces
 export const create = (name: string) => call<Space>('POST', SPACES, { name })

@@ -69,7 +69,7 @@ export const remove = (entries: Entry[]) =>
   expected(gone(entries), async () => {
     // Helper files skip the trash.
     const trashed: (string | null)[] = []
-    for (const entry of entries) trashed.push((await files.remove(entry.path)).trashed)
+    for (const entry of entries) trashed.push((await files.remove(entry.path)).trashed ?? null)
     const run = () => attempt(() => Promise.all(trashed.filter((item) => item !== null).map(files.undelete)))
     toasts.say(t('deleted', { count: trashed.length }), { text: t('undo'), run })
   })

@@ -122,7 +122,7 @@ class Folder {
     for (const now of page.entries) {
       const known = this.#byId.get(now.id)
       if (now.type !== 'folder' || known?.type !== 'folder' || known.bytes === now.bytes) continue
-      this.#byId.set(now.id, { ...known, bytes: now.bytes, files: now.files, folders: now.folders })
+      this.#byId.set(now.id, { ...known, bytes: now.bytes })
       isChanged = true
     }
     if (isChanged) this.#show()

@@ -25,7 +25,7 @@ export async function searched(folder: string, conditions: files.Conditions, lim
   for (let requests = 0; requests < REQUESTS_MAX && entries.length < limit; requests++) {
     const page = await files.search(folder, conditions, { limit: Math.min(PAGE_ENTRIES, limit - entries.length), cursor }, signal)
     entries.push(...page.entries)
-    cursor = page.cursor
+    cursor = page.cursor ?? null
     if (!cursor) break
   }
   return { entries, more: cursor !== null }

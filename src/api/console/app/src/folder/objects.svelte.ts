@@ -116,7 +116,7 @@ export class Objects {
     for (const object of files) this.#found.set(object.key, object)
     const entries = [...files.map((object) => fileOf(object, query ? parentOf(object.key) : folder)), ...folders.map((key) => folderOf(key, folder))]
     this.#listed.push(...entries.sort((a, b) => (a.path < b.path ? -1 : 1)))
-    this.#next = next
+    this.#next = next ?? null
   }
 
   #show(): void {
@@ -128,13 +128,12 @@ export class Objects {
 export const parentOf = (key: string): string => key.slice(0, key.lastIndexOf('/') + 1)
 
 export function fileOf({ key, version, size, modified, media_type }: ObjectVersion, folder: string): Entry & { type: 'file' } {
-  const drive = { client_modified: null, author: '', device: '', revisions: 1 }
-  return { type: 'file', id: key, path: key, name: key.slice(folder.length), rev: version, size, modified, mime_type: media_type, ...drive }
+  return { type: 'file', id: key, path: key, name: key.slice(folder.length), rev: version, size, modified, mime_type: media_type }
 }
 
 function folderOf(key: string, folder: string): Entry {
   const name = key.slice(folder.length, -1) || '/'
-  return { type: 'folder', id: key, path: key, name, created: null, files: 0, folders: 0, bytes: null }
+  return { type: 'folder', id: key, path: key, name }
 }
 
 const PAGE = 1000

@@ -18,8 +18,8 @@ export function sorted(entries: Iterable<Entry>, order: Order): Entry[] {
 /** Treats folders like files. */
 export const inOrder = ({ by, down }: Order) => (a: Entry, b: Entry) => (down ? -1 : 1) * (compared(a, b, by) || names.compare(a.name, b.name))
 
-export const modifiedOf = (entry: Entry) => (entry.type === 'file' ? (entry.client_modified ?? entry.modified) : entry.created)
-export const sizeOf = (entry: Entry) => (entry.type === 'file' ? entry.size : entry.bytes)
+export const modifiedOf = (entry: Entry) => (entry.type === 'file' ? (entry.client_modified ?? entry.modified) : (entry.created ?? null))
+export const sizeOf = (entry: Entry) => (entry.type === 'file' ? entry.size : (entry.bytes ?? null))
 
 function compared(a: Entry, b: Entry, by: Column): number {
   const [one, other] = [modifiedOf(a) ?? '', modifiedOf(b) ?? '']

@@ -46,7 +46,7 @@ class Sharing {
     fresh.paths.push(...unknown)
     if (isStale) {
       const all = await links.list()
-      if (fresh === this.#fresh) this.#linked = new Set(all.filter(isOpen).map(({ path }) => path))
+      if (fresh === this.#fresh) this.#linked = new Set(all.filter(isOpen).map(({ path }) => path ?? null))
     }
     for (let from = 0; from < unknown.length; from += PATHS_MAX) {
       const some = unknown.slice(from, from + PATHS_MAX)

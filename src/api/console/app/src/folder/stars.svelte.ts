@@ -12,7 +12,7 @@ class Stars {
     do {
       const page = await files.listStarred(cursor)
       entries.push(...page.entries)
-      cursor = page.cursor
+      cursor = page.cursor ?? null
     } while (cursor)
     // The answer may be older than a change of this page.
     if (changes === this.#changes) this.ids = new Set(entries.map(({ id }) => id))

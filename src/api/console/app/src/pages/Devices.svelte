@@ -3,7 +3,7 @@
   import * as account from '../api/account'
   import { factors, offerOf, type Offer } from '../api/factors'
   import type { Second } from '../api/session'
-  import type { AppPassword, Device } from '../api/types'
+  import type { AppPassword, CreatedAppPassword, Device } from '../api/types'
   import { asked } from '../app/asked.svelte'
   import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
@@ -26,7 +26,7 @@
   const { user }: { user: string } = $props()
   let devices = $state.raw<Device[]>([])
   let passwords = $state.raw<AppPassword[]>([])
-  let created = $state.raw<AppPassword | null>(null)
+  let created = $state.raw<CreatedAppPassword | null>(null)
   let name = $state('')
   let old = $state('')
   let next = $state('')

@@ -16,7 +16,7 @@
       const page = await files.activity('', { files_only: true, cursor }, signal)
       // An old photo that was just uploaded is recent, whatever its own date is.
       for (const { entry, time } of page.events) if (entry.type === 'file') entries.push({ ...entry, client_modified: time })
-      cursor = page.cursor
+      cursor = page.cursor ?? null
       if (!cursor) break
     }
     return { entries }

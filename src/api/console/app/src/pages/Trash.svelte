@@ -43,7 +43,7 @@
 
   async function load() {
     const found: TrashItem[] = []
-    let page: { cursor?: string; has_more: boolean } = { has_more: true }
+    let page: { cursor?: string | null; has_more: boolean } = { has_more: true }
     for (let pages = 0; pages < PAGES_MAX && page.has_more; pages++) {
       const answer = await files.listTrash(home, page.cursor)
       found.push(...answer.items)

@@ -37,11 +37,11 @@
     question = { title: t('access_delete_sure', { name }), text: t('access_delete_text'), action: t('delete'), danger: true, run }
   }
 
-  const isExpired = ({ expires }: AccessKey) => expires !== undefined && new Date(expires) <= new Date()
+  const isExpired = ({ expires }: AccessKey) => !!expires && new Date(expires) <= new Date()
   const marks = (key: AccessKey) => [
-    ...(key.enabled ? [] : [t(key.iam_user === undefined ? 'access_off' : 'server_disabled')]),
+    ...(key.enabled ? [] : [t(key.iam_user ? 'server_disabled' : 'access_off')]),
     ...(isExpired(key) ? [t('access_expired')] : []),
-    ...(key.made_by === undefined ? [] : [t('access_made_by', { name: key.made_by })]),
+    ...(key.made_by ? [t('access_made_by', { name: key.made_by })] : []),
   ]
 </script>
 
@@ -50,7 +50,7 @@
     {@const name = key.name || key.access_key}
     <Row {name} marks={marks(key)} note="{key.access_key} · {t('access_since', { date: dateTime(key.created) })}">
       {#snippet about()}
-        {#if key.policy !== undefined && !limitsOf(key.policy)}
+        {#if key.policy && !limitsOf(key.policy)}
           <details>
             <summary>{inOneLine(key)}</summary>
             <!-- svelte-ignore a11y_no_noninteractive_tabindex -->

@@ -26,7 +26,7 @@
     try {
       for (let requests = 0; requests < REQUESTS_MAX; requests++) {
         const page = await files.activity(folder, { cursor })
-        ;[events, cursor] = [[...events, ...page.events], page.cursor]
+        ;[events, cursor] = [[...events, ...page.events], page.cursor ?? null]
         if (!cursor || page.events.length > 0) break
       }
     } catch (failure) {

@@ -16,9 +16,9 @@ export const namesIn = (typed: string): string[] => [...new Set(typed.split(/[\s
 /** Returns what the key may do, and until when, or an empty text if it has all rights of its user. */
 export function inOneLine({ policy, iam_user, expires }: AccessKey): string {
   const parts = [
-    ...(iam_user === undefined ? [] : [t('access_of_iam_user', { name: iam_user })]),
-    ...(policy === undefined ? [] : rights(limitsOf(policy))),
-    ...(expires === undefined ? [] : [t('share_until', { date: shortDate(expires) })]),
+    ...(iam_user ? [t('access_of_iam_user', { name: iam_user })] : []),
+    ...(policy ? rights(limitsOf(policy)) : []),
+    ...(expires ? [t('share_until', { date: shortDate(expires) })] : []),
   ]
   return parts.join(', ')
 }
