@@ -7,9 +7,11 @@ import { execFileSync } from 'node:child_process'
 import { appendFileSync, cpSync, existsSync, mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
-import { brotliDecompressSync, gunzipSync } from 'node:zlib'
+import { gzipSync } from 'node:zlib'
 
 const FIRST_LOAD_BYTES_MAX = 90_000
+// As in src/api/console/assets.rs.
+const COMPRESSED_FROM_BYTES = 512
 const page = join(import.meta.dirname, '../../src/api/console')
 const lints = process.argv.includes('--lint')
 // Both checks may run at once.
@@ -32,7 +34,7 @@ if (lints) {
   process.exit(0)
 }
 
-const problems = [...differences(join(page, 'dist'), rebuilt()), ...unequalForms(join(page, 'dist')), ...tooLarge(join(page, 'dist'))]
+const problems = [...differences(join(page, 'dist'), rebuilt()), ...tooLarge(join(page, 'dist'))]
 for (const problem of problems) console.error(`console: ${problem}`)
 console.log(`${problems.length === 0 ? 1 : 0} passed, ${problems.length} failed`)
 process.exit(problems.length === 0 ? 0 : 1)
@@ -55,10 +57,8 @@ function installed() {
   return { sources, npm }
 }
 
-/** Compares all files but the compressed ones, which may differ between versions of Node (see `unequalForms`). */
 function differences(committed, made) {
-  const plain = (folder) => filesBelow(folder).filter((file) => !/\.(br|gz)$/.test(file))
-  const names = new Set([...plain(committed), ...plain(made)])
+  const names = new Set([...filesBelow(committed), ...filesBelow(made)])
   const differs = (name) => {
     const [one, other] = [join(committed, name), join(made, name)]
     return !existsSync(one) || !existsSync(other) || !readFileSync(one).equals(readFileSync(other))
@@ -66,22 +66,13 @@ function differences(committed, made) {
   return [...names].filter(differs).map((name) => `dist/${name} is not what the sources make: run \`npm run build\` in src/api/console/app`)
 }
 
-function unequalForms(folder) {
-  return filesBelow(folder)
-    .filter((file) => /\.(br|gz)$/.test(file))
-    .filter((file) => {
-      const bytes = readFileSync(join(folder, file))
-      const plain = file.endsWith('.br') ? brotliDecompressSync(bytes) : gunzipSync(bytes)
-      return !plain.equals(readFileSync(join(folder, file.slice(0, -3))))
-    })
-    .map((file) => `dist/${file} is not its plain form, compressed`)
-}
-
-/** Checks the size of the first load: the page and all files that it names. */
+/** Checks the size of the first load: the page and all files that it names, compressed as the server sends them. */
 function tooLarge(folder) {
   const named = [...readFileSync(join(folder, 'index.html'), 'utf8').matchAll(/(?:src|href)="\/(assets\/[^"]+)"/g)].map((match) => match[1])
-  // The smallest files have no compressed form.
-  const sent = (file) => readFileSync([`${file}.gz`, file].map((name) => join(folder, name)).find(existsSync))
+  const sent = (file) => {
+    const plain = readFileSync(join(folder, file))
+    return plain.length < COMPRESSED_FROM_BYTES ? plain : gzipSync(plain, { level: 9 })
+  }
   const bytes = ['index.html', ...named].reduce((sum, file) => sum + sent(file).length, 0)
   return bytes > FIRST_LOAD_BYTES_MAX ? [`the first load is ${bytes} bytes, more than ${FIRST_LOAD_BYTES_MAX}`] : []
 }

@@ -1,78 +1,127 @@
 //! Serves the embedded files of the console with its security headers, compressed if the browser supports it.
 //!
+//! The files in `dist` keep their names from build to build. Scripts and styles are served below `/assets/VERSION/`,
+//! where the version is a hash of the whole build. They refer to each other by relative URLs, so only `index.html` needs
+//! the version, which is inserted here.
+//!
+//! Invariant: a URL below `/assets/` has the same content forever, so a browser never mixes the files of two builds. All
+//! other files are revalidated on every use.
+//!
 //! Invariant: each encoding of a file has its own ETag, and `Vary` tells caches that the response depends on the
 //! encoding.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::sync::{LazyLock, OnceLock};
+
 use axum::response::{IntoResponse, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH,
     REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use rust_embed::{Embed, EmbeddedFile};
+use md5::{Digest, Md5};
+use onggi_storage_engine::env::spawn_blocking;
+use rust_embed::Embed;
 
 #[derive(Embed)]
 #[folder = "dist"]
 struct Dist;
 
-/// Encodings in order of preference: name in HTTP, and suffix of the compressed file.
-const ENCODINGS: [(&str, &str); 2] = [("br", ".br"), ("gzip", ".gz")];
+/// Smaller files are sent uncompressed, because they would gain too little.
+const COMPRESSED_FROM_BYTES: usize = 512;
 
-pub(super) enum Caching {
-    /// The name changes with the content, so the file is cached forever.
-    Immutable,
-    /// The file is cached and revalidated on every use.
-    Checked,
+static BUILD: LazyLock<Build> = LazyLock::new(Build::embedded);
+
+/// The build of the page that is embedded in this binary.
+struct Build {
+    version: String,
+    /// The files by the paths of their URLs.
+    assets: BTreeMap<String, Asset>,
 }
 
-pub(super) struct AssetRequest<'a> {
-    pub(super) file: &'a str,
-    pub(super) caching: Caching,
+struct Asset {
+    media_type: &'static str,
+    cache_control: &'static str,
+    plain: Cow<'static, [u8]>,
+    /// Compressed on first use. It holds `None` if the compression failed.
+    gzip: OnceLock<Option<Vec<u8>>>,
 }
 
-impl AssetRequest<'_> {
-    pub(super) fn response(&self, headers: &HeaderMap) -> Response {
-        let mut response = match (media_type(self.file), self.find_file(headers)) {
-            (Some(media_type), Some((file, encoding))) => self.answer(file, encoding, media_type, headers),
-            _ => StatusCode::NOT_FOUND.into_response(),
-        };
-        add_security_headers(&mut response);
-        response
+impl Build {
+    fn embedded() -> Self {
+        let files: BTreeMap<_, _> =
+            Dist::iter().filter_map(|name| Some((name.to_string(), Dist::get(&name)?))).collect();
+        let mut hash = Md5::new();
+        for (name, file) in &files {
+            hash.update(name);
+            hash.update(file.metadata.sha256_hash());
+        }
+        let version = hex::encode(&hash.finalize()[..8]);
+        let mut assets = BTreeMap::new();
+        for (name, file) in files {
+            let Some(media_type) = media_type(&name) else { continue };
+            let (path, cache_control) = match name.strip_prefix("assets/") {
+                Some(name) => (format!("/assets/{version}/{name}"), "public, max-age=31536000, immutable"),
+                None => (format!("/{name}"), "no-cache"),
+            };
+            let plain = if name == "index.html" { Cow::Owned(with_version(&file.data, &version)) } else { file.data };
+            assets.insert(path, Asset { media_type, cache_control, plain, gzip: OnceLock::new() });
+        }
+        Self { version, assets }
     }
+}
 
-    fn find_file(&self, headers: &HeaderMap) -> Option<(EmbeddedFile, Option<&'static str>)> {
-        let taken = ENCODINGS.into_iter().filter(|(name, _)| accepts(headers, name));
-        let encoded = taken
-            .into_iter()
-            .find_map(|(name, suffix)| Some((Dist::get(&format!("{}{suffix}", self.file))?, Some(name))));
-        encoded.or_else(|| Some((Dist::get(self.file)?, None)))
-    }
+/// Inserts the version into the URLs of the scripts and styles that a page loads.
+fn with_version(html: &[u8], version: &str) -> Vec<u8> {
+    String::from_utf8_lossy(html).replace("\"/assets/", &format!("\"/assets/{version}/")).into_bytes()
+}
 
-    fn answer(
-        &self,
-        file: EmbeddedFile,
-        encoding: Option<&'static str>,
-        media_type: &'static str,
-        headers: &HeaderMap,
-    ) -> Response {
-        let etag = format!("\"{}\"", hex::encode(&file.metadata.sha256_hash()[..16]));
-        let caching = match self.caching {
-            Caching::Immutable => "public, max-age=31536000, immutable",
-            Caching::Checked => "no-cache",
-        };
-        let validators = [(ETAG, etag.as_str()), (CACHE_CONTROL, caching), (VARY, ACCEPT_ENCODING.as_str())];
+/// Answers a request for the file with this path. The scripts and styles of other builds are not found.
+pub(super) async fn serve(path: &str, headers: &HeaderMap) -> Response {
+    let mut response = match BUILD.assets.get(path) {
+        Some(asset) => asset.response(headers).await,
+        None => StatusCode::NOT_FOUND.into_response(),
+    };
+    add_security_headers(&mut response);
+    response
+}
+
+impl Asset {
+    async fn response(&'static self, headers: &HeaderMap) -> Response {
+        let wants_gzip = self.plain.len() >= COMPRESSED_FROM_BYTES && accepts(headers, "gzip");
+        let gzip = if wants_gzip { self.compressed().await } else { None };
+        let etag = format!("\"{}{}\"", BUILD.version, if gzip.is_some() { "-gzip" } else { "" });
+        let validators = [(ETAG, etag.as_str()), (CACHE_CONTROL, self.cache_control), (VARY, ACCEPT_ENCODING.as_str())];
         if header_items(headers, &IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("W/") == etag) {
             return (StatusCode::NOT_MODIFIED, validators).into_response();
         }
-        let mut response = (validators, [(CONTENT_TYPE, media_type)], file.data).into_response();
-        if let Some(encoding) = encoding {
-            response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static(encoding));
+        let content_type = [(CONTENT_TYPE, self.media_type)];
+        match gzip {
+            Some(gzip) => (validators, content_type, [(CONTENT_ENCODING, "gzip")], gzip).into_response(),
+            None => (validators, content_type, &self.plain[..]).into_response(),
         }
-        response
+    }
+
+    async fn compressed(&'static self) -> Option<&'static [u8]> {
+        let compressed = match self.gzip.get() {
+            Some(compressed) => compressed,
+            None => spawn_blocking(move || self.gzip.get_or_init(|| compress(&self.plain).ok())).await.ok()?,
+        };
+        compressed.as_deref()
     }
 }
 
-/// Returns the media type of a file of the app. `None` for other files, such as the compressed variants.
+fn compress(plain: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(plain)?;
+    encoder.finish()
+}
+
+/// Returns the media type of a file of the app. `None` for files that are not served, such as the list of licences.
 fn media_type(file: &str) -> Option<&'static str> {
     Some(match file.rsplit_once('.')?.1 {
         "html" => "text/html; charset=utf-8",
@@ -129,12 +178,15 @@ fn add_security_headers(response: &mut Response) {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
     use expect_test::{Expect, expect};
+    use flate2::read::GzDecoder;
 
     use super::*;
 
-    fn check(file: &str, accept: &str, expected: Expect) {
-        let response = requested(file, &[("accept-encoding", accept)]);
+    async fn check(path: &str, accept: &str, expected: Expect) {
+        let response = requested(path, &[("accept-encoding", accept)]).await;
         let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("-");
         let kind = header("content-type");
         let encoding = header("content-encoding");
@@ -143,39 +195,72 @@ mod tests {
         assert_eq!(header("x-content-type-options"), "nosniff");
     }
 
-    fn requested(file: &str, headers: &[(&'static str, &str)]) -> Response {
+    async fn requested(path: &str, headers: &[(&'static str, &str)]) -> Response {
         let headers: HeaderMap = headers
             .iter()
             .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_str(value).expect("a header")))
             .collect();
-        AssetRequest { file, caching: Caching::Checked }.response(&headers)
+        serve(path, &headers).await
     }
 
-    #[test]
-    fn the_browser_gets_an_encoding_that_it_takes() {
-        check("index.html", "gzip, deflate, br, zstd", expect!["200 text/html; charset=utf-8 br no-cache"]);
-        check("index.html", "gzip", expect!["200 text/html; charset=utf-8 gzip no-cache"]);
-        check("index.html", "br;q=0, gzip;q=0.5", expect!["200 text/html; charset=utf-8 gzip no-cache"]);
-        check("index.html", "", expect!["200 text/html; charset=utf-8 - no-cache"]);
-        check("manifest.webmanifest", "", expect!["200 application/manifest+json - no-cache"]);
+    async fn content(path: &str, accept: &str) -> Vec<u8> {
+        let body = requested(path, &[("accept-encoding", accept)]).await.into_body();
+        axum::body::to_bytes(body, usize::MAX).await.expect("a body").to_vec()
     }
 
-    #[test]
-    fn only_the_pages_own_files_are_there() {
-        for absent in
-            ["assets/absent.js", "index.html.br", "assets/../index.html", "../../Cargo.toml", "sources.sha256"]
-        {
-            check(absent, "br", expect!["404 - - -"]);
+    #[tokio::test]
+    async fn the_browser_gets_an_encoding_that_it_takes() {
+        check("/index.html", "gzip, deflate, br, zstd", expect!["200 text/html; charset=utf-8 gzip no-cache"]).await;
+        check("/index.html", "br;q=0, gzip;q=0.5", expect!["200 text/html; charset=utf-8 gzip no-cache"]).await;
+        check("/index.html", "br, gzip;q=0", expect!["200 text/html; charset=utf-8 - no-cache"]).await;
+        check("/index.html", "", expect!["200 text/html; charset=utf-8 - no-cache"]).await;
+        check("/manifest.webmanifest", "", expect!["200 application/manifest+json - no-cache"]).await;
+        check("/worker.js", "", expect!["200 text/javascript; charset=utf-8 - no-cache"]).await;
+
+        let compressed = content("/index.html", "gzip").await;
+        let mut plain = Vec::new();
+        GzDecoder::new(&compressed[..]).read_to_end(&mut plain).expect("gzip");
+        assert_eq!(plain, content("/index.html", "").await);
+    }
+
+    #[tokio::test]
+    async fn only_the_pages_own_files_are_there() {
+        let below = format!("/assets/{}", BUILD.version);
+        let absent = format!("{below}/absent.js");
+        let above = format!("{below}/../../index.html");
+        for path in [absent.as_str(), above.as_str(), "/index.html.gz", "/../../Cargo.toml", "/licences.json"] {
+            check(path, "gzip", expect!["404 - - -"]).await;
         }
     }
 
+    #[tokio::test]
+    async fn scripts_and_styles_are_served_only_under_the_version_of_their_build() {
+        let html = String::from_utf8(content("/index.html", "").await).expect("text");
+        let loaded: Vec<&str> = html.split('"').filter(|text| text.starts_with("/assets/")).collect();
+        assert!(!loaded.is_empty(), "{html}");
+        for path in loaded {
+            let response = requested(path, &[]).await;
+            assert_eq!(response.status(), StatusCode::OK, "{path}");
+            assert_eq!(response.headers()["cache-control"], "public, max-age=31536000, immutable");
+        }
+        check("/assets/index.js", "", expect!["404 - - -"]).await;
+        check("/assets/0123456789abcdef/index.js", "", expect!["404 - - -"]).await;
+    }
+
     #[test]
-    fn a_known_file_is_not_sent_again() {
-        let first = requested("index.html", &[("accept-encoding", "br")]);
+    fn scripts_and_styles_name_each_other_by_relative_urls() {
+        for (path, asset) in BUILD.assets.iter().filter(|(path, _)| path.starts_with("/assets/")) {
+            assert!(!String::from_utf8_lossy(&asset.plain).contains("assets/"), "{path} has a URL without the version");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_known_file_is_not_sent_again() {
+        let first = requested("/index.html", &[("accept-encoding", "gzip")]).await;
         let etag = first.headers()["etag"].to_str().expect("an ETag");
-        let again = [("accept-encoding", "br"), ("if-none-match", &format!("\"other\", W/{etag}"))];
-        assert_eq!(requested("index.html", &again).status(), StatusCode::NOT_MODIFIED);
-        let otherwise = [("accept-encoding", "gzip"), ("if-none-match", etag)];
-        assert_eq!(requested("index.html", &otherwise).status(), StatusCode::OK);
+        let again = [("accept-encoding", "gzip"), ("if-none-match", &format!("\"other\", W/{etag}"))];
+        assert_eq!(requested("/index.html", &again).await.status(), StatusCode::NOT_MODIFIED);
+        let otherwise = [("accept-encoding", "identity"), ("if-none-match", etag)];
+        assert_eq!(requested("/index.html", &otherwise).await.status(), StatusCode::OK);
     }
 }

@@ -11,12 +11,9 @@ pub mod buckets;
 pub mod description;
 
 use axum::Router;
-use axum::extract::Path;
 use axum::response::Response;
 use http::{HeaderMap, Uri};
 use onggi_web_middleware::routes::get;
-
-use crate::assets::{AssetRequest, Caching};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
 const PAGES: [&str; 23] = [
@@ -49,7 +46,7 @@ const PAGES: [&str; 23] = [
 const FILES: [&str; 3] = ["/favicon.svg", "/manifest.webmanifest", "/worker.js"];
 
 pub fn router() -> Router {
-    let mut router = Router::new().route("/assets/{*file}", get(asset));
+    let mut router = Router::new().route("/assets/{*file}", get(file));
     for path in PAGES {
         router = router.route(path, get(page));
     }
@@ -69,14 +66,9 @@ pub fn owns(path: &str) -> bool {
 }
 
 async fn page(headers: HeaderMap) -> Response {
-    AssetRequest { file: "index.html", caching: Caching::Checked }.response(&headers)
+    assets::serve("/index.html", &headers).await
 }
 
 async fn file(uri: Uri, headers: HeaderMap) -> Response {
-    AssetRequest { file: uri.path().trim_start_matches('/'), caching: Caching::Checked }.response(&headers)
-}
-
-/// Serves a file whose name contains a hash of its content.
-async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Response {
-    AssetRequest { file: &format!("assets/{file}"), caching: Caching::Immutable }.response(&headers)
+    assets::serve(uri.path(), &headers).await
 }

@@ -1,38 +1,19 @@
-import { readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { brotliCompressSync, constants, gzipSync } from 'node:zlib'
 import { svelte } from '@sveltejs/vite-plugin-svelte'
-import { defineConfig, type Plugin } from 'vite'
-
-const COMPRESSED_FROM_BYTES = 512
-
-/** Writes `.br` and `.gz` beside each file that gets smaller: the server sends them as they are. */
-function precompress(folder: string): Plugin {
-  const filesBelow = (path: string): string[] =>
-    statSync(path).isDirectory() ? readdirSync(path).flatMap((name) => filesBelow(join(path, name))) : [path]
-  return {
-    name: 'precompress',
-    apply: 'build',
-    closeBundle() {
-      for (const file of filesBelow(folder)) {
-        const bytes = readFileSync(file)
-        if (bytes.length < COMPRESSED_FROM_BYTES) continue
-        const quality = { params: { [constants.BROTLI_PARAM_QUALITY]: constants.BROTLI_MAX_QUALITY } }
-        writeFileSync(`${file}.br`, brotliCompressSync(bytes, quality))
-        writeFileSync(`${file}.gz`, gzipSync(bytes, { level: 9 }))
-      }
-    },
-  }
-}
+import { defineConfig } from 'vite'
 
 // The check that the built files are in step builds a second time, elsewhere.
 const outDir = process.env.ONGGI_CONSOLE_OUT ?? join(import.meta.dirname, '../dist')
 
 export default defineConfig({
-  plugins: [svelte(), precompress(outDir)],
+  plugins: [svelte()],
+  // The server inserts the build's version into the URLs in index.html (assets.rs). Relative URLs inherit it.
+  experimental: { renderBuiltUrl: (file, { hostType }) => (hostType === 'html' ? `/${file}` : { relative: true }) },
   build: {
     outDir,
     emptyOutDir: true,
+    // The output is committed. A hash in the names would change every file that imports a changed one.
+    rolldownOptions: { output: { entryFileNames: 'assets/[name].js', chunkFileNames: 'assets/[name].js', assetFileNames: 'assets/[name][extname]' } },
     // The packages of the server have these notices (.ci/packages/notices).
     license: { fileName: 'licences.json' },
     target: 'es2023',

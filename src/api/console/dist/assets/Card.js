@@ -1,0 +1,1 @@
+import{A as e,E as t,F as n,L as r,N as i,Z as a,bt as o,et as s,nt as c,rt as l}from"./disclose-version.js";var u=r(`<h2 class="svelte-1nzzoms"> </h2>`),d=r(`<section class="svelte-1nzzoms"><!> <!></section>`);function f(r,f){var p=d(),m=s(p),h=e=>{var t=u(),r=c(t,!0);a(()=>i(r,f.title)),n(e,t)};e(m,e=>{f.title&&e(h)});var g=l(m,2);t(g,()=>f.children),o(p),n(r,p)}export{f as t};

@@ -1,0 +1,26 @@
+import{A as e,Ct as t,D as n,F as r,H as i,L as a,N as o,V as s,Y as c,Z as l,bt as u,ct as d,dt as f,et as p,ht as m,mt as h,nt as g,ot as _,q as v,rt as y,tt as b,yt as x}from"./disclose-version.js";import{C as S,G as C,W as w,t as T}from"./index.js";import{o as E}from"./route.svelte.js";import{t as D}from"./toasts.svelte.js";import{t as O}from"./actions.js";import{t as k}from"./AccessKeys.js";import{t as A}from"./Card.js";import{t as j}from"./Command.js";import{t as M}from"./IconButton.js";import{m as N,y as P}from"./words.js";function F(e,t,n,r){let{host:i,origin:a}=location,{buckets:o=[],prefix:s=``}=r,[c=t]=o,l=c===t?`connect_s3_text`:o.length>1?`connect_s3_limited`:void 0,u=`${c}/${s}`,d=r.read_only?[`onggi:${u}`,`photos`]:[`photos`,`onggi:${u}photos`];return[{title:`connect_sync`,note:`connect_sync_text`,text:`onggi drive login ${N(a)} --user ${N(e)}
+onggi drive sync ~/Documents /Documents`},{title:`connect_curl`,text:`curl -u ${e} --data-binary @photo.jpg \\
+  "${a}/files/upload?uploadType=media&path=/photo.jpg"`},{title:`connect_rclone`,note:l,ofBuckets:!0,text:`rclone config create onggi s3 provider=Minio endpoint=${n} \\
+  access_key_id=${r.access_key} secret_access_key=${r.secret_key}
+rclone copy ${d.map(N).join(` `)}`},{title:`connect_s3`,note:l,ofBuckets:!0,text:`export AWS_ACCESS_KEY_ID=${r.access_key} AWS_SECRET_ACCESS_KEY=${r.secret_key}
+export AWS_ENDPOINT_URL=${n} AWS_REGION=us-east-1
+aws s3 ls ${N(`s3://${u}`)}`},{title:`connect_python`,text:`from google.resumable_media.requests import ResumableUpload
+from requests import Session
+
+session = Session()
+session.auth = ("${e}", "APP-PASSWORD")
+upload = ResumableUpload("${a}/files/upload?uploadType=resumable", 8 << 20)
+with open("film.mp4", "rb") as film:
+    upload.initiate(session, film, {"path": "/film.mp4"}, "video/mp4")
+    while not upload.finished:
+        upload.transmit_next_chunk(session)`},{title:`connect_dropbox`,note:`connect_dropbox_text`,text:`import os
+
+for name in ["API", "API_CONTENT", "API_NOTIFY", "WEB"]:
+    os.environ[f"DROPBOX_{name}_HOST"] = "${i}"
+import dropbox
+
+flow = dropbox.DropboxOAuth2FlowNoRedirect("my program", use_pkce=True, token_access_type="offline")
+print("Sign in at", flow.start())
+signed_in = flow.finish(input("Code: ").strip())
+drive = dropbox.Dropbox(oauth2_refresh_token=signed_in.refresh_token, app_key="my program")
+print(drive.files_list_folder("").entries)`}]}var I=a(`<p> </p> <!> <p><a href="/access"> </a></p>`,1),L=a(`<dt class="svelte-150muds"> </dt> <dd class="svelte-150muds"><code class="svelte-150muds"> </code><!></dd>`,1),R=a(`<p> </p> <dl></dl> <p><a href="/devices"> </a></p>`,1),z=a(`<p> </p>`),B=a(`<!> <!>`,1),V=a(`<p> <a href="/docs"> </a>.</p>`),H=a(`<p> </p> <p> </p> <!> <!> <!> <!>`,1);function U(a,s){m(s,!0);let N=c(()=>s.chosen?{buckets:[s.chosen]}:{}),U=d(``),W=d(``),G=d([]),K=d({access_key:`KEY`,secret_key:`SECRET`,...N}),q=f(()=>F(s.user,v(U),v(W),v(K)).filter(({ofBuckets:e})=>e||!s.chosen)),J=f(()=>[[P(`connect_dav_apps`),location.origin],[P(`connect_dav_address`),`${location.origin}/remote.php/dav/files/${encodeURIComponent(s.user)}`],[P(`signin_user`),s.user]]);O(async()=>{await(async e=>{_(U,e.bucket,!0),_(W,e.s3,!0)})(await C()),_(G,(await S()).map(({name:e})=>e))});{let c=f(()=>P(`nav_connect`));T(a,{get title(){return v(c)},children:(a,c)=>{var d=H(),m=b(d),h=g(m,!0),S=y(m,2),C=g(S,!0),T=y(S,2);{let e=f(()=>P(`access_title`));A(T,{get title(){return v(e)},children:(e,t)=>{var n=I(),a=b(n),c=g(a,!0),d=y(a,2);k(d,{get door(){return w},get buckets(){return v(G)},get chosen(){return s.chosen},made:(e,t)=>_(K,{...t,...e})});var f=y(d,2),m=p(f),h=g(m,!0);u(f),l((e,t)=>{o(c,e),o(h,t)},[()=>P(`access_text`),()=>P(`connect_iam`)]),i(`click`,m,function(...e){E.follow?.apply(this,e)}),r(e,n)},$$slots:{default:!0}})}var O=y(T,2),N=e=>{{let a=f(()=>P(`connect_dav`));A(e,{get title(){return v(a)},children:(e,a)=>{var s=R(),c=b(s),d=g(c,!0),m=y(c,2);n(m,21,()=>v(J),([e,t])=>e,(e,n)=>{var i=f(()=>t(v(n),2));let a=()=>v(i)[0],s=()=>v(i)[1];var c=L(),d=b(c),m=g(d,!0),h=y(d,2),_=p(h),x=g(_,!0),S=y(_);{let e=f(()=>P(`copy_what`,{name:a()}));M(S,{icon:`copy`,get label(){return v(e)},onclick:()=>D(s())})}u(h),l(()=>{o(m,a()),o(x,s())}),r(e,c)}),u(m);var h=y(m,2),_=p(h),x=g(_,!0);u(h),l((e,t)=>{o(d,e),o(x,t)},[()=>P(`connect_dav_text`),()=>P(`connect_dav_password`)]),i(`click`,_,function(...e){E.follow?.apply(this,e)}),r(e,s)},$$slots:{default:!0}})}};e(O,e=>{s.chosen||e(N)});var F=y(O,2);n(F,17,()=>v(q),({title:e,note:t,text:n})=>e,(t,n)=>{let i=()=>v(n).title,a=()=>v(n).note,s=()=>v(n).text;{let n=f(()=>P(i()));A(t,{get title(){return v(n)},children:(t,n)=>{var i=B(),c=b(i),u=e=>{var t=z(),n=g(t,!0);l(e=>o(n,e),[()=>P(a(),{bucket:v(U)})]),r(e,t)};e(c,e=>{a()&&e(u)});var d=y(c,2);j(d,{get text(){return s()}}),r(t,i)},$$slots:{default:!0}})}});var W=y(F,2);{let e=f(()=>P(`connect_api`));A(W,{get title(){return v(e)},children:(e,t)=>{var n=V(),i=p(n,!0),a=y(i),s=g(a,!0);x(),u(n),l((e,t)=>{o(i,e),o(s,t)},[()=>P(`connect_api_text`),()=>P(`connect_api_link`)]),r(e,n)},$$slots:{default:!0}})}l((e,t)=>{o(h,e),o(C,t)},[()=>P(`connect_text`),()=>P(`connect_trust`)]),r(a,d)},$$slots:{default:!0}})}h()}s([`click`]);export{U as default};

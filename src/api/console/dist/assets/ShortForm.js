@@ -1,0 +1,1 @@
+import{E as e,F as t,L as n,U as r,bt as i,et as a,ht as o,mt as s}from"./disclose-version.js";var c=n(`<form class="svelte-1ylizlu"><!></form>`);function l(n,l){o(l,!0);function u(e){e.preventDefault(),l.submit()}var d=c(),f=a(d);e(f,()=>l.children),i(d),r(`submit`,d,u),t(n,d),s()}export{l as t};

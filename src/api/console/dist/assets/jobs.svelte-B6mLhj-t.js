@@ -1,1 +1,0 @@
-import{it as e}from"./disclose-version-4yTyhlQJ.js";var t=e({copying:[],given:0});export{t};

@@ -1,0 +1,1 @@
+import{it as e}from"./disclose-version.js";var t=e({copying:[],given:0});export{t};

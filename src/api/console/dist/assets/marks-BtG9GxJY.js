@@ -1,1 +1,0 @@
-import{y as e}from"./words-S5H6wNHP.js";var t=({public:t,object_lock:n,versioning:r})=>[...t?[e(`bucket_public`)]:[],...n?[e(`bucket_locked`)]:r===`enabled`?[e(`bucket_versions`)]:[],...r===`revisions`?[e(`bucket_drive`)]:[]];export{t};

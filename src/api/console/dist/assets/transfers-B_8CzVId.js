@@ -1,1 +1,0 @@
-import{r as e}from"./errors-C33BfzRD.js";import{t}from"./place-DJvLl0ay.js";var n=(e,n)=>t(`/transfers/create`,e,e=>({path:e,user:n})),r=(t,n)=>e(`POST`,`/transfers/${t}`,{transfer:n}),i=async()=>(await e(`POST`,`/transfers/list`,{})).transfers,a=async e=>(await t(`/files/list_copies`,e,()=>({}))).copies;export{i,a as n,n as r,r as t};

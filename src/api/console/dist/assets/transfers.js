@@ -1,0 +1,1 @@
+import{t as e}from"./place.js";import{t}from"./request.js";var n=(t,n)=>e(`/transfers/create`,t,e=>({path:e,user:n})),r=(e,n)=>t(`POST`,`/transfers/${e}`,{body:{transfer:n}}),i=async()=>(await t(`POST`,`/transfers/list`,{body:{}})).transfers,a=async t=>(await e(`/files/list_copies`,t,()=>({}))).copies;export{i,a as n,n as r,r as t};
