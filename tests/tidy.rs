@@ -263,8 +263,8 @@ fn unsupervised_tasks(source: &Source) -> Option<String> {
     })
 }
 
-/// Operations of the files API are defined in tables, which also make docs/files/openapi.json. Only the protocols of
-/// others (Dropbox, Google, tus) and the pages of the description have separate routes.
+/// Operations of the files API and the admin API are defined in tables, which also make their OpenAPI documents. Only
+/// the protocols of others (Dropbox, Google, tus) and the pages of the description have separate routes.
 fn undescribed_routes(source: &Source) -> Vec<String> {
     // Protocols of others are described by them.
     let exempt = [
@@ -275,15 +275,15 @@ fn undescribed_routes(source: &Source) -> Vec<String> {
         "src/api/drive/compat/webdav/nextcloud.rs",
         "src/api/drive/compat/wopi.rs",
         "src/api/accounts/login_flow.rs",
+        // This file turns the tables of the admin API into routes.
+        "src/api/admin/router.rs",
     ];
-    let is_api = ["src/api/drive/", "src/api/accounts/", "src/api/console/buckets"]
+    let is_api = ["src/api/drive/", "src/api/accounts/", "src/api/admin/", "src/api/console/buckets"]
         .iter()
         .any(|api| source.path.starts_with(api));
     let is_inside = is_api && !exempt.contains(&source.path.as_str());
     let found = code_lines(source).filter(|(_, line)| is_inside && line.contains(".route("));
-    found
-        .map(|(at, _)| format!("{}:{at}: this route is not described: define it in `operations()`", source.path))
-        .collect()
+    found.map(|(at, _)| format!("{}:{at}: this route is not described: list it with `routes!`", source.path)).collect()
 }
 
 fn is_test_code(path: &str) -> bool {
@@ -392,6 +392,7 @@ fn every_rule_finds_what_it_is_for() {
         ("src/node.rs", "//! A.\nuse rocksdb::DB;", "belongs to storage-engine/src/rocks"),
         ("storage-engine/src/chunk_store/a.rs", "//! A.\nuse std::time::{Duration, Instant};", "bypasses"),
         ("src/api/drive/a.rs", "//! A.\nlet x = router.route(path, get(page));", "not described"),
+        ("src/api/admin/a.rs", "//! A.\nlet x = router.route(path, get(page));", "not described"),
         ("src/services/a.rs", "//! A.\ntokio::spawn(sender.run(stop));", "not supervised"),
         ("cluster/regions/src/a.rs", "//! A.\nspawn(\n    async move { loop {} }\n);", "not supervised"),
         ("src/utils.rs", "//! A.", "does not say"),

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use onggi_admin::message::mail::{Addressee, Invite, Invited, MailStatus};
+use onggi_admin::message::mail::{Addressee, Invite, Invited, MailRecipient, MailStatus};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::language::{self, pick};
 use onggi_cli_support::output;
@@ -44,7 +44,7 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
     match command {
         MailCommand::Status => print_status(&client.get::<MailStatus>("/mail").await?, json),
         MailCommand::Test { address } => {
-            let _: Addressee = client.post("/mail/test", &Addressee { address: Some(address.clone()) }).await?;
+            let _: MailRecipient = client.post("/mail/test", &Addressee { address: Some(address.clone()) }).await?;
             output::done(
                 json,
                 &say!(
@@ -82,7 +82,7 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
         }
         MailCommand::Address { name, address } => {
             let path = format!("/users/{}/mail", segment(&name));
-            let now: Addressee = match address {
+            let now: MailRecipient = match address {
                 Some(address) => {
                     client.post(&path, &Addressee { address: (address != "none").then_some(address) }).await?
                 }

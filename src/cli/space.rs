@@ -3,7 +3,9 @@
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 
-use onggi_admin::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace};
+use onggi_admin::message::space::{
+    CreateSpace, SetSpaceMember, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace,
+};
 use onggi_cli_support::https::AdminClient;
 use onggi_cli_support::language::{self, pick};
 use onggi_cli_support::output;
@@ -96,7 +98,7 @@ pub async fn run(client: &AdminClient, command: SpaceCommand, json: bool) -> Res
                 Role::Editor => SpaceRole::Editor,
                 Role::Manager => SpaceRole::Manager,
             };
-            let request = SpaceMember { name: member, team, role };
+            let request = SetSpaceMember { name: member, team, role };
             let added: SpaceMember = client.post(&format!("{}/members", path(&name)), &request).await?;
             if json { output::print_json(&added) } else { print_members(&[added]) }
         }

@@ -129,101 +129,28 @@ async fn the_first_password_ends_with_the_first_key() {
     assert_eq!(sign_in(&node, "root", PASSWORD).await.status, StatusCode::OK);
 }
 
-const ROUTES: &[(Method, &str)] = &[
-    (Method::GET, "/users"),
-    (Method::POST, "/users"),
-    (Method::PATCH, "/users/root"),
-    (Method::DELETE, "/users/root"),
-    (Method::GET, "/users/root/keys"),
-    (Method::POST, "/users/root/keys"),
-    (Method::PATCH, "/keys/test-root"),
-    (Method::DELETE, "/keys/test-root"),
-    (Method::POST, "/users/root/handover"),
-    (Method::GET, "/users/root/second-factor"),
-    (Method::PATCH, "/users/root/second-factor"),
-    (Method::DELETE, "/users/root/second-factor"),
-    (Method::GET, "/second-factor"),
-    (Method::PATCH, "/second-factor"),
-    (Method::GET, "/teams"),
-    (Method::POST, "/teams"),
-    (Method::DELETE, "/teams/staff"),
-    (Method::GET, "/teams/staff/members"),
-    (Method::POST, "/teams/staff/members"),
-    (Method::DELETE, "/teams/staff/members/root"),
-    (Method::GET, "/spaces"),
-    (Method::POST, "/spaces"),
-    (Method::PATCH, "/spaces/sales"),
-    (Method::DELETE, "/spaces/sales"),
-    (Method::GET, "/spaces/sales/members"),
-    (Method::POST, "/spaces/sales/members"),
-    (Method::DELETE, "/spaces/sales/members/root"),
-    (Method::DELETE, "/spaces/sales/teams/staff"),
-    (Method::GET, "/buckets"),
-    (Method::POST, "/buckets"),
-    (Method::DELETE, "/buckets/first"),
-    (Method::POST, "/setup"),
-    (Method::GET, "/rate-limits"),
-    (Method::POST, "/rate-limits"),
-    (Method::GET, "/tokens"),
-    (Method::POST, "/tokens"),
-    (Method::DELETE, "/tokens/00000000000000000000000000000000"),
-    (Method::GET, "/nodes"),
-    (Method::PATCH, "/nodes/1"),
-    (Method::POST, "/region-tokens"),
-    (Method::GET, "/regions"),
-    (Method::POST, "/regions"),
-    (Method::PATCH, "/regions/north"),
-    (Method::DELETE, "/regions/north"),
-    (Method::GET, "/mail"),
-    (Method::POST, "/mail/test"),
-    (Method::POST, "/mail/invitations"),
-    (Method::GET, "/users/root/mail"),
-    (Method::POST, "/users/root/mail"),
-    (Method::GET, "/groups"),
-    (Method::POST, "/groups/1/split"),
-    (Method::GET, "/outboxes"),
-    (Method::POST, "/outboxes/first/resync"),
-    (Method::POST, "/outboxes/first/replay"),
-    (Method::POST, "/outboxes/first/compare"),
-    (Method::GET, "/cluster"),
-    (Method::GET, "/traffic"),
-    (Method::GET, "/usage"),
-    (Method::GET, "/ldap"),
-    (Method::POST, "/ldap/check"),
-    (Method::POST, "/ldap/link"),
-    (Method::GET, "/lost"),
-    (Method::GET, "/lost/owners"),
-    (Method::POST, "/lost/declare"),
-    (Method::POST, "/clock/confirm"),
-    (Method::GET, "/status"),
-    (Method::GET, "/scrub"),
-    (Method::POST, "/scrub"),
-    (Method::PATCH, "/buckets/first"),
-    (Method::GET, "/encryption-keys"),
-    (Method::POST, "/encryption-keys"),
-    (Method::PATCH, "/encryption-keys/payroll"),
-    (Method::DELETE, "/encryption-keys/payroll"),
-    (Method::POST, "/encryption-keys/payroll/rotate"),
-    (Method::GET, "/notification-targets"),
-    (Method::POST, "/notification-targets"),
-    (Method::DELETE, "/notification-targets/hook"),
-    (Method::GET, "/users/root/usage"),
-    (Method::GET, "/hosts"),
-    (Method::GET, "/requests"),
-    (Method::GET, "/backup"),
-    (Method::POST, "/backup/packs"),
-    (Method::GET, "/backup/blobs/0"),
-    (Method::PUT, "/restores/1"),
-    (Method::DELETE, "/restores/1"),
-    (Method::POST, "/restores/1/missing"),
-    (Method::PUT, "/restores/1/blobs/0"),
-    (Method::POST, "/restores/1/packs"),
-    (Method::POST, "/restores/1/buckets"),
-    (Method::GET, "/master-key"),
-    (Method::POST, "/master-key"),
-    (Method::POST, "/master-key/finish"),
-    (Method::GET, "/no-such-route"),
-];
+/// Returns the method and path of every declared route, and of one that does not exist. The paths lack the prefix, and
+/// name root and root's key, so that a request that got through would do visible harm.
+fn routes() -> Vec<(Method, String)> {
+    fn example(part: &str) -> &str {
+        match part {
+            "{name}" | "{user}" => "root",
+            "{access_key}" => crate::node::ACCESS_KEY,
+            _ if part.starts_with('{') => "1",
+            _ => part,
+        }
+    }
+    let document = onggi_admin::description::document();
+    let mut routes = vec![(Method::GET, "/no-such-route".to_owned())];
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        let parts: Vec<&str> = path.strip_prefix("/admin/v1").unwrap().split('/').map(example).collect();
+        for method in methods.as_object().unwrap().keys() {
+            routes.push((method.to_uppercase().parse().unwrap(), parts.join("/")));
+        }
+    }
+    assert!(routes.len() > 92, "released routes are missing: {routes:?}");
+    routes
+}
 
 #[tokio::test]
 async fn every_route_is_for_admins() {
@@ -239,7 +166,7 @@ async fn every_route_is_for_admins() {
     let guest = node.admin_json(&["key", "create", "guest"]);
     let guest = (guest["access_key"].as_str().unwrap(), guest["secret_key"].as_str().unwrap());
     let root = (crate::node::ACCESS_KEY, crate::node::SECRET_KEY);
-    for (method, path) in ROUTES {
+    for (method, path) in &routes() {
         let url = format!("{}/admin/v1{path}", node.web);
         let status = async |request| send(&[&node.authority()], request).await.unwrap().status();
         let unsigned = http::Request::builder().method(method.clone()).uri(&url).body(Default::default()).unwrap();

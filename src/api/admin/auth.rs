@@ -70,7 +70,8 @@ pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: 
     response
 }
 
-fn is_backup_path(path: &str) -> bool {
+/// Returns whether the route, given without the prefix, streams its body and therefore takes only signed requests.
+pub fn is_backup_path(path: &str) -> bool {
     ["/backup/", "/restores/"].iter().any(|prefix| path.starts_with(prefix))
 }
 
@@ -169,7 +170,7 @@ pub fn path_of(head: &Parts) -> &str {
 }
 
 // Audit log: one line for an admin request, accepted or refused, with the target `onggi::audit`.
-// Invariant: this line has nothing of the body, which may contain secrets (see `audit`).
+// Invariant: this line has nothing of the body, which may contain secrets (see `onggi_admin_wire::audit`).
 
 pub struct Action {
     method: Method,

@@ -1,4 +1,4 @@
-//! Router of the admin API. Every route requires an admin (`require_admin`).
+//! The state and the router of the admin API. The router puts every declared route behind `require_admin`.
 
 use std::sync::Arc;
 
@@ -13,29 +13,13 @@ use onggi_regions::RegionComparison;
 use onggi_s3::auth::{AuthOptions, Authenticator};
 use onggi_s3::webhooks::Webhooks;
 use onggi_services::{Error, Principal, Services};
-use onggi_web_middleware::routes::{any, delete, get, patch, post, put};
+use onggi_web_middleware::routes::any;
 
 use crate::auth::require_admin;
 use crate::error::{AdminError, Result};
 use crate::host_message::{HostQuestion, HostReport};
 use crate::message::{Scrub, Status};
-use crate::operations::buckets::{create_bucket, delete_bucket, list_buckets, update_bucket, usage};
-use crate::operations::groups::{list_groups, split_group};
-use crate::operations::keys::{create_key, delete_key, list_keys, update_key};
-use crate::operations::ldap;
-use crate::operations::master_key;
-use crate::operations::nodes::{cluster_status, create_token, list_nodes, list_tokens, revoke_token, update_node};
-use crate::operations::notification_targets::{
-    add_notification_target, list_notification_targets, remove_notification_target,
-};
-use crate::operations::outboxes::{compare_outbox, list_outboxes, replay, resync};
-use crate::operations::regions::{add_region, create_region_token, list_regions, remove_region, update_region};
-use crate::operations::spaces;
-use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
-use crate::operations::teams;
-use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
-use crate::operations::{backup, encryption_keys, history, hosts, lost, mail, rate_limits, second_factor};
-use crate::setup::apply_setup;
+use crate::operations::subjects;
 use crate::{PATH_PREFIX, SIGNING_SERVICE};
 
 /// The state of the admin API's handlers. It is cheap to clone.
@@ -82,82 +66,14 @@ impl AdminApi {
 
     pub fn router(self) -> Router {
         // `nest` would strip the prefix from the path, but the signature covers the whole path.
-        let path = |rest: &str| format!("{PATH_PREFIX}{rest}");
-        Router::new()
-            .route(&path("/users"), get(list_users).merge(post(create_user)))
-            .route(&path("/users/{name}"), delete(delete_user).merge(patch(update_user)))
-            .route(&path("/users/{name}/handover"), post(hand_over))
-            .route(
-                &path("/users/{name}/second-factor"),
-                get(second_factor::show).merge(patch(second_factor::require)).merge(delete(second_factor::reset)),
-            )
-            .route(&path("/second-factor"), get(second_factor::list).merge(patch(second_factor::require_of_all)))
-            .route(&path("/users/{name}/keys"), get(list_keys).merge(post(create_key)))
-            .route(&path("/keys/{access_key}"), delete(delete_key).merge(patch(update_key)))
-            .route(&path("/teams"), get(teams::list).merge(post(teams::create)))
-            .route(&path("/teams/{name}"), delete(teams::delete))
-            .route(&path("/teams/{name}/members"), get(teams::members).merge(post(teams::add)))
-            .route(&path("/teams/{name}/members/{user}"), delete(teams::remove))
-            .route(&path("/spaces"), get(spaces::list).merge(post(spaces::create)))
-            .route(&path("/spaces/{name}"), delete(spaces::delete).merge(patch(spaces::update)))
-            .route(&path("/spaces/{name}/members"), get(spaces::members).merge(post(spaces::add)))
-            .route(&path("/spaces/{name}/members/{user}"), delete(spaces::remove))
-            .route(&path("/spaces/{name}/teams/{team}"), delete(spaces::remove_team))
-            .route(&path("/encryption-keys"), get(encryption_keys::list).merge(post(encryption_keys::create)))
-            .route(
-                &path("/encryption-keys/{name}"),
-                delete(encryption_keys::delete).merge(patch(encryption_keys::update)),
-            )
-            .route(&path("/encryption-keys/{name}/rotate"), post(encryption_keys::rotate))
-            .route(&path("/buckets"), get(list_buckets).merge(post(create_bucket)))
-            .route(&path("/buckets/{name}"), delete(delete_bucket).merge(patch(update_bucket)))
-            .route(&path("/setup"), post(apply_setup))
-            .route(&path("/rate-limits"), get(rate_limits::list).merge(post(rate_limits::set)))
-            .route(&path("/tokens"), get(list_tokens).merge(post(create_token)))
-            .route(&path("/tokens/{id}"), delete(revoke_token))
-            .route(&path("/nodes"), get(list_nodes))
-            .route(&path("/nodes/{id}"), patch(update_node))
-            .route(&path("/region-tokens"), post(create_region_token))
-            .route(&path("/regions"), get(list_regions).merge(post(add_region)))
-            .route(&path("/regions/{name}"), patch(update_region).merge(delete(remove_region)))
-            .route(&path("/notification-targets"), get(list_notification_targets).merge(post(add_notification_target)))
-            .route(&path("/notification-targets/{name}"), delete(remove_notification_target))
-            .route(&path("/mail"), get(mail::status))
-            .route(&path("/mail/test"), post(mail::send_test))
-            .route(&path("/mail/invitations"), post(mail::invite))
-            .route(&path("/users/{name}/mail"), get(mail::address).merge(post(mail::set_address)))
-            .route(&path("/groups"), get(list_groups))
-            .route(&path("/groups/{id}/split"), post(split_group))
-            .route(&path("/outboxes"), get(list_outboxes))
-            .route(&path("/outboxes/{bucket}/resync"), post(resync))
-            .route(&path("/outboxes/{bucket}/replay"), post(replay))
-            .route(&path("/outboxes/{bucket}/compare"), post(compare_outbox))
-            .route(&path("/cluster"), get(cluster_status))
-            .route(&path("/users/{name}/usage"), get(usage))
-            .route(&path("/hosts"), get(hosts::list_hosts))
-            .route(&path("/requests"), get(hosts::list_requests))
-            .route(&path("/traffic"), get(history::traffic))
-            .route(&path("/usage"), get(history::usage))
-            .route(&path("/backup"), get(backup::source))
-            .route(&path("/backup/packs"), post(backup::packs))
-            .route(&path("/backup/blobs/{blob}"), get(backup::read_blob))
-            .route(&path("/restores/{backup_ms}"), put(backup::begin).merge(delete(backup::finish)))
-            .route(&path("/restores/{backup_ms}/missing"), post(backup::missing))
-            .route(&path("/restores/{backup_ms}/blobs/{blob}"), put(backup::put_blob))
-            .route(&path("/restores/{backup_ms}/packs"), post(backup::put_pack))
-            .route(&path("/restores/{backup_ms}/buckets"), post(backup::name_buckets))
-            .route(&path("/ldap"), get(ldap::show))
-            .route(&path("/ldap/check"), post(ldap::check))
-            .route(&path("/ldap/link"), post(ldap::link))
-            .route(&path("/lost"), get(lost::list))
-            .route(&path("/lost/owners"), get(lost::owners))
-            .route(&path("/lost/declare"), post(lost::declare))
-            .route(&path("/master-key"), get(master_key::state).merge(post(master_key::begin)))
-            .route(&path("/master-key/finish"), post(master_key::finish))
-            .route(&path("/clock/confirm"), post(confirm_clock))
-            .route(&path("/status"), get(status))
-            .route(&path("/scrub"), post(start_scrub).merge(get(scrub_status)))
-            .route(&path("/{*rest}"), any(async || AdminError::not_found("such admin operation")))
+        let mut router = Router::new();
+        for (_, declared, handlers) in subjects().into_iter().flat_map(|subject| subject.routes) {
+            for path in declared.paths.keys() {
+                router = router.route(&format!("{PATH_PREFIX}{path}"), handlers.clone());
+            }
+        }
+        router
+            .route(&format!("{PATH_PREFIX}/{{*rest}}"), any(async || AdminError::not_found("such admin operation")))
             .route_layer(from_fn_with_state(self.clone(), require_admin))
             .with_state(self)
     }

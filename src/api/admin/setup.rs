@@ -22,11 +22,12 @@ use bytes::Bytes;
 use onggi_formats::text;
 use onggi_services::accounts::AccountError;
 use onggi_services::{Error, ErrorKind, Principal};
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::AdminError;
 use crate::message::{AppliedSetup, ApplySetup};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
 pub use document::Document;
 
@@ -35,6 +36,14 @@ pub const VARIABLE: &str = "ONGGI_SETUP";
 
 /// The largest size of the document, and of each file that it names.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+pub(crate) fn subject() -> Subject {
+    Subject {
+        name: "Setup",
+        description: "A setup document declares users, teams, keys, webhooks and buckets.",
+        routes: vec![routes!(apply_setup)],
+    }
+}
 
 /// Returns the document to apply at startup, if there is one. `file` is the setting `setup_file`.
 pub fn load_for_startup(file: Option<&Path>) -> Result<Option<Document>> {
@@ -99,6 +108,10 @@ pub fn is_transient(error: &anyhow::Error) -> bool {
     )
 }
 
+/// Apply a setup document
+///
+/// The request must contain the values of all files and variables that the document refers to.
+#[utoipa::path(post, path = "/setup", request_body = ApplySetup, responses((status = 200, body = AppliedSetup)))]
 pub(crate) async fn apply_setup(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,

@@ -1,6 +1,7 @@
 //! What the admin API and its clients share: the JSON messages, the path and signature of requests, and the file with
 //! root's credentials.
 
+pub mod audit;
 pub mod message;
 pub mod root_credentials;
 

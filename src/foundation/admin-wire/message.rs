@@ -1,5 +1,9 @@
 //! JSON messages of the admin API, shared by the server and the command line.
 //! Invariant: fields are added, never renamed; unknown fields of a request are refused.
+//!
+//! The comments on types and fields are shown to users in docs/reference/admin-api.md, and the web page's types are
+//! generated from the schemas. So mark each field of a response that is an `Option` or has a `#[serde(default)]` with
+//! `#[schema(required)]`, because the server always sends it. Each request is followed by its entry for the audit log.
 
 pub mod backup;
 mod cluster;
@@ -13,9 +17,13 @@ mod region;
 pub mod second_factor;
 mod setup;
 pub mod space;
+mod status;
 mod team;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::audit::audited;
 
 pub use cluster::{
     ClusterGroup, ClusterStatus, Copy, CreateToken, CreatedToken, Moves, Node, Nodes, Token, Tokens, UpdateNode,
@@ -32,408 +40,347 @@ pub use region::{
     RegionDrives, Resync, SendAgain, SentAgain,
 };
 pub use setup::{AppliedSetup, ApplySetup};
+pub use status::{Chunks, DiskState, Group, LocalDisk, Repair, Safety, Scrub, Status, Sweep};
 pub use team::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A new user.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateUser {
+    /// The name with which the user signs in.
     pub name: String,
+    /// Whether the user may use the admin API. Default: false.
     #[serde(default)]
     pub admin: bool,
+    /// The most bytes that the user may store. Default: no limit.
     #[serde(default)]
     pub quota_bytes: Option<u64>,
-    /// Password for the drive. Without one, the user cannot sign in there.
+    /// The password for the web page and the drive. Without a password, the user cannot sign in there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
 
-/// Fields that are not set stay unchanged.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateUser { shown: [name, admin, quota_bytes], secret: [password] });
+
+/// Changes to a user. Fields that are left out stay unchanged.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateUser {
+    /// Whether the user may sign in and use access keys.
     #[serde(default)]
     pub enabled: Option<bool>,
+    /// The new quota. It cannot be combined with `remove_quota`.
     #[serde(default)]
     pub quota_bytes: Option<u64>,
+    /// Whether to remove the quota.
     #[serde(default)]
     pub remove_quota: bool,
-    /// A new password ends all sessions and app passwords of the user.
+    /// The new password. Setting it ends all sessions and app passwords of the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateUser { shown: [enabled, quota_bytes, remove_quota], secret: [password] });
+
+/// A user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct User {
     pub id: u64,
     pub name: String,
+    /// Whether the user may use the admin API.
     pub admin: bool,
+    /// Whether the user may sign in and use access keys.
     pub enabled: bool,
+    /// The most bytes that the user may store, or null if there is no limit.
+    #[schema(required)]
     pub quota_bytes: Option<u64>,
     pub created_ms: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Users {
     pub users: Vec<User>,
 }
 
-/// The time that the machine trusts from now on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of confirming a clock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfirmedClock {
+    /// The time of the machine's clock, which the machine trusts from then on.
     pub time_ms: u64,
 }
 
-/// Moves a user's files to the drive of another user or a team space, then deletes the user.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to move a user's files to another drive, and then to delete the user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HandOver {
+    /// The name of the user or team space that receives the files.
     pub to: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+audited!(HandOver { shown: [to] });
+
+/// The progress of moving a user's files to another drive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Handover {
-    /// Destination folder in the drive of the new owner.
+    /// The folder that receives the files, in the drive of the new owner.
     pub folder: String,
+    /// The number of files to move.
     pub files: u64,
+    /// The number of files that have been moved.
     pub files_done: u64,
+    /// The size of the files to move.
     pub bytes: u64,
+    /// The size of the files that have been moved.
     pub bytes_done: u64,
-    /// All files were moved, and the user was deleted.
+    /// Whether all files were moved and the user was deleted.
     pub done: bool,
-    /// Why the handover failed. The user is disabled and still has all files.
+    /// Why the handover failed, or null. After a failure, the user is disabled and still has all files.
+    #[schema(required)]
     pub problem: Option<String>,
 }
 
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A new access key. Without limits, the key has all rights of its user.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateKey {
+    /// A note on what the key is for.
     #[serde(default)]
     pub description: String,
     /// Limits the key to these buckets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub buckets: Vec<String>,
-    /// Limits the key to object keys that begin with it.
+    /// Limits the key to objects whose names begin with this prefix.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub prefix: String,
+    /// Limits the key to reading.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// A policy document, as an alternative to `buckets`, `prefix` and `read_only`.
+    /// A policy document in JSON, as an alternative to `buckets`, `prefix` and `read_only`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
+    /// When the key stops working. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
-    /// The key belongs to this IAM user, whose policies limit it, too.
+    /// The IAM user to which the key belongs. The policies of that IAM user also limit the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iam_user: Option<String>,
-    /// Imports a key that programs already use, instead of creating a new one.
+    /// A key that programs already use, which is imported. Default: a new key is generated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub existing: Option<ExistingKey>,
 }
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateKey {
+    shown: [description, buckets, prefix, read_only, policy, expires_ms, iam_user],
+    secret: [existing]
+});
+
+/// An access key that was created elsewhere.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExistingKey {
     pub access_key: String,
     pub secret_key: String,
 }
 
-/// The secret key appears in this response only.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A new access key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedKey {
+    /// The name of the key's user.
     pub user: String,
     pub access_key: String,
+    /// The secret key, which appears in this response only.
     pub secret_key: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A change to an access key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateKey {
+    /// Whether the key is accepted.
     pub enabled: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateKey { shown: [enabled] });
+
+/// An access key, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Key {
     pub access_key: String,
+    /// Whether the key is accepted.
     pub enabled: bool,
+    /// A note on what the key is for.
     pub description: String,
     pub created_ms: u64,
-    /// The rights of a limited key.
+    /// The rights of a limited key, as a policy document in JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub policy: Option<String>,
-    /// The IAM user that the key belongs to. Its policies apply.
+    /// The IAM user to which the key belongs, and whose policies apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub iam_user: Option<String>,
+    /// When the key stops working.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub expires_ms: Option<u64>,
-    /// The admin who made the key for its user.
+    /// The administrator who made the key for its user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub made_by: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+/// A request to change the master key.
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeMasterKey {
-    /// 64 hex digits.
+    /// The new master key, as 64 hex digits.
     pub key: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(ChangeMasterKey { shown: [], secret: [key] });
+
+/// The state of the master key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MasterKeyState {
-    /// How many keys there were before the newest.
+    /// The number of master keys that the cluster had before the newest key.
     pub earlier_keys: usize,
     /// Whether a change of the key has begun and is not finished.
     pub changing: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The access keys of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Keys {
+    /// The name of the user.
     pub user: String,
     pub keys: Vec<Key>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A new bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateBucket {
     pub name: String,
-    /// Name of the user who owns the bucket.
+    /// The name of the user who owns the bucket.
     pub owner: String,
-    /// Location that GetBucketLocation returns. Empty means the node's region.
+    /// The location that GetBucketLocation returns. Default: the S3 region of the machine.
     #[serde(default)]
     pub location: String,
+    /// Whether the bucket has Object Lock. Default: false.
     #[serde(default)]
     pub object_lock: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateBucket { shown: [name, owner, location, object_lock] });
+
+/// A bucket, with its size.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Bucket {
     pub name: String,
+    /// The name of the user who owns the bucket.
     pub owner: String,
     pub created_ms: u64,
+    /// One of `off`, `enabled` and `suspended`, or `revisions` if the bucket is a drive.
     pub versioning: String,
+    /// The number of objects whose latest version is not a delete marker.
     pub objects: u64,
+    /// The number of versions, including the latest versions but not delete markers.
     pub versions: u64,
+    /// The number of delete markers.
     pub delete_markers: u64,
+    /// The number of multipart uploads in progress.
     pub uploads: u64,
+    /// The size of all versions and of all uploads in progress, which counts towards the quota.
     pub bytes: u64,
+    /// The most bytes that the bucket may hold, or null if there is no limit.
     #[serde(default)]
+    #[schema(required)]
     pub quota_bytes: Option<u64>,
-    /// The growth in the last 30 days. It is only filled in when buckets are listed.
+    /// The growth in the last 30 days, which is negative if the bucket shrank. It is 0 except in the list of buckets.
     #[serde(default)]
+    #[schema(required)]
     pub growth_bytes: i64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A change to a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateBucket {
-    /// The new quota, or `null` to remove it. The field is required, so that an empty request does not remove the
+    /// The new quota, or null to remove the quota. The field is required, so that an empty request does not remove the
     /// quota.
     #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
     pub quota_bytes: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateBucket { shown: [quota_bytes] });
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Buckets {
     pub buckets: Vec<Bucket>,
 }
 
-/// Error response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The body of an error response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
     pub error: FailureDetail,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The cause of an error.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FailureDetail {
+    /// A code for programs, such as `NotFound`.
     pub code: String,
+    /// An explanation for people.
     pub message: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
-    pub version: String,
-    pub cluster: String,
-    pub node: u64,
-    pub uptime_seconds: u64,
-    pub ready: bool,
-    /// Why the node does not accept requests, one sentence each.
-    pub problems: Vec<String>,
-    /// Problems that need attention although the node accepts requests, one sentence each.
-    #[serde(default)]
-    pub warnings: Vec<String>,
-    /// Disks that are out of service, one sentence each. The node may still be ready.
-    #[serde(default)]
-    pub failures: Vec<String>,
-    /// The first data directory.
-    pub data_dir: String,
-    /// Sum of all disks.
-    pub drive: DiskState,
-    /// Raft groups on the disk that responds.
-    pub groups: Vec<Group>,
-    /// Sum of all disks.
-    pub chunks: Chunks,
-    #[serde(default)]
-    pub drives: Vec<LocalDisk>,
-    #[serde(default)]
-    pub repair: Repair,
-    #[serde(default)]
-    pub scrub: Scrub,
-    #[serde(default)]
-    pub sweep: Sweep,
-    /// Repair is paused because too many nodes are down at once. Only the leader of the system group knows this.
-    #[serde(default)]
-    pub repair_is_held: bool,
-    #[serde(default)]
-    pub safety: Safety,
-    #[serde(default)]
-    pub alarms: Vec<hosts::Alarm>,
-}
-
-/// How many disks or machines may fail at this moment, whichever they are, with nothing lost and everything still
-/// working.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Safety {
-    pub disks_may_fail: u64,
-    pub hosts_may_fail: u64,
-    /// The number of failures that the cluster aims to survive: of machines if there are three or more, and otherwise
-    /// of disks. Release 0.2.0 does not report it.
-    #[serde(default)]
-    pub failures_to_tolerate: u64,
-    /// Volumes that are being copied to other disks, and about how many bytes and seconds are left.
-    pub volumes_moving: u64,
-    pub bytes_moving: u64,
-    pub seconds_left: u64,
-    /// Volumes that cannot be read, because all of their disks are down.
-    pub volumes_away: u64,
-    /// The bytes that users can still store in large objects.
-    pub room_bytes: u64,
-    /// How new large objects are stored, like `2 copies` or `3+2 shards`.
-    pub code: String,
-}
-
-/// One disk of the responding process, which is a node of its own.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LocalDisk {
-    pub node: u64,
-    pub data_dir: String,
-    /// The kind of disk: `hdd`, `ssd`, `metadata` or `unknown`. It is empty if an earlier release responds.
-    #[serde(default)]
-    pub kind: String,
-    /// Why the disk is out of service.
-    pub failure: Option<String>,
-    pub drive: DiskState,
-    pub groups: u64,
-    pub groups_led: u64,
-    pub chunks: Chunks,
-}
-
-/// Free disk space. When it runs low, new objects are refused first and deletes last.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskState {
-    pub free_bytes: u64,
-    pub takes_objects: bool,
-    pub takes_deletes: bool,
-}
-
-/// One Raft group of this node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
-    pub id: u32,
-    pub leader: Option<u64>,
-    pub term: u64,
-    pub applied_index: Option<u64>,
-    pub last_log_index: Option<u64>,
-    pub failure: Option<String>,
-}
-
-/// The chunk store of a disk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chunks {
-    pub extents: u64,
-    pub chunks: u64,
-    pub live_bytes: u64,
-    pub dead_bytes: u64,
-    pub damaged_chunks: u64,
-}
-
-/// Repair: fetches missing or damaged chunks from other nodes. Counters since the start of the process.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Repair {
-    /// Blobs and chunks waiting to be checked.
-    pub queued: u64,
-    /// Missing data that the last comparisons of metadata with chunks found and that is not yet fetched.
-    pub blobs_left: u64,
-    pub bytes_left: u64,
-    /// Average over the last few seconds.
-    pub bytes_per_second: u64,
-    pub repaired_chunks: u64,
-    pub repaired_bytes: u64,
-    /// Completed comparisons of all records of a group with the local chunks.
-    pub passes: u64,
-    /// Blobs postponed to the next comparison after repeated failures.
-    pub given_up: u64,
-    /// Attempts that found no intact copy on any node.
-    pub unrepairable: u64,
-    /// Replicas that were skipped by writes through this node.
-    pub dropped_replicas: u64,
-    pub bad_local_reads: u64,
-}
-
-/// Sweep: frees chunks that no object references. Counters since the start of the process.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sweep {
-    pub freed: u64,
-    pub orphans: u64,
-    pub undecided: u64,
-    /// Completed comparisons of all local chunks with the references to them.
-    #[serde(default)]
-    pub passes: u64,
-    /// Blobs waiting for the end of their grace period.
-    pub waiting: u64,
-}
-
-/// The current or the last scrub, as the sum of all disks.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Scrub {
-    pub running: bool,
-    pub started_ms: u64,
-    pub finished_ms: u64,
-    pub extents_done: u64,
-    pub extents_total: u64,
-    pub bytes: u64,
-    pub errors: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A new encryption key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateEncryptionKey {
+    /// The name of the key: 1 to 128 letters, digits, `-` or `_`.
     pub name: String,
-    /// The only user whose buckets may use the key.
+    /// The only user whose buckets may use the key. Default: every user.
     #[serde(default)]
     pub user: Option<String>,
-    /// The key in Vault's transit engine that wraps this key, instead of the master key.
+    /// The key in Vault's transit engine that wraps this key. Default: the master key wraps this key.
     #[serde(default)]
     pub vault_key: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateEncryptionKey { shown: [name, user, vault_key] });
+
+/// A change to an encryption key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateEncryptionKey {
+    /// Whether the key may be used.
     pub enabled: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateEncryptionKey { shown: [enabled] });
+
+/// An encryption key, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EncryptionKey {
     pub name: String,
+    /// Whether the key may be used.
     pub enabled: bool,
-    /// The only user whose buckets may use the key. If that user was deleted, this is the account number.
+    /// The only user whose buckets may use the key, or null for every user. If that user was deleted, this is the
+    /// account number.
+    #[schema(required)]
     pub user: Option<String>,
+    /// The key in Vault's transit engine that wraps this key, or null if the master key wraps this key.
+    #[schema(required)]
     pub vault_key: Option<String>,
+    /// The number of versions of the key. Each rotation adds a version.
     pub versions: usize,
     pub created_ms: u64,
     pub rotated_ms: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EncryptionKeys {
     pub keys: Vec<EncryptionKey>,
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::traffic::Traffic;
 
@@ -23,25 +24,34 @@ const BODY_BYTES_PER_MS: u64 = 1000;
 const PATH_BYTES_MAX: usize = 2048;
 
 /// A request whose response has ended.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finished {
     /// When the request began.
     pub time_ms: u64,
-    /// The machine that answered the request. The machine that collects the list sets it.
+    /// The ID of the machine that answered the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub host: Option<u64>,
     pub request_id: String,
+    /// The API that the request was for.
     pub api: String,
+    /// The name of the operation.
     pub operation: String,
     pub method: String,
     pub path: String,
+    /// The HTTP status of the response.
     pub status: u16,
+    #[schema(required)]
     pub error_code: Option<String>,
+    #[schema(required)]
     pub user: Option<String>,
+    #[schema(required)]
     pub access_key: Option<String>,
+    /// The address of the client.
     pub client: String,
     pub bytes_received: u64,
     pub bytes_sent: u64,
+    /// How long the request took, in milliseconds.
     pub ms: u64,
 }
 

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::recent::unix_ms;
 
@@ -15,14 +16,16 @@ pub const INTERVAL_MS: u64 = 5 * 60 * 1000;
 const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The requests that ended in one interval.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Interval {
-    /// A multiple of `INTERVAL_MS`, so that the intervals of all machines line up.
+    /// When the interval begins. It is a multiple of the interval's length, so that the intervals of all machines line
+    /// up.
     pub start_ms: u64,
+    /// The number of requests.
     pub requests: u64,
-    /// Status 4xx, except for 499: a client that disconnects is no error.
+    /// The number of responses with status 4xx. A client that disconnects (status 499) is not counted.
     pub client_errors: u64,
-    /// Status 5xx.
+    /// The number of responses with status 5xx.
     pub server_errors: u64,
     pub bytes_received: u64,
     pub bytes_sent: u64,

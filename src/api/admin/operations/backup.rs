@@ -16,30 +16,55 @@ use onggi_cluster::metadata::backup::{Pack, PackPayloads};
 use onggi_cluster::metadata::master_keys;
 use onggi_cluster::{Error as ClusterError, ErrorKind};
 use onggi_types::format::Record;
+use onggi_web_middleware::routes;
 use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, RestoreBegun, blob_text, parse_blob};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
 /// The largest request body. It fits the pack names of a terabyte of records.
 const BODY_BYTES_MAX: usize = 96 << 20;
 
-#[derive(Deserialize)]
+pub fn subject() -> Subject {
+    Subject {
+        name: "Backups",
+        description: "These routes are the steps of `onggi admin backup`. A pack holds records, and a blob holds object data.",
+        routes: vec![
+            routes!(source),
+            routes!(packs),
+            routes!(read_blob),
+            routes!(begin, finish),
+            routes!(missing),
+            routes!(put_blob),
+            routes!(put_pack),
+            routes!(name_buckets),
+        ],
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct PackOwnerQuery {
+    /// The ID of the user. Without it, the packs hold the accounts.
     user: Option<u64>,
     /// Whether to leave out the accounts' records that only the backup's master key can decrypt.
     #[serde(default)]
     without_master_key: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct Layout {
+    /// The size of the blob.
     bytes: u64,
+    /// The size of the blob's chunks.
     chunk_bytes: u32,
+    /// The number of the piece of 8 MiB to read, counted from 0. A restore ignores it.
     #[serde(default)]
     piece: u64,
 }
@@ -64,6 +89,10 @@ async fn read(body: Body) -> Result<Bytes> {
     to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| AdminError::invalid("the body is unreadable or too long".into()))
 }
 
+/// Describe the cluster for a backup
+#[utoipa::path(
+    get, path = "/backup", operation_id = "get_backup_source", responses((status = 200, body = BackupSource)),
+)]
 pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     let (founded_ms, restoring_ms) = api.services.backups.state().await?;
     let keys = &api.services.master_keys;
@@ -79,8 +108,13 @@ pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
     }))
 }
 
-/// Streams the packs of a user or of the accounts. The request body lists the names of the packs that the caller
-/// already has.
+/// Read the packs of a user or of the accounts
+///
+/// The request body lists the names of the packs that the caller already has.
+#[utoipa::path(
+    post, path = "/backup/packs", operation_id = "read_packs", request_body(content(("application/octet-stream"))),
+    params(PackOwnerQuery), responses((status = 200, content(("application/octet-stream")))),
+)]
 pub async fn packs(State(api): State<AdminApi>, Query(of): Query<PackOwnerQuery>, body: Body) -> Result<Body> {
     let known: Arc<HashSet<PackName>> = Arc::new(read(body).await?.as_chunks().0.iter().copied().collect());
     let packs = api.services.backups.packs(of.user.map(UserId)).await?;
@@ -98,6 +132,12 @@ fn frame(NextPack { name, files }: NextPack) -> Vec<u8> {
     [&name[..], sizes.as_flattened(), &records, &payloads].concat()
 }
 
+/// Read one piece of a blob
+#[utoipa::path(
+    get, path = "/backup/blobs/{blob}",
+    params(("blob" = String, Path, description = "The ID of the blob, as 44 hex digits."), Layout),
+    responses((status = 200, content(("application/octet-stream")))),
+)]
 pub async fn read_blob(
     State(api): State<AdminApi>,
     Path(blob): Path<String>,
@@ -119,10 +159,24 @@ pub async fn read_blob(
     Ok(stored.into())
 }
 
+/// Begin or resume a restore
+#[utoipa::path(
+    put, path = "/restores/{backup_ms}", operation_id = "begin_restore",
+    params(("backup_ms" = u64, Path, description = "The time of the backup.")),
+    responses((status = 200, body = RestoreBegun)),
+)]
 pub async fn begin(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<Json<RestoreBegun>> {
     Ok(Json(RestoreBegun { has_accounts: api.services.backups.begin(backup_ms).await? }))
 }
 
+/// Find the blobs that a restore still needs
+///
+/// The request lists the IDs of blobs, and needs `user`. The response has the IDs of the blobs that the cluster lacks.
+#[utoipa::path(
+    post, path = "/restores/{backup_ms}/missing", operation_id = "list_missing_blobs", request_body = Vec<String>,
+    params(("backup_ms" = u64, Path, description = "The time of the backup."), PackOwnerQuery),
+    responses((status = 200, body = Vec<String>)),
+)]
 pub async fn missing(
     State(api): State<AdminApi>,
     Query(of): Query<PackOwnerQuery>,
@@ -133,6 +187,17 @@ pub async fn missing(
     Ok(Json(api.services.backups.missing_blobs(of.user()?, blobs).await?.into_iter().map(blob_text).collect()))
 }
 
+/// Restore a blob
+#[utoipa::path(
+    put, path = "/restores/{backup_ms}/blobs/{blob}", operation_id = "restore_blob",
+    request_body(content(("application/octet-stream"))),
+    params(
+        ("backup_ms" = u64, Path, description = "The time of the backup."),
+        ("blob" = String, Path, description = "The ID of the blob, as 44 hex digits."),
+        Layout,
+    ),
+    responses((status = 204)),
+)]
 pub async fn put_blob(
     State(api): State<AdminApi>,
     Path((backup_ms, blob)): Path<(u64, String)>,
@@ -147,7 +212,15 @@ pub async fn put_blob(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Restores one pack. The body has the size of the records (4 bytes, big endian), the records, and the payloads.
+/// Restore a pack
+///
+/// The body has the size of the records (4 bytes, big endian), the records, and the payloads.
+#[utoipa::path(
+    post, path = "/restores/{backup_ms}/packs", operation_id = "restore_pack",
+    request_body(content(("application/octet-stream"))),
+    params(("backup_ms" = u64, Path, description = "The time of the backup."), PackOwnerQuery),
+    responses((status = 204)),
+)]
 pub async fn put_pack(
     State(api): State<AdminApi>,
     Path(backup_ms): Path<u64>,
@@ -167,7 +240,14 @@ pub async fn put_pack(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Restores the names of a user's buckets. Returns the names that another user has already taken.
+/// Restore the names of a user's buckets
+///
+/// The request needs `user`. The response has the names that another user has already taken.
+#[utoipa::path(
+    post, path = "/restores/{backup_ms}/buckets", operation_id = "restore_bucket_names",
+    params(("backup_ms" = u64, Path, description = "The time of the backup."), PackOwnerQuery),
+    responses((status = 200, body = Vec<String>)),
+)]
 pub async fn name_buckets(
     State(api): State<AdminApi>,
     Path(backup_ms): Path<u64>,
@@ -176,6 +256,11 @@ pub async fn name_buckets(
     Ok(Json(api.services.backups.restore_bucket_names(backup_ms, of.user()?).await?))
 }
 
+/// Finish a restore
+#[utoipa::path(
+    delete, path = "/restores/{backup_ms}", operation_id = "finish_restore",
+    params(("backup_ms" = u64, Path, description = "The time of the backup.")), responses((status = 204)),
+)]
 pub async fn finish(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<StatusCode> {
     // Reading the state makes this machine load the earlier master keys, which decrypt the restored secrets.
     api.services.cluster.master_key_state().await?;

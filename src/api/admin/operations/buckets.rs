@@ -1,5 +1,4 @@
-//! `GET /buckets?user=NAME`, `POST /buckets`, `PATCH /buckets/{name}`, `DELETE /buckets/{name}`,
-//! `GET /users/{name}/usage`
+//! The buckets of all users, with their quotas and their growth.
 
 use std::collections::HashMap;
 
@@ -12,25 +11,39 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::usage::DAYS;
 use onggi_services::{BucketName, Principal};
+use onggi_web_middleware::routes;
 use onggi_web_middleware::usage_json::UsageJson;
 use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{Bucket, Buckets, CreateBucket, UpdateBucket};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
 /// The number of buckets that are read at a time. The response contains all buckets.
 const PAGE: usize = 1000;
 
 const GROWTH_DAYS: u64 = 30;
 
-#[derive(Deserialize)]
+pub fn subject() -> Subject {
+    Subject {
+        name: "Buckets",
+        description: "An administrator manages the buckets of all users, and their quotas.",
+        routes: vec![routes!(list_buckets, create_bucket), routes!(delete_bucket, update_bucket), routes!(usage)],
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct Filter {
+    /// Lists only the buckets of the user with this name.
     user: Option<String>,
 }
 
+/// List buckets
+#[utoipa::path(get, path = "/buckets", params(Filter), responses((status = 200, body = Buckets)))]
 pub async fn list_buckets(State(api): State<AdminApi>, Query(filter): Query<Filter>) -> Result<Json<Buckets>> {
     let users = match &filter.user {
         Some(name) => vec![api.services.identity.user_by_name(name).await?],
@@ -43,12 +56,18 @@ pub async fn list_buckets(State(api): State<AdminApi>, Query(filter): Query<Filt
     Ok(Json(Buckets { buckets }))
 }
 
+/// Get the growth of a user's buckets
+#[utoipa::path(
+    get, path = "/users/{name}/usage", operation_id = "get_user_usage",
+    params(("name" = String, Path, description = "The name of the user.")), responses((status = 200, body = UsageJson)),
+)]
 pub async fn usage(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<UsageJson>> {
     let owner = Principal::new(api.services.identity.user_by_name(&name).await?, String::new());
     Ok(Json(api.services.buckets.usage(&owner, DAYS).await?.into()))
 }
 
-/// Creates a bucket on behalf of its owner.
+/// Create a bucket for a user
+#[utoipa::path(post, path = "/buckets", request_body = CreateBucket, responses((status = 200, body = Bucket)))]
 pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Bucket>> {
     let CreateBucket { name, owner, location, object_lock } = wire::parse(&body)?;
     let name = BucketName::parse(&name)?;
@@ -59,7 +78,11 @@ pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<J
     Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
 
-/// Sets or removes the quota of a bucket.
+/// Set the quota of a bucket
+#[utoipa::path(
+    patch, path = "/buckets/{name}", request_body = UpdateBucket,
+    params(("name" = String, Path, description = "The name of the bucket.")), responses((status = 200, body = Bucket)),
+)]
 pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Bucket>> {
     let UpdateBucket { quota_bytes } = wire::parse(&body)?;
     let name = BucketName::parse(&name)?;
@@ -75,14 +98,22 @@ pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>
     Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct Deletion {
+    /// Whether to delete everything in the bucket too.
     #[serde(default)]
     with_objects: bool,
 }
 
-/// Deletes an empty bucket, or any bucket with everything in it if `with_objects` is set.
+/// Delete a bucket
+///
+/// If the bucket is not empty, the request is refused unless `with_objects` is set.
+#[utoipa::path(
+    delete, path = "/buckets/{name}",
+    params(("name" = String, Path, description = "The name of the bucket."), Deletion), responses((status = 204)),
+)]
 pub async fn delete_bucket(
     State(api): State<AdminApi>,
     Path(name): Path<String>,

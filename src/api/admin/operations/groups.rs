@@ -1,4 +1,4 @@
-//! Groups: `GET /groups`, `POST /groups/{id}/split`
+//! The size and load of groups, and their splits.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,26 @@ use axum::extract::{Path, State};
 use bytes::Bytes;
 use onggi_cluster::id::{GroupId, NodeId, OwnerKey};
 use onggi_cluster::placement::{GroupReport, LoadReporter, SplitPoint, Survey};
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 use onggi_services::{BucketName, Error};
 
 const BUCKETS_SHOWN_MAX: usize = 100;
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Groups",
+        description: "A group is a Raft group, which holds the metadata of some buckets and drives.",
+        routes: vec![routes!(list_groups), routes!(split_group)],
+    }
+}
+
+/// List groups, with their size and load
+#[utoipa::path(get, path = "/groups", responses((status = 200, body = OwnersGroups)))]
 pub async fn list_groups(State(api): State<AdminApi>) -> Result<Json<OwnersGroups>> {
     let reports = load_reporter(&api)?.reports().await;
     // An error is ignored here, because operators need the list of groups most when something is wrong with this node.
@@ -49,8 +60,13 @@ fn group(report: GroupReport, spread: &BTreeMap<OwnerKey, String>) -> OwnersGrou
     }
 }
 
-// `POST /groups/{id}/split` starts a split. `GET /groups` shows when it has finished.
-
+/// Split a group
+///
+/// The request starts the split. `GET /groups` shows when the split has finished.
+#[utoipa::path(
+    post, path = "/groups/{id}/split", request_body = SplitGroup,
+    params(("id" = u32, Path, description = "The ID of the group.")), responses((status = 200, body = GroupSplit)),
+)]
 pub async fn split_group(State(api): State<AdminApi>, Path(id): Path<String>, body: Bytes) -> Result<Json<GroupSplit>> {
     let id: u32 = id.parse().map_err(|_| AdminError::invalid("a group ID must be a number".into()))?;
     let point = match wire::parse(&body)? {

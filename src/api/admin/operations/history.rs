@@ -1,4 +1,4 @@
-//! The history of the whole cluster: `GET /traffic` for the last day, and `GET /usage` for stored bytes.
+//! The history of the whole cluster: its traffic and its stored bytes.
 
 use std::time::SystemTime;
 
@@ -8,17 +8,31 @@ use onggi_cluster::metadata::usage::{DAY_MS, DAYS};
 use onggi_observability::recent::unix_ms;
 use onggi_observability::traffic::{INTERVAL_MS, Intervals};
 use onggi_services::Principal;
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::Result;
 use crate::host_message::{HostAnswer, HostQuestion, HostReport};
 use crate::message::history::{CountingHost, TotalTraffic, TotalUsage};
+use crate::operations::Subject;
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "History",
+        description: "The history covers the traffic and the stored bytes of the whole cluster.",
+        routes: vec![routes!(traffic), routes!(usage)],
+    }
+}
+
+/// Get the traffic of the last day
+#[utoipa::path(get, path = "/traffic", operation_id = "get_traffic", responses((status = 200, body = TotalTraffic)))]
 pub async fn traffic(State(api): State<AdminApi>) -> Json<TotalTraffic> {
     let reports = api.system.ask_hosts(HostQuestion::Traffic).await;
     Json(total_traffic(reports, unix_ms(SystemTime::now())))
 }
 
+/// Get the stored bytes of each day
+#[utoipa::path(get, path = "/usage", operation_id = "get_usage", responses((status = 200, body = TotalUsage)))]
 pub async fn usage(State(api): State<AdminApi>) -> Result<Json<TotalUsage>> {
     let mut histories = Vec::new();
     for user in api.services.identity.users().await? {

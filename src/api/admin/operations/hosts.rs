@@ -1,15 +1,28 @@
-//! Queries of all machines at once: `GET /hosts`, and `GET /requests` with `notable=true` or as a live trace.
+//! Queries of all machines at once: their state, and their recent requests.
 
 use axum::Json;
 use axum::extract::{Query, State};
+use onggi_web_middleware::routes;
 use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::host_message::{HostAnswer, HostQuestion, HostReport};
 use crate::message::hosts::{Alarm, Host, Hosts, Requests, Severity};
+use crate::operations::Subject;
 use onggi_observability::recent::Finished;
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "All machines",
+        description: "The responding machine collects these answers from every machine of the cluster.",
+        routes: vec![routes!(list_hosts), routes!(list_requests)],
+    }
+}
+
+/// List machines, with their state and alarms
+#[utoipa::path(get, path = "/hosts", responses((status = 200, body = Hosts)))]
 pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
     let described = |HostReport { host, nodes, web_address, is_up, answer }| {
         let status = if let Some(HostAnswer::Status(status)) = answer { Some(*status) } else { None };
@@ -21,9 +34,11 @@ pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
     Json(Hosts { hosts: api.system.ask_hosts(HostQuestion::Status).await.into_iter().map(described).collect() })
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct RequestsQuery {
+    /// Whether to list the recent slow and failed requests instead of a live trace.
     #[serde(default)]
     notable: bool,
     /// Where a live trace continues: `HOST.NUMBER` for each host, joined with `-`.
@@ -31,6 +46,10 @@ pub struct RequestsQuery {
     after: String,
 }
 
+/// List recent requests
+///
+/// For a live trace, repeat the request, and pass the `next` of each response as `after`.
+#[utoipa::path(get, path = "/requests", params(RequestsQuery), responses((status = 200, body = Requests)))]
 pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<RequestsQuery>) -> Result<Json<Requests>> {
     let parse = |part: &str| part.split_once('.').and_then(|(host, at)| Some((host.parse().ok()?, at.parse().ok()?)));
     let after: Option<Vec<(u64, u64)>> = which.after.split('-').filter(|part| !part.is_empty()).map(parse).collect();

@@ -1,4 +1,4 @@
-//! Access keys: `GET` and `POST /users/{name}/keys`, `PATCH` and `DELETE /keys/{access_key}`
+//! The access keys of users.
 
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
@@ -6,17 +6,32 @@ use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits;
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{CreateKey, CreatedKey, Key, Keys, UpdateKey};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::accounts::identity::KeyTerms;
 use onggi_services::{KeyPair, Principal};
 
 const DESCRIPTION_BYTES_MAX: usize = limits::DESCRIPTION_BYTES;
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Access keys",
+        description: "An access key signs the requests of a user.",
+        routes: vec![routes!(list_keys, create_key), routes!(delete_key, update_key)],
+    }
+}
+
+/// Create an access key
+#[utoipa::path(
+    post, path = "/users/{name}/keys", request_body = CreateKey,
+    params(("name" = String, Path, description = "The name of the user.")),
+    responses((status = 200, body = CreatedKey)),
+)]
 pub async fn create_key(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,
@@ -46,6 +61,13 @@ pub async fn create_key(
     Ok(Json(CreatedKey { user: name, access_key: pair.access_key, secret_key: pair.secret.expose().to_string() }))
 }
 
+/// Enable or disable an access key
+///
+/// The key that signs the request cannot be disabled.
+#[utoipa::path(
+    patch, path = "/keys/{access_key}", request_body = UpdateKey,
+    params(("access_key" = String, Path, description = "The access key.")), responses((status = 200, body = Key)),
+)]
 pub async fn update_key(
     State(api): State<AdminApi>,
     Extension(principal): Extension<Principal>,
@@ -60,6 +82,13 @@ pub async fn update_key(
     Ok(Json(wire::key(api.services.identity.access_key(&access_key).await?)))
 }
 
+/// Delete an access key
+///
+/// The key that signs the request cannot be deleted.
+#[utoipa::path(
+    delete, path = "/keys/{access_key}", params(("access_key" = String, Path, description = "The access key.")),
+    responses((status = 204)),
+)]
 pub async fn delete_key(
     State(api): State<AdminApi>,
     Extension(principal): Extension<Principal>,
@@ -72,6 +101,11 @@ pub async fn delete_key(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// List a user's access keys
+#[utoipa::path(
+    get, path = "/users/{name}/keys", params(("name" = String, Path, description = "The name of the user.")),
+    responses((status = 200, body = Keys)),
+)]
 pub async fn list_keys(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<Keys>> {
     let user = api.services.identity.user_by_name(&name).await?.id;
     let records = api.services.identity.access_keys(user).await?;

@@ -1,19 +1,35 @@
-//! The LDAP directory, as the answering machine reaches it: `GET /ldap`, `POST /ldap/check`, `POST /ldap/link`
+//! The LDAP directory, as the responding machine reaches it.
 
 use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
 use onggi_services::accounts::ldap::{LdapService, Profile, Verdict};
+use onggi_web_middleware::routes;
 
 use crate::error::{AdminError, Result};
 use crate::message::ldap::{CheckLdap, CheckedLdap, Ldap, LdapAccess, LdapPerson, LdapServer, LinkLdap};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 use crate::router::AdminApi;
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "LDAP",
+        description: "These routes use the LDAP directory as the responding machine reaches it.",
+        routes: vec![routes!(show), routes!(check), routes!(link)],
+    }
+}
+
+/// List the servers of the directory
+#[utoipa::path(get, path = "/ldap", operation_id = "get_ldap", responses((status = 200, body = Ldap)))]
 pub async fn show(State(api): State<AdminApi>) -> Json<Ldap> {
     Json(Ldap { servers: api.services.ldap.as_ref().map(urls).unwrap_or_default() })
 }
 
+/// Test the directory, and look up a person
+#[utoipa::path(
+    post, path = "/ldap/check", operation_id = "check_ldap", request_body = CheckLdap,
+    responses((status = 200, body = CheckedLdap)),
+)]
 pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<CheckedLdap>> {
     let CheckLdap { user } = wire::parse(&body)?;
     let ldap = directory(&api)?;
@@ -30,6 +46,11 @@ pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Chec
     Ok(Json(checked))
 }
 
+/// Link a user to a person in the directory
+#[utoipa::path(
+    post, path = "/ldap/link", operation_id = "link_ldap_user", request_body = LinkLdap,
+    responses((status = 200, body = LdapPerson)),
+)]
 pub async fn link(State(api): State<AdminApi>, body: Bytes) -> Result<Json<LdapPerson>> {
     let LinkLdap { user, name } = wire::parse(&body)?;
     let ldap = directory(&api)?;

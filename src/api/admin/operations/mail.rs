@@ -1,4 +1,4 @@
-//! Mail: `GET /mail`, `POST /mail/test` and `/mail/invitations`, `GET` and `POST /users/{name}/mail`
+//! Mail: the outbox, test mails, invitations and the addresses of users.
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -7,12 +7,23 @@ use onggi_cluster::metadata::mail::{MailLanguage, RefusedMail};
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_services::accounts::identity::NewUser;
 use onggi_services::mail::{Invitation, MailAddress};
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::mail::{Addressee, Invite, Invited, MailRefusal, MailStatus};
-use crate::operations::wire;
+use crate::message::mail::{Addressee, Invite, Invited, MailRecipient, MailRefusal, MailStatus};
+use crate::operations::{Subject, wire};
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Mail",
+        description: "Onggi sends invitations and notices through a mail server.",
+        routes: vec![routes!(status), routes!(send_test), routes!(invite), routes!(address, set_address)],
+    }
+}
+
+/// Get the state of outgoing mail
+#[utoipa::path(get, path = "/mail", operation_id = "get_mail_status", responses((status = 200, body = MailStatus)))]
 pub async fn status(State(api): State<AdminApi>) -> Result<Json<MailStatus>> {
     let status = api.services.mail.status().await?;
     let shown = |refusal: RefusedMail| MailRefusal { time_ms: refusal.time_ms, problem: refusal.problem };
@@ -27,14 +38,24 @@ pub async fn status(State(api): State<AdminApi>) -> Result<Json<MailStatus>> {
     }))
 }
 
-pub async fn send_test(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Addressee>> {
+/// Send a test mail
+#[utoipa::path(
+    post, path = "/mail/test", operation_id = "send_test_mail", request_body = Addressee,
+    responses((status = 200, body = MailRecipient)),
+)]
+pub async fn send_test(State(api): State<AdminApi>, body: Bytes) -> Result<Json<MailRecipient>> {
     let Addressee { address } = wire::parse(&body)?;
     let address = parse(&address.unwrap_or_default())?;
     let sent = api.services.mail.send_test(&address).await;
     sent.map_err(|why| AdminError::conflict(&format!("the mail was not sent: {why}")))?;
-    Ok(Json(Addressee { address: Some(address.text()) }))
+    Ok(Json(MailRecipient { address: Some(address.text()) }))
 }
 
+/// Invite a new user
+#[utoipa::path(
+    post, path = "/mail/invitations", operation_id = "invite_user", request_body = Invite,
+    responses((status = 200, body = Invited)),
+)]
 pub async fn invite(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Invited>> {
     let Invite { address, name, admin, quota_bytes, language } = wire::parse(&body)?;
     let address = parse(&address)?;
@@ -50,22 +71,34 @@ pub async fn invite(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Inv
     Ok(Json(Invited { name, link: link.map(|link| link.expose().to_owned()) }))
 }
 
-pub async fn address(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<Addressee>> {
+/// Get a user's mail address
+#[utoipa::path(
+    get, path = "/users/{name}/mail", operation_id = "get_mail_address",
+    params(("name" = String, Path, description = "The name of the user.")),
+    responses((status = 200, body = MailRecipient)),
+)]
+pub async fn address(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<MailRecipient>> {
     let user = api.services.identity.user_by_name(&name).await?.id;
-    Ok(Json(Addressee { address: api.services.mail.address_of(user).await? }))
+    Ok(Json(MailRecipient { address: api.services.mail.address_of(user).await? }))
 }
 
+/// Set or remove a user's mail address
+#[utoipa::path(
+    post, path = "/users/{name}/mail", operation_id = "set_mail_address", request_body = Addressee,
+    params(("name" = String, Path, description = "The name of the user.")),
+    responses((status = 200, body = MailRecipient)),
+)]
 pub async fn set_address(
     State(api): State<AdminApi>,
     Path(name): Path<String>,
     body: Bytes,
-) -> Result<Json<Addressee>> {
+) -> Result<Json<MailRecipient>> {
     let Addressee { address } = wire::parse(&body)?;
     let address = address.as_deref().map(parse).transpose()?;
     let user = api.services.identity.user_by_name(&name).await?.id;
     let shown = address.as_ref().map(MailAddress::text);
     api.services.mail.set_address(user, address).await?;
-    Ok(Json(Addressee { address: shown }))
+    Ok(Json(MailRecipient { address: shown }))
 }
 
 fn parse(text: &str) -> Result<MailAddress> {

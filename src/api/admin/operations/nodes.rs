@@ -1,4 +1,4 @@
-//! Nodes and the tokens with which they join: `GET /cluster`, `/nodes`, `/tokens`
+//! The disks of the cluster, and the tokens with which machines join.
 
 use std::time::{Duration, Instant};
 
@@ -14,19 +14,41 @@ use onggi_cluster::metadata::volume::domains_missing;
 use onggi_cluster::placement::{CopyProgress, GroupProgress, Progress};
 use onggi_services::ErrorKind;
 use onggi_services::cluster::Layout;
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{
     ClusterGroup, ClusterStatus, Copy, CreateToken, CreatedToken, Moves, Node, Nodes, Token, Tokens, UpdateNode,
 };
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
 const WEIGHT_MAX: u32 = 10_000;
 
 const LOST_VOLUMES_WAIT: Duration = Duration::from_secs(15);
 const LOST_VOLUMES_POLL: Duration = Duration::from_millis(200);
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Disks and join tokens",
+        description: "The disks are the members of the cluster. A new machine joins with a token.",
+        routes: vec![
+            routes!(cluster_status),
+            routes!(list_nodes),
+            routes!(update_node),
+            routes!(list_tokens, create_token),
+            routes!(revoke_token),
+        ],
+    }
+}
+
+/// Change, drain or remove a disk
+///
+/// A disk cannot remove itself, so send a removal to another machine.
+#[utoipa::path(
+    patch, path = "/nodes/{id}", request_body = UpdateNode,
+    params(("id" = u64, Path, description = "The ID of the disk.")), responses((status = 200, body = Node)),
+)]
 pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, body: Bytes) -> Result<Json<Node>> {
     let id: u64 = id.parse().map_err(|_| AdminError::invalid("a node ID must be a number".into()))?;
     let UpdateNode { zone, weight, state, whole_host } = wire::parse(&body)?;
@@ -88,6 +110,8 @@ fn parse_state(text: &str) -> Result<NodeState> {
     }
 }
 
+/// List disks
+#[utoipa::path(get, path = "/nodes", responses((status = 200, body = Nodes)))]
 pub async fn list_nodes(State(api): State<AdminApi>) -> Result<Json<Nodes>> {
     let layout = api.services.cluster.layout().await?;
     let progress = api.progress().await?;
@@ -99,6 +123,8 @@ const LIFETIME_DEFAULT: Duration = Duration::from_secs(60 * 60);
 /// Anyone who finds a token can join the cluster with it, so its lifetime is limited.
 const LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
+/// Create a join token
+#[utoipa::path(post, path = "/tokens", request_body = CreateToken, responses((status = 200, body = CreatedToken)))]
 pub async fn create_token(State(api): State<AdminApi>, body: Bytes) -> Result<Json<CreatedToken>> {
     let CreateToken { lifetime_seconds, zone } = wire::parse(&body)?;
     let lifetime = lifetime_seconds.map_or(LIFETIME_DEFAULT, Duration::from_secs);
@@ -122,6 +148,8 @@ pub async fn create_token(State(api): State<AdminApi>, body: Bytes) -> Result<Js
     }))
 }
 
+/// List join tokens
+#[utoipa::path(get, path = "/tokens", responses((status = 200, body = Tokens)))]
 pub async fn list_tokens(State(api): State<AdminApi>) -> Result<Json<Tokens>> {
     let now = api.services.accounts.latest_time();
     let records = api.services.cluster.join_tokens().await?;
@@ -144,6 +172,11 @@ fn token(record: JoinTokenRecord, now: LatestTime) -> Token {
     }
 }
 
+/// Revoke a join token
+#[utoipa::path(
+    delete, path = "/tokens/{id}", params(("id" = String, Path, description = "The ID of the token.")),
+    responses((status = 204)),
+)]
 pub async fn revoke_token(State(api): State<AdminApi>, Path(id): Path<String>) -> Result<StatusCode> {
     let token = TokenId::parse(&id).ok_or_else(|| {
         AdminError::invalid("a token ID must have 32 hex digits: run `onggi admin token list` to see all tokens".into())
@@ -230,6 +263,8 @@ fn group(record: &GroupRecord, progress: &Progress, is_up: impl Fn(NodeId) -> bo
     }
 }
 
+/// Get the state of the cluster
+#[utoipa::path(get, path = "/cluster", operation_id = "get_cluster", responses((status = 200, body = ClusterStatus)))]
 pub async fn cluster_status(State(api): State<AdminApi>) -> Result<Json<ClusterStatus>> {
     let cluster = &api.services.cluster;
     let current = if api.system.is_cut_off() { None } else { Some(cluster.layout().await) };

@@ -1,18 +1,33 @@
-//! Notification targets: `GET` and `POST /notification-targets`, `DELETE /notification-targets/{name}`
+//! Notification targets: the webhooks that receive the events of buckets.
 
 use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::metadata::notification::is_target_name;
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{AddNotificationTarget, NotificationTarget, NotificationTargets};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 use onggi_services::Secret;
 
-/// Adds or replaces a notification target, and returns all targets.
+pub fn subject() -> Subject {
+    Subject {
+        name: "Notification targets",
+        description: "A notification target is a webhook that receives the events of buckets.",
+        routes: vec![routes!(list_notification_targets, add_notification_target), routes!(remove_notification_target)],
+    }
+}
+
+/// Add a notification target
+///
+/// An existing target of the same name gets the new URL and token. The response lists all targets.
+#[utoipa::path(
+    post, path = "/notification-targets", request_body = AddNotificationTarget,
+    responses((status = 200, body = NotificationTargets)),
+)]
 pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -> Result<Json<NotificationTargets>> {
     let AddNotificationTarget { name, url, token } = wire::parse(&body)?;
     if !is_target_name(&name) {
@@ -27,6 +42,8 @@ pub async fn add_notification_target(State(api): State<AdminApi>, body: Bytes) -
     list_notification_targets(State(api)).await
 }
 
+/// List notification targets
+#[utoipa::path(get, path = "/notification-targets", responses((status = 200, body = NotificationTargets)))]
 pub async fn list_notification_targets(State(api): State<AdminApi>) -> Result<Json<NotificationTargets>> {
     let targets = api.services.notifications.targets().await?.into_iter().map(|(record, counts)| NotificationTarget {
         arn: format!("arn:minio:sqs::{}:webhook", record.name),
@@ -39,6 +56,11 @@ pub async fn list_notification_targets(State(api): State<AdminApi>) -> Result<Js
     Ok(Json(NotificationTargets { targets: targets.collect() }))
 }
 
+/// Remove a notification target
+#[utoipa::path(
+    delete, path = "/notification-targets/{name}",
+    params(("name" = String, Path, description = "The name of the target.")), responses((status = 204)),
+)]
 pub async fn remove_notification_target(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
     api.services.notifications.remove_target(name).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,4 +1,4 @@
-//! Outboxes, which hold what buckets still have to send to their replication destinations: `/outboxes`
+//! Outboxes, which hold what buckets still have to send to their replication destinations.
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -9,6 +9,7 @@ use onggi_cluster::metadata::replication::{DeadLetterRecord, Destination};
 use onggi_regions::{DriveInRegion, NamedVersion, PolicyProblem, PolicyProblems, Verdict, Verdicts};
 use onggi_services::replication::outbox::OutboxStatus;
 use onggi_services::{BucketName, Error};
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
@@ -17,8 +18,18 @@ use crate::message::{
     RegionDrive, RegionDrives, Resync, SendAgain, SentAgain,
 };
 use crate::operations::regions::account_problems;
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Outboxes",
+        description: "An outbox holds what a bucket still has to send to a replication destination.",
+        routes: vec![routes!(list_outboxes), routes!(resync), routes!(replay), routes!(compare_outbox)],
+    }
+}
+
+/// Get the state of replication
+#[utoipa::path(get, path = "/outboxes", responses((status = 200, body = Outboxes)))]
 pub async fn list_outboxes(State(api): State<AdminApi>) -> Result<Json<Outboxes>> {
     let mut of_drives = api.services.outboxes.drives().await?;
     let (verdicts, policies, ()) = futures::join!(
@@ -143,8 +154,14 @@ fn dead_letter((record, alias): (DeadLetterRecord, Option<VersionAlias>)) -> Dea
     }
 }
 
-// `POST /outboxes/{bucket}/compare`: compares one page of the bucket's versions with those at a destination.
-
+/// Compare a bucket with a destination
+///
+/// Each request compares one page of the bucket's versions.
+#[utoipa::path(
+    post, path = "/outboxes/{bucket}/compare", request_body = CompareOutbox,
+    params(("bucket" = String, Path, description = "The name of the source bucket.")),
+    responses((status = 200, body = ComparedOutbox)),
+)]
 pub async fn compare_outbox(
     State(api): State<AdminApi>,
     Path(bucket): Path<String>,
@@ -176,14 +193,24 @@ fn parse_position(after: ObjectVersion) -> Result<NamedVersion> {
     Ok((after.key, version))
 }
 
-// `POST /outboxes/{bucket}/resync` sends every version again, `POST /outboxes/{bucket}/replay` only the dead letters.
-
+/// Send every version of a bucket again
+#[utoipa::path(
+    post, path = "/outboxes/{bucket}/resync", operation_id = "resync_outbox", request_body = SendAgain,
+    params(("bucket" = String, Path, description = "The name of the source bucket.")),
+    responses((status = 200, body = SentAgain)),
+)]
 pub async fn resync(State(api): State<AdminApi>, Path(bucket): Path<String>, body: Bytes) -> Result<Json<SentAgain>> {
     let SendAgain { region } = wire::parse(&body)?;
     let destinations = api.services.outboxes.resync(&BucketName::parse(&bucket)?, region.as_deref()).await?;
     Ok(Json(SentAgain { destinations }))
 }
 
+/// Retry the versions that failed permanently
+#[utoipa::path(
+    post, path = "/outboxes/{bucket}/replay", operation_id = "replay_outbox", request_body = SendAgain,
+    params(("bucket" = String, Path, description = "The name of the source bucket.")),
+    responses((status = 200, body = SentAgain)),
+)]
 pub async fn replay(State(api): State<AdminApi>, Path(bucket): Path<String>, body: Bytes) -> Result<Json<SentAgain>> {
     let SendAgain { region } = wire::parse(&body)?;
     let destinations = api.services.outboxes.replay(&BucketName::parse(&bucket)?, region.as_deref()).await?;

@@ -1,24 +1,42 @@
-//! Limits on requests and bytes per second: `GET` and `POST /rate-limits`
+//! Limits on requests and bytes per second.
 
 use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
 use onggi_cluster::metadata::rate_limit::{RateLimitRecord, RateSubject};
 use onggi_services::BucketName;
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
 /// The lowest limit. A lower value probably lacks a unit, and would stop every transfer.
 const BYTES_PER_SECOND_MIN: u64 = 1000;
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Rate limits",
+        description: "A rate limit restricts the requests and bytes per second of a user, an access key or a bucket.",
+        routes: vec![routes!(list, set)],
+    }
+}
+
+/// List rate limits
+#[utoipa::path(
+    get, path = "/rate-limits", operation_id = "list_rate_limits", responses((status = 200, body = RateLimits)),
+)]
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<RateLimits>> {
     let limits = api.services.rate_limits.list().await?;
     Ok(Json(RateLimits { limits: limits.into_iter().map(|(name, limit)| to_message(name, &limit)).collect() }))
 }
 
+/// Set or remove a rate limit
+#[utoipa::path(
+    post, path = "/rate-limits", operation_id = "set_rate_limit", request_body = SetRateLimit,
+    responses((status = 200, body = RateLimit)),
+)]
 pub async fn set(State(api): State<AdminApi>, body: Bytes) -> Result<Json<RateLimit>> {
     let SetRateLimit { kind, mut name, requests_per_second, bytes_per_second } = wire::parse(&body)?;
     if requests_per_second == Some(0) || bytes_per_second.is_some_and(|bytes| bytes < BYTES_PER_SECOND_MIN) {

@@ -1,4 +1,4 @@
-//! Other regions and the tokens that introduce them: `/regions`, `/region-tokens`
+//! Other regions, and the tokens that introduce them.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use onggi_cluster::metadata::region::{AccountsReport, RegionRecord, RegionUpdate
 use onggi_region_api::Introduction;
 use onggi_regions::{check_region_name, host_port_of};
 use onggi_services::replication::regions::RegionAccounts;
+use onggi_web_middleware::routes;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
@@ -19,8 +20,22 @@ use crate::message::{
     AccountProblems, Accounts, AccountsDirection, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region,
     Regions, UpdateRegion,
 };
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Regions",
+        description: "A region is a separate cluster to which data is replicated.",
+        routes: vec![
+            routes!(create_region_token),
+            routes!(list_regions, add_region),
+            routes!(update_region, remove_region),
+        ],
+    }
+}
+
+/// Connect a region
+#[utoipa::path(post, path = "/regions", request_body = AddRegion, responses((status = 200, body = Region)))]
 pub async fn add_region(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Region>> {
     let AddRegion { name, urls, token, own_name, reachable_at } = wire::parse(&body)?;
     [Some(&name), own_name.as_ref()]
@@ -37,6 +52,8 @@ pub async fn add_region(State(api): State<AdminApi>, body: Bytes) -> Result<Json
     Ok(Json(region(&api, record).await?))
 }
 
+/// List regions
+#[utoipa::path(get, path = "/regions", responses((status = 200, body = Regions)))]
 pub async fn list_regions(State(api): State<AdminApi>) -> Result<Json<Regions>> {
     let records = api.services.regions.regions().await?.others;
     Ok(Json(Regions { regions: try_join_all(records.into_iter().map(|record| region(&api, record))).await? }))
@@ -90,6 +107,11 @@ fn accounts(standing: Option<RegionAccounts>) -> Accounts {
     }
 }
 
+/// Remove a region
+#[utoipa::path(
+    delete, path = "/regions/{name}", params(("name" = String, Path, description = "The name of the region.")),
+    responses((status = 204)),
+)]
 pub async fn remove_region(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
     api.services.regions.remove(&name).await?;
     api.regions.invalidate_cache().await;
@@ -99,6 +121,11 @@ pub async fn remove_region(State(api): State<AdminApi>, Path(name): Path<String>
 /// Below this rate, sending one chunk would take longer than the other region's timeout.
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
+/// Change a region
+#[utoipa::path(
+    patch, path = "/regions/{name}", request_body = UpdateRegion,
+    params(("name" = String, Path, description = "The name of the region.")), responses((status = 200, body = Region)),
+)]
 pub async fn update_region(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Region>> {
     let UpdateRegion { paused, bytes_per_second, remove_limit, accounts } = wire::parse(&body)?;
     if bytes_per_second.is_some_and(|limit| limit < BYTES_PER_SECOND_MIN) {
@@ -126,6 +153,11 @@ const LIFETIME_DEFAULT: Duration = Duration::from_secs(60 * 60);
 /// Anyone who finds a token can connect a region with it, so its lifetime is limited.
 const LIFETIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
+/// Create a region token
+#[utoipa::path(
+    post, path = "/region-tokens", request_body = CreateRegionToken,
+    responses((status = 200, body = CreatedRegionToken)),
+)]
 pub async fn create_region_token(State(api): State<AdminApi>, body: Bytes) -> Result<Json<CreatedRegionToken>> {
     let CreateRegionToken { lifetime_seconds } = wire::parse(&body)?;
     let lifetime = lifetime_seconds.map_or(LIFETIME_DEFAULT, Duration::from_secs);

@@ -1,5 +1,4 @@
-//! Team spaces: `GET` and `POST /spaces`, `PATCH` and `DELETE /spaces/{name}`, `GET` and `POST /spaces/{name}/members`,
-//! `DELETE /spaces/{name}/members/{user}`, `DELETE /spaces/{name}/teams/{team}`
+//! Team spaces and their members.
 
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -15,15 +14,38 @@ use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::shares::{FolderMember, ShareError};
 use onggi_services::{Error, Principal};
+use onggi_web_middleware::routes;
 use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
-use crate::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace};
-use crate::operations::wire;
+use crate::message::space::{
+    CreateSpace, SetSpaceMember, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace,
+};
+use crate::operations::{Subject, wire};
 
 const SPACE_ROOT: At = At::Entry(EntryId::ROOT);
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Team spaces",
+        description: "A team space is a drive that belongs to no single user.",
+        routes: vec![
+            routes!(list, create),
+            routes!(delete, update),
+            routes!(members, add),
+            routes!(remove),
+            routes!(remove_team),
+        ],
+    }
+}
+
+/// Create a space
+#[utoipa::path(
+    post, path = "/spaces", operation_id = "create_space", request_body = CreateSpace,
+    responses((status = 200, body = Space)),
+)]
 pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Space>> {
     let CreateSpace { name, quota_bytes } = wire::parse(&body)?;
     let name = name.trim();
@@ -36,6 +58,8 @@ pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Spa
     Ok(Json(to_message(&api, find(&api, name).await?).await?))
 }
 
+/// List spaces
+#[utoipa::path(get, path = "/spaces", operation_id = "list_spaces", responses((status = 200, body = Spaces)))]
 pub async fn list(State(api): State<AdminApi>) -> Result<Json<Spaces>> {
     let mut spaces = Vec::new();
     for space in api.services.shares.spaces().await? {
@@ -44,6 +68,11 @@ pub async fn list(State(api): State<AdminApi>) -> Result<Json<Spaces>> {
     Ok(Json(Spaces { spaces }))
 }
 
+/// Set the quota of a space
+#[utoipa::path(
+    patch, path = "/spaces/{name}", operation_id = "update_space", request_body = UpdateSpace,
+    params(("name" = String, Path, description = "The name of the space.")), responses((status = 200, body = Space)),
+)]
 pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Space>> {
     let UpdateSpace { quota_bytes } = wire::parse(&body)?;
     let space = find(&api, &name).await?;
@@ -52,14 +81,22 @@ pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body:
     Ok(Json(to_message(&api, UserRecord { quota_bytes, ..space }).await?))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct Deletion {
+    /// Whether to delete the files of the space too.
     #[serde(default)]
     with_files: bool,
 }
 
-/// Deletes a space. If it has files, the request is refused unless `with_files` is set.
+/// Delete a space
+///
+/// If the space has files, the request is refused unless `with_files` is set.
+#[utoipa::path(
+    delete, path = "/spaces/{name}", operation_id = "delete_space",
+    params(("name" = String, Path, description = "The name of the space."), Deletion), responses((status = 204)),
+)]
 pub async fn delete(
     State(api): State<AdminApi>,
     Path(name): Path<String>,
@@ -74,6 +111,12 @@ pub async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// List the members of a space
+#[utoipa::path(
+    get, path = "/spaces/{name}/members", operation_id = "list_space_members",
+    params(("name" = String, Path, description = "The name of the space.")),
+    responses((status = 200, body = SpaceMembers)),
+)]
 pub async fn members(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,
@@ -84,14 +127,19 @@ pub async fn members(
     Ok(Json(SpaceMembers { members: members.into_iter().map(member_message).collect() }))
 }
 
-/// Adds a member, or changes a member's role.
+/// Add a member to a space, or change a member's role
+#[utoipa::path(
+    post, path = "/spaces/{name}/members", operation_id = "set_space_member", request_body = SetSpaceMember,
+    params(("name" = String, Path, description = "The name of the space.")),
+    responses((status = 200, body = SpaceMember)),
+)]
 pub async fn add(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<SpaceMember>> {
-    let asked: SpaceMember = wire::parse(&body)?;
+    let asked: SetSpaceMember = wire::parse(&body)?;
     let owner = owner(&api, &admin, &name).await?;
     let role = match asked.role {
         SpaceRole::Viewer => MemberRole::Viewer,
@@ -109,6 +157,15 @@ pub async fn add(
     Ok(Json(member))
 }
 
+/// Remove a user from a space
+#[utoipa::path(
+    delete, path = "/spaces/{name}/members/{user}", operation_id = "remove_space_member",
+    params(
+        ("name" = String, Path, description = "The name of the space."),
+        ("user" = String, Path, description = "The name of the user."),
+    ),
+    responses((status = 204)),
+)]
 pub async fn remove(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,
@@ -119,6 +176,15 @@ pub async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Remove a team from a space
+#[utoipa::path(
+    delete, path = "/spaces/{name}/teams/{team}", operation_id = "remove_space_team",
+    params(
+        ("name" = String, Path, description = "The name of the space."),
+        ("team" = String, Path, description = "The name of the team."),
+    ),
+    responses((status = 204)),
+)]
 pub async fn remove_team(
     State(api): State<AdminApi>,
     Extension(admin): Extension<Principal>,

@@ -1,21 +1,33 @@
-//! Users: `GET` and `POST /users`, `PATCH /users/{name}`
+//! Users: their creation, settings and deletion, and the handover of their files.
 
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::metadata::names::check_user_name;
+use onggi_web_middleware::routes;
 use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{CreateUser, HandOver, Handover, UpdateUser, User, Users};
-use crate::operations::wire;
+use crate::operations::{Subject, wire};
 use onggi_services::accounts::check_password;
 use onggi_services::accounts::handover::HandoverEnd;
 use onggi_services::accounts::identity::NewUser;
 use onggi_services::{Principal, Secret};
 
+pub fn subject() -> Subject {
+    Subject {
+        name: "Users",
+        description: "A user owns buckets and a drive.",
+        routes: vec![routes!(list_users, create_user), routes!(delete_user, update_user), routes!(hand_over)],
+    }
+}
+
+/// Create a user
+#[utoipa::path(post, path = "/users", request_body = CreateUser, responses((status = 200, body = User)))]
 pub async fn create_user(State(api): State<AdminApi>, body: Bytes) -> Result<Json<User>> {
     let CreateUser { name, admin, quota_bytes, password } = wire::parse(&body)?;
     let name = name.trim().to_owned();
@@ -31,6 +43,11 @@ pub async fn create_user(State(api): State<AdminApi>, body: Bytes) -> Result<Jso
     Ok(Json(wire::user(api.services.identity.user_by_name(&name).await?)))
 }
 
+/// Change a user
+#[utoipa::path(
+    patch, path = "/users/{name}", request_body = UpdateUser,
+    params(("name" = String, Path, description = "The name of the user.")), responses((status = 200, body = User)),
+)]
 pub async fn update_user(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<User>> {
     let UpdateUser { enabled, quota_bytes, remove_quota, password } = wire::parse(&body)?;
     if remove_quota && quota_bytes.is_some() {
@@ -50,14 +67,22 @@ pub async fn update_user(State(api): State<AdminApi>, Path(name): Path<String>, 
     Ok(Json(wire::user(identity.user_by_name(&name).await?)))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub struct Deletion {
+    /// Whether to delete the user's files and buckets too.
     #[serde(default)]
     with_files: bool,
 }
 
-/// Deletes a user. If the user still has data, the request is refused unless `with_files` is set.
+/// Delete a user
+///
+/// If the user still has data, the request is refused unless `with_files` is set.
+#[utoipa::path(
+    delete, path = "/users/{name}", params(("name" = String, Path, description = "The name of the user."), Deletion),
+    responses((status = 204)),
+)]
 pub async fn delete_user(
     State(api): State<AdminApi>,
     Extension(principal): Extension<Principal>,
@@ -72,7 +97,13 @@ pub async fn delete_user(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Starts the handover, or reports its progress. Clients repeat the request until it has ended.
+/// Hand over a user's files and delete the user
+///
+/// The request starts the handover, or reports its progress. Repeat it until the response has `done` or a `problem`.
+#[utoipa::path(
+    post, path = "/users/{name}/handover", request_body = HandOver,
+    params(("name" = String, Path, description = "The name of the user.")), responses((status = 200, body = Handover)),
+)]
 pub async fn hand_over(
     State(api): State<AdminApi>,
     Extension(principal): Extension<Principal>,
@@ -103,6 +134,8 @@ fn check_not_self(principal: &Principal, name: &str) -> Result<()> {
     }
 }
 
+/// List users
+#[utoipa::path(get, path = "/users", responses((status = 200, body = Users)))]
 pub async fn list_users(State(api): State<AdminApi>) -> Result<Json<Users>> {
     let records = api.services.identity.people().await?;
     Ok(Json(Users { users: records.into_iter().map(wire::user).collect() }))

@@ -1,11 +1,12 @@
 //! Converts records to messages, and request bodies to messages.
 
 use bytes::Bytes;
+use onggi_admin_wire::audit::Audited;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::KeyRights;
+use onggi_observability::access;
 use serde::de::DeserializeOwned;
 
-use crate::audit::Audited;
 use crate::error::{AdminError, Result};
 use crate::message::{Key, User};
 use onggi_services::accounts::identity::KeyEntry;
@@ -15,7 +16,9 @@ use onggi_services::accounts::identity::KeyEntry;
 pub fn parse<T: DeserializeOwned + Audited>(body: &Bytes) -> Result<T> {
     let message: T = serde_json::from_slice(body)
         .map_err(|error| AdminError::invalid(format!("the request body is invalid: {error}")))?;
-    message.add_details();
+    for (name, value) in message.audit_details() {
+        access::add_detail(name, value);
+    }
     Ok(message)
 }
 

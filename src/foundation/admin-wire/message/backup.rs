@@ -2,6 +2,7 @@
 
 use onggi_metadata::id::BlobId;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The most bytes that are read from a blob at once. It is also the size of the blob's files in a backup.
 pub const PIECE_BYTES: u64 = 8 << 20;
@@ -11,21 +12,30 @@ pub const PIECE_BYTES: u64 = 8 << 20;
 /// response.
 pub const PACK_HEAD_BYTES: usize = 40;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What a backup needs to know about the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSource {
+    /// The name of the cluster.
     pub cluster: String,
+    /// When the cluster was created.
     pub founded_ms: u64,
-    /// The time of the backup that is being restored, if a restore is in progress.
+    /// The time of the backup that is being restored, or null if no restore is in progress.
+    #[schema(required)]
     pub restoring_ms: Option<u64>,
+    /// The responding machine's release of Onggi.
     pub release: String,
+    /// The format level of the cluster.
     pub level: u8,
+    /// The check value of the newest master key, which identifies the key without revealing it.
     pub master_key_check: String,
     /// The check values of all master keys that the cluster has had.
     #[serde(default)]
+    #[schema(required)]
     pub known_key_checks: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreBegun {
     /// Whether the records of all users are restored, so that only the last steps are left.
     pub has_accounts: bool,

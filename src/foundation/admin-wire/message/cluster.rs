@@ -1,214 +1,288 @@
-//! Messages about the cluster: nodes, join tokens, placement of groups.
+//! Messages about the cluster: disks, join tokens, placement of groups.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+use crate::audit::{Showable, audited};
+
+/// A request for a join token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
-    /// How long the token is valid. Default: one hour.
+    /// How long the token is valid, at most 7 days. Default: one hour.
     #[serde(default)]
     pub lifetime_seconds: Option<u64>,
+    /// The zone of the machine that joins with the token.
     #[serde(default)]
     pub zone: Option<String>,
 }
 
-/// The token appears in this response only.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateToken { shown: [lifetime_seconds, zone] });
+
+/// A new join token.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedToken {
+    /// The ID with which the token is listed and revoked.
     pub id: String,
+    /// The value for `--join-token`, which appears in this response only.
     pub token: String,
     pub expires_ms: u64,
+    /// The zone of the machine that joins with the token.
+    #[schema(required)]
     pub zone: Option<String>,
-    /// Peer address of the responding node, which the new node connects to.
+    /// The value for `--join`: the peer address of the responding machine.
     pub join: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A join token, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Token {
     pub id: String,
-    /// `unused`, `used` or `expired`.
+    /// One of `unused`, `used` and `expired`.
     pub state: String,
     pub created_ms: u64,
     pub expires_ms: u64,
+    /// The zone of the machine that joins with the token.
+    #[schema(required)]
     pub zone: Option<String>,
+    /// The ID of the disk that joined with the token, or null.
+    #[schema(required)]
     pub used_by: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Tokens {
     pub tokens: Vec<Token>,
 }
 
-/// Fields that are not set stay unchanged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Changes to a disk. Fields that are left out stay unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateNode {
+    /// The failure domain, such as a rack or a room.
     #[serde(default)]
     pub zone: Option<String>,
+    /// The disk's relative share of the data, from 0 to 10000. The normal weight is 100.
     #[serde(default)]
     pub weight: Option<u32>,
-    /// `active`, `draining` or `removed`.
+    /// One of `active`, `draining` and `removed`.
     #[serde(default)]
     pub state: Option<String>,
-    /// Updates all nodes of the host: either all of them change or none.
+    /// Whether to change all disks of this disk's machine. Either all disks change, or none does.
     #[serde(default)]
     pub whole_host: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateNode { shown: [zone, weight, state, whole_host] });
+
+/// One disk of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Node {
-    /// ID of the node, which is one disk.
+    /// The ID of the disk.
     pub id: u64,
-    /// The machine that has this disk. The disks of a machine belong to one process. Replicas of a group are on
-    /// different machines.
+    /// The ID of the machine that has the disk.
     pub host: u64,
+    /// One of `active`, `draining` and `removed`.
     pub state: String,
-    /// Whether the responding node can reach it.
+    /// Whether the responding machine can reach the disk.
     pub up: bool,
+    /// The failure domain, such as a rack or a room.
     pub zone: String,
+    /// The disk's relative share of the data. The normal weight is 100.
     pub weight: u32,
+    /// The release of Onggi on the disk's machine.
     pub release: String,
-    /// How far its clock is ahead of the responding node's clock. Null: unknown.
+    /// How far the clock of the disk's machine is ahead of the responding machine's clock, or null if that is not
+    /// known. Only `GET /cluster` reports it.
     #[serde(default)]
+    #[schema(required)]
     pub clock_ahead_ms: Option<i64>,
+    /// The address at which other machines reach the disk's machine.
     pub peer_address: String,
+    /// The address of the machine's web port.
     pub web_address: String,
+    /// The address of the machine's S3 port.
     pub s3_address: String,
+    /// The identity that is stored in the data directory, in hex digits.
     pub drive: String,
     pub joined_ms: u64,
-    /// Groups with a replica on this node.
+    /// The number of groups that have a replica on the disk.
     pub groups: u64,
-    /// Volumes that have data on this disk, or are being copied to it.
+    /// The number of volumes that have data on the disk, or are being copied to it.
     #[serde(default)]
+    #[schema(required)]
     pub volumes: u64,
-    /// Groups that are getting a replica on this node.
+    /// The number of groups that are getting a replica on the disk.
     pub groups_to_come: u64,
-    /// Groups whose replica is leaving this node.
+    /// The number of groups whose replica is leaving the disk.
     pub groups_to_go: u64,
-    /// Data that this node still has to fetch for new replicas. Null: not known yet.
+    /// The bytes that the disk still has to fetch for new replicas, or null if they are not known yet.
     #[serde(default)]
+    #[schema(required)]
     pub bytes_to_come: Option<u64>,
-    /// Data that other nodes still have to fetch before replicas can leave this node.
+    /// The bytes that other disks still have to fetch before replicas can leave this disk, or null if they are not
+    /// known yet.
     #[serde(default)]
+    #[schema(required)]
     pub bytes_to_go: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Nodes {
     pub nodes: Vec<Node>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The disks and groups of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
+    /// The name of the cluster.
     pub name: String,
-    /// Why the responding node does not accept requests, one sentence each.
+    /// Why the responding machine does not accept requests, one sentence each.
     #[serde(default)]
+    #[schema(required)]
     pub problems: Vec<String>,
-    /// The system group has no quorum, so this is the last known state.
+    /// Whether this is only the last known state, because the system group has no quorum.
     #[serde(default)]
+    #[schema(required)]
     pub outdated: bool,
+    /// The disks.
     pub nodes: Vec<Node>,
-    /// 0 is the system group.
+    /// The groups. Group 0 is the system group.
     pub groups: Vec<ClusterGroup>,
     pub moves: Moves,
 }
 
-/// The nodes that hold a group, and the nodes that should.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The placement of a group's replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterGroup {
     pub id: u32,
+    /// The IDs of the disks that hold a replica.
     pub voters: Vec<u64>,
+    /// The IDs of the disks that should hold a replica.
     pub target: Vec<u64>,
+    /// Whether replicas are being moved to other disks.
     pub moving: bool,
-    /// Replicas on nodes that are up.
+    /// The number of replicas on disks that are up.
     pub up: u64,
-    /// A majority of the replicas is on nodes that are up.
+    /// Whether a majority of the replicas is on disks that are up.
     pub available: bool,
-    /// Replicas that are being copied, or waiting to be.
+    /// The replicas that are being copied, or wait to be copied.
     #[serde(default)]
+    #[schema(required)]
     pub copies: Vec<Copy>,
 }
 
 /// An incomplete replica of a group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Copy {
+    /// The ID of the disk that receives the replica.
     pub node: u64,
-    /// Size of the replica, and how much of it is still to be copied. Null: not known yet.
+    /// The size of the replica, or null if it is not known yet.
+    #[schema(required)]
     pub bytes: Option<u64>,
+    /// The bytes that are still to be copied, or null if they are not known yet.
+    #[schema(required)]
     pub bytes_left: Option<u64>,
 }
 
-/// Replicas that are being moved or waiting to be.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The data that is being moved to other disks, or waits to be moved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Moves {
+    /// The number of groups that still have to move.
     pub groups_left: u64,
-    /// Volumes that are being copied to other disks.
+    /// The number of volumes that are being copied to other disks.
     #[serde(default)]
+    #[schema(required)]
     pub volumes_left: u64,
     /// How many more disks or machines must be up before all volumes can leave the disks that are lost or drained.
     #[serde(default)]
+    #[schema(required)]
     pub disks_missing: u64,
-    /// The data that is still to be moved. Null means not known yet, here and in the following fields.
+    /// The bytes that are still to be moved, or null if they are not known yet.
+    #[schema(required)]
     pub bytes_left: Option<u64>,
+    /// An estimate of the time until all moves end, or null if it is not known yet.
+    #[schema(required)]
     pub seconds_left: Option<u64>,
-    /// Total size of all incomplete replicas.
+    /// The size of all incomplete replicas, or null if it is not known yet.
     #[serde(default)]
+    #[schema(required)]
     pub bytes: Option<u64>,
-    /// Transfer rate of all nodes together.
+    /// The transfer rate of all disks together.
     #[serde(default)]
+    #[schema(required)]
     pub bytes_per_second: u64,
 }
 
 // Messages about groups: the range of users that a group is responsible for, and its load.
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A group that holds the metadata of users and buckets. Its leader and its counts are null if no disk with a replica
+/// could be queried.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OwnersGroup {
     pub id: u32,
-    /// Keys of the first and last owner, 16 hex digits each. A key is a hash of the user's ID, which spreads users
-    /// evenly.
+    /// The first owner key of the group's range, as 16 hex digits. An owner key is a hash, which spreads users evenly
+    /// over the groups.
     pub first: String,
+    /// The last owner key of the group's range, as 16 hex digits.
     pub last: String,
+    /// The IDs of the disks that hold a replica.
     pub voters: Vec<u64>,
+    /// The IDs of the disks that should hold a replica.
     pub target: Vec<u64>,
-    /// Leader that the queried node knows. Null: there is none, or no node with a replica could be queried.
+    /// The ID of the disk that leads the group, or null if no leader is known.
+    #[schema(required)]
     pub leader: Option<u64>,
-    /// The number of users. Null means that no disk with a replica could be queried, here and in the following fields.
+    /// The number of users.
+    #[schema(required)]
     pub users: Option<u64>,
+    /// The number of objects.
+    #[schema(required)]
     pub objects: Option<u64>,
-    /// Object versions, delete markers and uploads.
+    /// The number of object versions, delete markers and uploads.
+    #[schema(required)]
     pub entries: Option<u64>,
+    /// The stored bytes.
+    #[schema(required)]
     pub bytes: Option<u64>,
-    /// Operations of the group's leader in the last minute: changes, and reads for nodes without a replica. Null: the
-    /// leader could not be queried.
+    /// The number of changes, and of reads for disks without a replica, that the leader served in the last minute. It
+    /// is null if the leader could not be queried.
+    #[schema(required)]
     pub operations: Option<u64>,
-    /// The new group of a split in progress.
+    /// The ID of the new group, if a split is in progress.
+    #[schema(required)]
     pub splitting_off: Option<u32>,
-    /// The first 100 buckets in the group that have an owner key of their own, in the order of these keys.
+    /// The first 100 buckets in the group that have an owner key of their own, in the order of their owner keys.
     #[serde(default)]
+    #[schema(required)]
     pub spread_buckets: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OwnersGroups {
     pub groups: Vec<OwnersGroup>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Where to split a group. Send at most one field. By default, the group is split into halves of equal size.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SplitGroup {
-    /// First user of the new group. Default: the middle.
+    /// The name of the first user or team space of the new group.
     #[serde(default)]
     pub at: Option<String>,
-    /// First bucket of the new group, which must be spread; excludes `at` and `by`.
+    /// The name of the first bucket of the new group, which must be a spread bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_bucket: Option<String>,
-    /// How to find the middle; excludes `at`. It is only sent if it is set, because nodes of older releases refuse
-    /// unknown fields.
+    /// How to find the middle of the group.
+    // The field is only sent if it is set, because machines of older releases refuse unknown fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<SplitBy>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+audited!(SplitGroup { shown: [at, at_bucket, by] });
+
+/// Whether the halves have equal size, or had equal load in the last minute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SplitBy {
     /// Split into halves of equal size
@@ -217,8 +291,13 @@ pub enum SplitBy {
     Load,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl Showable for SplitBy {}
+
+/// A split that has begun.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupSplit {
+    /// The ID of the group that is being split.
     pub id: u32,
+    /// The ID of the new group.
     pub new_group: u32,
 }

@@ -1,33 +1,58 @@
 //! Messages about data that cannot be read (`/lost`).
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-#[derive(Debug, Serialize, Deserialize)]
+use crate::audit::audited;
+
+/// One page of the objects and files that cannot be read.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LostPage {
     pub lost: Vec<LostItem>,
-    /// The value to pass as `from` for the next page, unless this page is the last.
+    /// The value to pass as `from` for the next page, or null if this page is the last.
+    #[schema(required)]
     pub next: Option<String>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+/// An object or a file that cannot be read.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LostItem {
+    /// The name of the owner.
     pub user: String,
     pub bucket: String,
     /// The key of an object, or the path of a file.
     pub name: String,
-    /// `object`, `older version`, `file`, `older revision` or `in the trash`.
+    /// One of `object`, `older version`, `file`, `older revision` and `in the trash`.
     pub kind: String,
     /// The version ID, if the item is an older version.
+    #[schema(required)]
     pub version: Option<String>,
     pub bytes: u64,
 }
 
-/// One step of declaring data lost. The response is the request for the next step, or null after the last step.
-#[derive(Debug, Serialize, Deserialize)]
+/// One step of declaring data lost. Send only `nodes` in the first step.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareLost {
+    /// The IDs of the disks that are lost.
     pub nodes: Vec<u64>,
+    /// The value from the response to the previous step.
     #[serde(default)]
     pub at_node: u64,
+    /// The value from the response to the previous step.
+    pub after_blob: Option<String>,
+}
+
+audited!(DeclareLost { shown: [nodes, at_node, after_blob] });
+
+/// The request to send for the next step of declaring data lost.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct NextDeclareLost {
+    /// The IDs of the disks that are lost.
+    pub nodes: Vec<u64>,
+    /// The disk at which the next step continues.
+    pub at_node: u64,
+    /// The blob after which the next step continues.
+    #[schema(required)]
     pub after_blob: Option<String>,
 }

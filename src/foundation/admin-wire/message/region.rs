@@ -1,49 +1,75 @@
 //! Messages about other regions.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+use crate::audit::{Audited, Details, Showable, audited, redacted, shown, url_host};
+
+/// A request for a region token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateRegionToken {
-    /// How long the token is valid. Default: one hour.
+    /// How long the token is valid, at most 7 days. Default: one hour.
     #[serde(default)]
     pub lifetime_seconds: Option<u64>,
 }
 
-/// The token appears in this response only.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateRegionToken { shown: [lifetime_seconds] });
+
+/// A new region token, with which another cluster connects to this cluster.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedRegionToken {
     pub id: String,
+    /// The token, which appears in this response only.
     pub token: String,
     pub expires_ms: u64,
-    /// Web address of the responding node.
+    /// The web address of the responding machine.
     pub url: String,
 }
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Another cluster to connect to.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddRegion {
-    /// Name of the other region in the rules of this cluster.
+    /// The name of the other region in the replication rules of this cluster.
     pub name: String,
-    /// URLs of the form `https://HOST:PORT`.
+    /// The web addresses of the other region, in the form `https://HOST:PORT`.
     pub urls: Vec<String>,
+    /// A region token that the other region has created.
     pub token: String,
-    /// Name of this cluster in the other region. Default: its own name.
+    /// The name of this cluster in the other region. Default: the name of this cluster.
     #[serde(default)]
     pub own_name: Option<String>,
-    /// URLs at which the other region reaches this cluster. Default: the web addresses of its nodes.
+    /// The URLs at which the other region reaches this cluster. Default: the web addresses of this cluster's machines.
     #[serde(default)]
     pub reachable_at: Vec<String>,
 }
 
-/// Fields that are not set stay unchanged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+impl Audited for AddRegion {
+    fn audit_details(&self) -> Details {
+        let Self { name, urls, token, own_name, reachable_at } = self;
+        let hosts = |urls: &[String]| urls.iter().map(|url| url_host(url)).collect();
+        vec![
+            ("name", shown(name)),
+            ("hosts", hosts(urls)),
+            ("token", redacted(token)),
+            ("own_name", shown(own_name)),
+            ("own_hosts", hosts(reachable_at)),
+        ]
+    }
+}
+
+/// Changes to a region. Fields that are left out stay unchanged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateRegion {
+    /// Whether replication to the region is paused.
     #[serde(default)]
     pub paused: Option<bool>,
+    /// The bandwidth limit for all machines together, at least 65536.
     #[serde(default)]
     pub bytes_per_second: Option<u64>,
+    /// Whether to remove the bandwidth limit.
     #[serde(default)]
     pub remove_limit: bool,
     /// The direction in which accounts are mirrored. Sending the current value again starts a full comparison.
@@ -51,8 +77,11 @@ pub struct UpdateRegion {
     pub accounts: Option<AccountsDirection>,
 }
 
-/// Direction in which users, their access keys and the settings of their buckets are mirrored.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateRegion { shown: [paused, bytes_per_second, remove_limit, accounts] });
+
+/// The direction in which users, their access keys and the settings of their buckets are mirrored. `send` is from this
+/// cluster to the other region, and `take` is the reverse.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AccountsDirection {
     #[default]
@@ -62,98 +91,129 @@ pub enum AccountsDirection {
     Both,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl Showable for AccountsDirection {}
+
+/// Another cluster that is connected to this cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Region {
     pub name: String,
-    /// ID of the cluster.
+    /// The ID of the other cluster.
     pub cluster: String,
+    /// The web addresses of the region.
     pub urls: Vec<String>,
+    /// Whether replication to the region is paused.
     pub paused: bool,
-    /// Limit for all nodes together.
+    /// The bandwidth limit for all machines together, or null if there is no limit.
+    #[schema(required)]
     pub bytes_per_second: Option<u64>,
     pub added_ms: u64,
-    /// Whether the region responded to a request of this node just now.
+    /// Whether the region has just answered a request of the responding machine.
     pub reached: bool,
-    /// Why the region cannot be reached.
+    /// Why the region cannot be reached, or null.
+    #[schema(required)]
     pub problem: Option<String>,
     #[serde(default)]
+    #[schema(required)]
     pub accounts: Accounts,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of mirroring users to a region.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Accounts {
     pub way: AccountsDirection,
     /// Whether the region has received all changes to the users of this cluster.
     pub in_step: bool,
-    /// Why the region refuses users.
+    /// Why the region refuses users, or null.
+    #[schema(required)]
     pub problem: Option<String>,
-    /// Users that the region did not accept, or not with all keys; at most the first hundred.
+    /// The first 100 users that the region did not accept, or did not accept with all keys.
     pub left_out: Vec<LeftOut>,
+    /// The number of all users that were left out.
     pub left_out_count: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A user that a region did not accept completely.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeftOut {
     pub user: String,
     pub reason: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Regions {
     pub regions: Vec<Region>,
 }
 
 // Messages about outboxes: what buckets still have to send to their replication destinations.
 
-/// State of one replication rule of a bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of one replication rule of a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Outbox {
+    /// The name of the user who owns the bucket.
     pub owner: String,
+    /// The name of the source bucket.
     pub bucket: String,
+    /// The ID of the rule in the bucket's replication configuration.
     #[serde(default)]
+    #[schema(required)]
     pub rule: String,
-    /// IDs of the bucket and the rule in the labels of metrics.
+    /// The number of the bucket in the labels of metrics.
     #[serde(default)]
+    #[schema(required)]
     pub bucket_number: String,
+    /// The number of the rule in the labels of metrics.
     #[serde(default)]
+    #[schema(required)]
     pub rule_number: u32,
-    /// Empty: the destination is a bucket of this cluster.
+    /// The region of the destination. It is empty if the destination is a bucket of this cluster.
     pub region: String,
+    /// The name of the destination bucket.
     pub destination: String,
+    /// The number of versions that wait to be sent.
     pub versions_behind: u64,
     /// The largest value of `versions_behind` since the destination was last up to date.
     #[serde(default)]
+    #[schema(required)]
     pub versions_behind_max: u64,
+    /// The size of the versions that wait to be sent.
     pub bytes_behind: u64,
-    /// Age of the oldest change that the destination lacks. 0: it is up to date.
+    /// The age of the oldest change that the destination lacks, or 0 if the destination is up to date.
     pub lag_seconds: u64,
-    /// Why the destination refuses objects. Empty: it accepts them.
+    /// Why the destination refuses objects. It is empty if the destination accepts them.
     pub refusal: String,
-    /// Why the destination is not known to be up to date, although nothing waits for it. Otherwise empty.
+    /// Why the destination is not known to be up to date, although nothing waits to be sent. It is empty otherwise.
     #[serde(default)]
+    #[schema(required)]
     pub unverified: String,
-    /// Why the destination does not have the bucket's policy, and what applies there instead. Otherwise empty.
+    /// Why the destination does not have the bucket's policy, and what applies there instead. It is empty otherwise.
     #[serde(default)]
+    #[schema(required)]
     pub policy_problem: String,
-    /// Progress of sending versions older than the rules. Null: no resync is running.
+    /// The progress of sending versions that are older than the rule, or null if no resync is running.
+    #[schema(required)]
     pub resync: Option<Resync>,
+    /// The number of versions that failed permanently.
     pub dead_letters: u64,
-    /// The oldest dead letters.
+    /// The oldest of the versions that failed permanently.
     pub letters: Vec<DeadLetter>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The progress of sending all versions of a bucket again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Resync {
     pub begun_ms: u64,
+    /// The number of versions that the resync has visited.
     pub versions_seen: u64,
+    /// The number of versions in the bucket.
     pub versions: u64,
-    /// The resync began by itself, because the destination was deleted or rolled back.
+    /// Whether the resync began by itself, because the destination was deleted or rolled back.
     #[serde(default)]
+    #[schema(required)]
     pub is_repair: bool,
 }
 
 /// A version that failed permanently and is not retried.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeadLetter {
     pub key: String,
     pub version_id: String,
@@ -161,121 +221,158 @@ pub struct DeadLetter {
     pub given_up_ms: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Everything that waits to be replicated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Outboxes {
     pub outboxes: Vec<Outbox>,
     #[serde(default)]
+    #[schema(required)]
     pub drives: RegionDrives,
-    /// Regions that do not accept all users of this cluster.
+    /// The regions that do not accept all users of this cluster.
     #[serde(default)]
+    #[schema(required)]
     pub accounts: Vec<AccountProblems>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A region that does not accept all users of this cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountProblems {
     pub region: String,
     #[serde(flatten)]
     pub accounts: Accounts,
 }
 
-/// Drives that are mirrored to other regions.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The drives that are mirrored to other regions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionDrives {
-    /// Number of drives that are up to date.
+    /// The number of drives that are up to date.
     pub in_step: u64,
+    /// The drives that are not up to date.
     pub behind: Vec<RegionDrive>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A drive that is not up to date in a region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionDrive {
+    /// The name of the drive's owner.
     pub user: String,
     pub region: String,
-    /// Why the drive cannot be mirrored at all. Otherwise empty.
+    /// Why the drive cannot be mirrored at all. It is empty otherwise.
     #[serde(default)]
+    #[schema(required)]
     pub refusal: String,
-    /// Files that cannot be mirrored, at most the first thousand.
+    /// The first 1000 files that cannot be mirrored.
     pub problems: Vec<DriveProblem>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A file that cannot be mirrored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DriveProblem {
-    /// Path in this region. Empty: the file exists in the other region only.
+    /// The path in this region. It is empty if the file exists only in the other region.
     pub path: String,
     pub reason: String,
 }
 
-/// Sends versions of a bucket again.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to send versions of a bucket again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SendAgain {
-    /// Limits the request to this region. Empty: destinations in this cluster. Default: all destinations.
+    /// Limits the request to the destinations in this region. An empty name means this cluster. Default: all
+    /// destinations.
     #[serde(default)]
     pub region: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(SendAgain { shown: [region] });
+
+/// The result of a request to send versions again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SentAgain {
+    /// The number of destinations that the request applies to.
     pub destinations: usize,
 }
 
-/// Requests one page of the comparison of a bucket with one of its destinations.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for one page of the comparison of a bucket with one of its destinations.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CompareOutbox {
+    /// The region of the destination. An empty name means this cluster.
     pub region: String,
+    /// The name of the destination bucket.
     pub destination: String,
-    /// `next` of the previous page. Default: the beginning.
+    /// The `next` of the previous page. Default: the first page.
     #[serde(default)]
     pub after: Option<ObjectVersion>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A comparison changes nothing.
+impl Audited for CompareOutbox {
+    fn audit_details(&self) -> Details {
+        Vec::new()
+    }
+}
+
+/// One version of an object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectVersion {
     pub key: String,
     pub version_id: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// One page of the comparison of a bucket with one of its destinations.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComparedOutbox {
-    /// Versions of the bucket that were compared.
+    /// The number of the bucket's versions that were compared.
     pub versions_seen: u64,
-    /// Versions that the rules replicate but the destination lacks.
+    /// The versions that the rules replicate but the destination lacks.
     pub missing: Vec<ObjectVersion>,
-    /// Versions that only the destination has.
+    /// The versions that only the destination has.
     pub extra: Vec<ObjectVersion>,
-    /// Versions whose size or ETag differs at the destination, or whose tags are older there.
+    /// The versions whose size or ETag differs at the destination, or whose tags are older there.
     pub different: Vec<ObjectVersion>,
-    /// Start of the next page. Null: this was the last one.
+    /// The value to send as `after` for the next page, or null if this page is the last.
+    #[schema(required)]
     pub next: Option<ObjectVersion>,
 }
 
-/// Adds a notification target. An existing target of the same name gets the new address and token.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A webhook that receives the events of buckets.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddNotificationTarget {
+    /// The name of the target: 1 to 64 letters, digits, `-` or `_`.
     pub name: String,
+    /// The URL to which events are sent.
     pub url: String,
-    /// Bearer token that is sent to the target.
+    /// A bearer token that is sent with each event.
     #[serde(default)]
     pub token: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl Audited for AddNotificationTarget {
+    fn audit_details(&self) -> Details {
+        let Self { name, url, token } = self;
+        vec![("name", shown(name)), ("host", shown(&url_host(url))), ("token", redacted(token))]
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotificationTargets {
     pub targets: Vec<NotificationTarget>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A webhook that receives the events of buckets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotificationTarget {
     pub name: String,
-    /// ARN that refers to the target in the notification rules of buckets.
+    /// The ARN that refers to the target in the notification rules of buckets.
     pub arn: String,
     pub url: String,
-    /// Events that are still to be delivered.
+    /// The number of events that are still to be delivered.
     pub waiting: u64,
-    /// Events that were discarded because too many were waiting.
+    /// The number of events that were discarded because too many were waiting.
     pub dropped: u64,
-    /// Why events are not delivered, or not all of them.
+    /// Why some or all events are not delivered, or null.
+    #[schema(required)]
     pub problem: Option<String>,
 }

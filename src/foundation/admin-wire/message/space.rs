@@ -1,38 +1,53 @@
 //! Messages about team spaces.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+use crate::audit::{Showable, audited};
+
+/// A new team space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateSpace {
     pub name: String,
+    /// The most bytes that the space may hold. Default: no limit.
     pub quota_bytes: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(CreateSpace { shown: [name, quota_bytes] });
+
+/// A change to a team space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateSpace {
-    /// The new quota. `None` removes the quota.
+    /// The new quota. If it is null or left out, the quota is removed.
     pub quota_bytes: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(UpdateSpace { shown: [quota_bytes] });
+
+/// A team space, which is a drive that belongs to no single user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Space {
     pub id: u64,
     pub name: String,
-    /// False if the deletion of the space was interrupted.
+    /// It is false if the deletion of the space was interrupted.
     pub enabled: bool,
+    /// The most bytes that the space may hold, or null if there is no limit.
+    #[schema(required)]
     pub quota_bytes: Option<u64>,
+    /// The bytes that count towards the quota.
     pub used_bytes: u64,
     pub created_ms: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Spaces {
     pub spaces: Vec<Space>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What a member may do in a space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SpaceRole {
     Viewer,
@@ -40,17 +55,35 @@ pub enum SpaceRole {
     Manager,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl Showable for SpaceRole {}
+
+/// A new member of a space, or the new role of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct SpaceMember {
+pub struct SetSpaceMember {
+    /// The name of the user or team.
     pub name: String,
-    /// Whether `name` names a team instead of a user.
+    /// Whether `name` names a team instead of a user. Default: false.
     #[serde(default)]
     pub team: bool,
     pub role: SpaceRole,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+audited!(SetSpaceMember { shown: [name, team, role] });
+
+/// A member of a space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceMember {
+    /// The name of the user or team.
+    pub name: String,
+    /// Whether `name` names a team instead of a user.
+    #[serde(default)]
+    #[schema(required)]
+    pub team: bool,
+    pub role: SpaceRole,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpaceMembers {
     pub members: Vec<SpaceMember>,
 }

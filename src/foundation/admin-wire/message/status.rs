@@ -1,0 +1,223 @@
+//! Messages about the state of one machine and its disks.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::message::hosts::Alarm;
+
+/// The state of one machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Status {
+    /// The machine's release of Onggi.
+    pub version: String,
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The ID of the disk that responds.
+    pub node: u64,
+    /// The time since the machine's process started.
+    pub uptime_seconds: u64,
+    /// Whether the machine accepts requests.
+    pub ready: bool,
+    /// Why the machine does not accept requests, one sentence each.
+    pub problems: Vec<String>,
+    /// Problems that need attention although the machine accepts requests, one sentence each.
+    #[serde(default)]
+    #[schema(required)]
+    pub warnings: Vec<String>,
+    /// The disks that are out of service, one sentence each. The machine may still be ready.
+    #[serde(default)]
+    #[schema(required)]
+    pub failures: Vec<String>,
+    /// The first data directory.
+    pub data_dir: String,
+    /// The free space of all disks of the machine together.
+    pub drive: DiskState,
+    /// The Raft groups on the disk that responds.
+    pub groups: Vec<Group>,
+    /// The object data of all disks of the machine together.
+    pub chunks: Chunks,
+    /// The disks of the machine.
+    #[serde(default)]
+    #[schema(required)]
+    pub drives: Vec<LocalDisk>,
+    #[serde(default)]
+    #[schema(required)]
+    pub repair: Repair,
+    #[serde(default)]
+    #[schema(required)]
+    pub scrub: Scrub,
+    #[serde(default)]
+    #[schema(required)]
+    pub sweep: Sweep,
+    /// Whether repair is paused because too many disks are down at once. Only the machine that leads the system group
+    /// knows this.
+    #[serde(default)]
+    #[schema(required)]
+    pub repair_is_held: bool,
+    #[serde(default)]
+    #[schema(required)]
+    pub safety: Safety,
+    /// The alarms that the machine raises.
+    #[serde(default)]
+    #[schema(required)]
+    pub alarms: Vec<Alarm>,
+}
+
+/// How many failures the cluster would survive at this moment, with nothing lost and everything still working.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Safety {
+    /// The number of disks that may fail, whichever disks they are.
+    pub disks_may_fail: u64,
+    /// The number of machines that may fail, whichever machines they are.
+    pub hosts_may_fail: u64,
+    /// The number of failures that the cluster aims to survive: of machines if there are three or more, and otherwise
+    /// of disks. Release 0.2.0 does not report it.
+    #[serde(default)]
+    #[schema(required)]
+    pub failures_to_tolerate: u64,
+    /// The number of volumes that are being copied to other disks.
+    pub volumes_moving: u64,
+    /// An estimate of the bytes that are still to be copied.
+    pub bytes_moving: u64,
+    /// An estimate of the time until the copying ends.
+    pub seconds_left: u64,
+    /// The number of volumes that cannot be read, because all of their disks are down.
+    pub volumes_away: u64,
+    /// The bytes that users can still store in large objects.
+    pub room_bytes: u64,
+    /// How new large objects are stored, such as `2 copies` or `3+2 shards`.
+    pub code: String,
+}
+
+/// One disk of a machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LocalDisk {
+    /// The ID of the disk.
+    pub node: u64,
+    /// The data directory of the disk.
+    pub data_dir: String,
+    /// The kind of disk: `hdd`, `ssd`, `metadata` or `unknown`. It is empty if an earlier release responds.
+    #[serde(default)]
+    #[schema(required)]
+    pub kind: String,
+    /// Why the disk is out of service, or null if it is in service.
+    #[schema(required)]
+    pub failure: Option<String>,
+    /// The free space of the disk.
+    pub drive: DiskState,
+    /// The number of groups that have a replica on the disk.
+    pub groups: u64,
+    /// The number of groups that the disk leads.
+    pub groups_led: u64,
+    pub chunks: Chunks,
+}
+
+/// Free disk space. When it runs low, new objects are refused first and deletes last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DiskState {
+    pub free_bytes: u64,
+    /// Whether there is enough space for new objects.
+    pub takes_objects: bool,
+    /// Whether there is enough space for deletes.
+    pub takes_deletes: bool,
+}
+
+/// The replica of a Raft group on one disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Group {
+    pub id: u32,
+    /// The ID of the disk that leads the group, or null if no leader is known.
+    #[schema(required)]
+    pub leader: Option<u64>,
+    /// The current Raft term.
+    pub term: u64,
+    /// The index of the last log entry that was applied.
+    #[schema(required)]
+    pub applied_index: Option<u64>,
+    /// The index of the last entry in the log.
+    #[schema(required)]
+    pub last_log_index: Option<u64>,
+    /// Why the replica has stopped, or null if it works.
+    #[schema(required)]
+    pub failure: Option<String>,
+}
+
+/// The object data on a disk, which is stored as chunks in append-only files called extents.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Chunks {
+    /// The number of extents.
+    pub extents: u64,
+    /// The number of chunks.
+    pub chunks: u64,
+    /// The size of the chunks that are in use.
+    pub live_bytes: u64,
+    /// The size of deleted chunks whose space has not been given back yet.
+    pub dead_bytes: u64,
+    /// The number of chunks that are known to be damaged.
+    pub damaged_chunks: u64,
+}
+
+/// Repair fetches missing or damaged chunks from other disks. Its counters begin at 0 when the machine's process
+/// starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Repair {
+    /// The number of blobs and chunks that wait to be checked.
+    pub queued: u64,
+    /// The number of blobs that were found missing and have not been fetched yet.
+    pub blobs_left: u64,
+    /// The size of the missing blobs.
+    pub bytes_left: u64,
+    /// The average speed of repair in the last few seconds.
+    pub bytes_per_second: u64,
+    /// The number of chunks that were fetched.
+    pub repaired_chunks: u64,
+    /// The size of the chunks that were fetched.
+    pub repaired_bytes: u64,
+    /// The number of completed comparisons of a group's records with the local chunks.
+    pub passes: u64,
+    /// The number of blobs that were postponed to the next comparison after repeated failures.
+    pub given_up: u64,
+    /// The number of attempts that found no intact copy on any disk.
+    pub unrepairable: u64,
+    /// The number of replicas that were skipped by writes through this machine.
+    pub dropped_replicas: u64,
+    /// The number of reads that found the local copy damaged or missing, and another copy intact.
+    pub bad_local_reads: u64,
+}
+
+/// The sweep frees chunks that no object references. Its counters begin at 0 when the machine's process starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Sweep {
+    /// The number of blobs that were freed because their last reference was removed.
+    pub freed: u64,
+    /// The number of blobs that were freed because a comparison found no reference to them.
+    pub orphans: u64,
+    /// The number of blobs that were kept because their group could not be queried.
+    pub undecided: u64,
+    /// The number of completed comparisons of all local chunks with the references to them.
+    #[serde(default)]
+    #[schema(required)]
+    pub passes: u64,
+    /// The number of blobs that wait for the end of their grace period.
+    pub waiting: u64,
+}
+
+/// The current or the last scrub, for all disks of a machine together. A scrub reads all object data and verifies its
+/// checksums.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Scrub {
+    /// Whether a scrub is running.
+    pub running: bool,
+    /// When the scrub began, or 0 if there was no scrub.
+    pub started_ms: u64,
+    /// When a scrub last finished, or 0.
+    pub finished_ms: u64,
+    /// The number of data files that have been verified.
+    pub extents_done: u64,
+    /// The number of data files to verify.
+    pub extents_total: u64,
+    /// The bytes that have been verified.
+    pub bytes: u64,
+    /// The number of errors that were found.
+    pub errors: u64,
+}
