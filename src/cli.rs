@@ -49,16 +49,16 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a node
+    /// Start the server on this machine
     Server(server::ServerArguments),
-    /// Administer a cluster: users, access keys, buckets, nodes and status
+    /// Administer a cluster: users, access keys, buckets, disks and status
     Admin(admin::AdminArguments),
     /// Work with the files in your drive: upload, download, sync and share
     Drive(onggi_drive_client::DriveArguments),
-    /// Recover stopped nodes: restore groups that permanently lost their majority, or reset the root credentials
+    /// Recover a stopped cluster: restore groups that permanently lost their majority, or reset the root credentials
     #[command(subcommand)]
     Recover(recover::RecoverCommand),
-    /// Check a configuration without starting a node
+    /// Check a configuration without starting the server
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Print the reference of all settings (docs/reference/configuration.md)
@@ -72,7 +72,7 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Check the settings and the files that they name; takes the options of `onggi server`
+    /// Check the settings and the files that they name. This command takes the same options as `onggi server`
     Check(server::ServerArguments),
 }
 

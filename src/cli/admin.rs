@@ -44,12 +44,13 @@ enum Noun {
     Bucket(bucket::BucketCommand),
     /// Create and update the users, teams, keys and buckets that a file declares
     Apply(apply::ApplyArguments),
-    /// List the limits on requests and bytes per second; `limit` of `user`, `key` and `bucket` sets them
+    /// List the limits on requests and bytes per second. To set a limit, use `user limit`, `key limit` or `bucket
+    /// limit`
     Limits,
-    /// Copy the buckets of another S3 store or of MinIO's directories, with all versions; repeat it until you switch
-    /// over
+    /// Copy buckets with all versions from another S3 store or from MinIO's directories. Repeat the command until you
+    /// switch over
     Import(onggi_import::ImportArguments),
-    /// Delete MinIO's files to free their space after Onggi has taken over their data; MinIO cannot be used again
+    /// Delete MinIO's files to free their space after Onggi has taken over their data. MinIO cannot be used afterwards
     RemoveMinioFiles(onggi_minio::RemoveArguments),
     /// Back up everything to a folder or an S3 store, and restore it into a new cluster
     #[command(subcommand)]
@@ -65,10 +66,10 @@ enum Noun {
     /// List and split Raft groups, each of which stores the metadata of a range of users
     #[command(subcommand)]
     Group(group::GroupCommand),
-    /// Manage the nodes of the cluster
-    #[command(subcommand)]
+    /// Manage the disks and machines of the cluster
+    #[command(subcommand, visible_alias = "disk")]
     Node(node::NodeCommand),
-    /// Manage the tokens that let new nodes join the cluster
+    /// Manage the tokens that let new machines join the cluster
     #[command(subcommand)]
     Token(token::TokenCommand),
     /// Manage regions: other clusters that buckets and drives are replicated to
@@ -80,9 +81,9 @@ enum Noun {
     /// Invite people, set their mail addresses, and check that mail is sent
     #[command(subcommand)]
     Mail(mail::MailCommand),
-    /// Show the status of the node
+    /// Show the status of a machine and its disks
     Status,
-    /// Verify all data on the node's disk, to find damage early
+    /// Verify all data on a machine's disks, to find damage early
     #[command(subcommand)]
     Scrub(scrub::ScrubCommand),
     /// Change the master key

@@ -12,9 +12,9 @@ use onggi_formats::text::counted;
 
 #[derive(Debug, Args)]
 pub struct ApplyArguments {
-    /// The TOML document; the files and variables that it names are read on this machine
+    /// TOML file to apply. The files and variables that it names are read on this machine
     file: PathBuf,
-    /// Show what would change, and change nothing
+    /// Show what would change, without changing anything
     #[arg(long)]
     dry_run: bool,
 }

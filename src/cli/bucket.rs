@@ -23,7 +23,7 @@ pub enum BucketCommand {
         name: String,
         #[arg(long, value_name = "USER")]
         owner: String,
-        /// Region that is reported to S3 clients as the bucket's location [default: the node's region]
+        /// Region that is reported to S3 clients as the bucket's location [default: the server's region]
         #[arg(long, value_name = "REGION", default_value = "")]
         location: String,
         /// Enable Object Lock for the bucket; it cannot be disabled later
@@ -43,7 +43,7 @@ pub enum BucketCommand {
         #[command(flatten)]
         rates: limit::Rates,
     },
-    /// Delete a bucket; fails if the bucket is not empty
+    /// Delete a bucket. The bucket must be empty, unless you add --with-objects
     Delete {
         name: String,
         /// Also delete all objects in the bucket, with all of their versions

@@ -1,6 +1,6 @@
 //! Checks that the command line is defined consistently and has every flag that the configuration refers to.
 
-use clap::CommandFactory;
+use clap::{CommandFactory, Parser};
 
 use super::{Cli, with_aliases};
 use onggi_config::Config;
@@ -21,6 +21,18 @@ fn words_of_other_tools_are_understood() {
         let matches = with_aliases(Cli::command()).get_matches_from(format!("onggi {typed}").split(' '));
         let names = std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
         assert_eq!(names.map(|(name, _)| name).collect::<Vec<_>>().join(" "), meant);
+    }
+}
+
+#[test]
+fn disk_and_machine_are_aliases_of_the_released_words() {
+    for (typed, meant) in [
+        ("onggi admin disk drain 3 --machine", "onggi admin node drain 3 --host"),
+        ("onggi admin disk remove 3 --machine", "onggi admin node remove 3 --host"),
+        ("onggi server --replace-disk /srv/a", "onggi server --replace-drive /srv/a"),
+    ] {
+        let parsed = |line: &str| format!("{:?}", Cli::try_parse_from(line.split(' ')).unwrap());
+        assert_eq!(parsed(typed), parsed(meant));
     }
 }
 

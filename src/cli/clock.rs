@@ -9,7 +9,8 @@ use onggi_cli_support::output;
 
 #[derive(Debug, Subcommand)]
 pub enum ClockCommand {
-    /// Trust the machine's clock after a jump; data that has expired by this clock is deleted, and locks end by it
+    /// Trust the machine's clock after a jump. From then on, this clock decides which data has expired and is deleted,
+    /// and which locks have ended
     Confirm,
 }
 

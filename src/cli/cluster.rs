@@ -21,13 +21,13 @@ const COPIES_SHOWN_MAX: usize = 8;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the nodes, groups with missing copies, and data that is being moved
+    /// Show the disks, the groups with missing copies, and the data that is being moved
     Status {
         /// Refresh every two seconds, until interrupted with Ctrl-C
         #[arg(long)]
         watch: bool,
     },
-    /// Show how much data is left to move until the cluster is balanced; it rebalances automatically
+    /// Show how much data is left to move until the cluster is balanced. The cluster rebalances automatically
     Rebalance {
         /// Wait until the cluster is balanced
         #[arg(long)]

@@ -10,7 +10,7 @@ use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum EncryptionKeyCommand {
-    /// Create a key, which requests and buckets name as their KMS key id
+    /// Create a key. Requests and buckets use its name as their KMS key ID
     Create {
         name: String,
         /// Let only the buckets of this user use the key
@@ -22,13 +22,14 @@ pub enum EncryptionKeyCommand {
     },
     /// List the keys
     List,
-    /// Add a version for new objects; older objects stay readable
+    /// Add a new version of a key, which encrypts new objects. Older objects stay readable
     Rotate { name: String },
     /// Refuse reads and writes of the objects that are encrypted with a key
     Disable { name: String },
-    /// Allow reads and writes of these objects again
+    /// Allow reads and writes of the objects that are encrypted with a disabled key again
     Enable { name: String },
-    /// Delete a disabled key that no locked version needs; its objects can never be read again
+    /// Delete a disabled key that no locked object version needs. Objects that are encrypted with the key can never be
+    /// read again
     Delete { name: String },
 }
 

@@ -14,18 +14,19 @@ const POLLS_MAX: usize = 150;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List all groups with their nodes, users and size
+    /// List all groups with their disks, users and size
     List,
-    /// Split a group in two while it is in use; users and buckets from the middle on, or from --at on, move to the new group
+    /// Split a group in two while it is in use. The second half of its users and buckets moves to the new group, unless
+    /// --at or --at-bucket says where to split
     Split {
         id: u32,
         /// First user of the new group
         #[arg(long, value_name = "USER")]
         at: Option<String>,
-        /// First bucket of the new group; it must be spread
+        /// First bucket of the new group. It must be a spread bucket (see the setting `cluster.spread_buckets`)
         #[arg(long, value_name = "BUCKET", conflicts_with_all = ["at", "by"])]
         at_bucket: Option<String>,
-        /// Measure by which the middle is found [default: size]
+        /// What the two halves should have in equal parts [default: size]
         #[arg(long, value_name = "WHAT", conflicts_with = "at")]
         by: Option<SplitBy>,
     },

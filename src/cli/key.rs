@@ -25,7 +25,7 @@ pub enum KeyCommand {
         /// Description of what the key is used for
         #[arg(long, default_value = "")]
         description: String,
-        /// Limit the key to a bucket; can be repeated
+        /// Limit the key to this bucket; may be repeated
         #[arg(long = "bucket", value_name = "NAME")]
         buckets: Vec<String>,
         /// Limit the key to object keys that begin with this text
@@ -34,7 +34,7 @@ pub enum KeyCommand {
         /// Limit the key to reading
         #[arg(long)]
         read_only: bool,
-        /// Let a policy decide what the key may do; `-` reads standard input
+        /// File with a policy that decides what the key may do. Use `-` for standard input
         #[arg(long, value_name = "FILE", conflicts_with_all = ["buckets", "prefix", "read_only"])]
         policy: Option<PathBuf>,
         /// When the key expires: a time from now (`12h`, `90d`) or a date (`2030-01-31`: the end of that day in UTC)

@@ -10,16 +10,18 @@ use onggi_cli_support::output;
 
 #[derive(Debug, Subcommand)]
 pub enum LdapCommand {
-    /// Test each server, and look a person up; fails if a server does not work or the person would not get in
+    /// Test each LDAP server, and look up a person. The command fails if a server does not work or the person could not
+    /// sign in
     Check {
-        /// The name as it is typed to sign in
+        /// Name that the person types to sign in
         user: Option<String>,
     },
-    /// Give a user, with all files and keys, to a person of the directory, such as one whose entry was created again
+    /// Link a user, with all files and keys, to a person in the directory, for example after the person's entry was
+    /// recreated
     Link {
-        /// The user here
+        /// Name of the user in Onggi
         user: String,
-        /// The person's name in the directory, if it differs
+        /// Name of the person in the directory, if it differs from the user's name
         name: Option<String>,
     },
 }

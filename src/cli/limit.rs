@@ -16,10 +16,10 @@ const PATH: &str = "/rate-limits";
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct Rates {
-    /// Requests per second on each machine, or `none`
+    /// Maximum number of requests per second on each machine, or `none`
     #[arg(long, value_name = "COUNT", value_parser = parse_count)]
     requests: Option<Rate>,
-    /// Bytes per second on each machine, uploads and downloads together, like `50MiB`, or `none`
+    /// Maximum bytes per second on each machine for uploads and downloads together, like `50MiB`, or `none`
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     bytes: Option<Rate>,
 }

@@ -14,12 +14,12 @@ use onggi_formats::text::counted;
 pub enum LostCommand {
     /// List the objects and files whose data is not on the disks that are up
     List,
-    /// Declare lost the data that only these disks had, so that the disks can be removed
+    /// Give up the data that was stored only on the named disks, so that the disks can be removed
     Declare {
         /// Numbers of all disks that will never come back
         #[arg(required = true, value_name = "NODE", value_delimiter = ',')]
         nodes: Vec<u64>,
-        /// Confirms that these bytes stay lost, even if a disk comes back
+        /// Confirm that the data stays lost, even if one of the disks comes back
         #[arg(long)]
         accept_loss: bool,
     },

@@ -11,14 +11,15 @@ use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum MailCommand {
-    /// Show what waits in the outbox, and what the mail server has refused
+    /// Show the messages that wait in the outbox, and those that the mail server has refused
     Status,
-    /// Send a mail at once, and show why if it fails
+    /// Send a test message immediately, and show the reason if it fails
     Test { address: String },
-    /// Create a user, and mail a link that sets the password; without a mail server, print the link
+    /// Create a user, and mail them a link to set their password. If no mail server is configured, the link is printed
     Invite {
         address: String,
-        /// Name of the user; repeat the command with it to replace an open invitation [default: the address]
+        /// Name of the user. To replace an open invitation, repeat the command with the same name [default: the
+        /// address]
         #[arg(long)]
         name: Option<String>,
         /// Allow the user to use the admin API
@@ -31,7 +32,7 @@ pub enum MailCommand {
         #[arg(long, value_parser = ["en", "ko"])]
         language: Option<String>,
     },
-    /// Show or set the address of a user
+    /// Show or set the mail address of a user
     Address {
         name: String,
         /// The new address, or `none`

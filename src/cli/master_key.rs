@@ -17,10 +17,10 @@ const KEY_PROPAGATION_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub enum MasterKeyCommand {
-    /// Give all machines a new master key. It overwrites the old key on their disks, so keep a copy of the old key for
-    /// earlier backups
+    /// Give all machines a new master key. The new key overwrites the old key on their disks, so keep a copy of the old
+    /// key for earlier backups
     Change {
-        /// The file with the new key, 64 hex digits. If it does not exist, a random key is written there
+        /// File with the new key, as 64 hex digits. If the file does not exist, it is created with a random key
         file: PathBuf,
     },
     /// Retire the old key: no machine starts with it any more, and everything that was signed with it is refused
@@ -29,7 +29,7 @@ pub enum MasterKeyCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Show whether a change is under way
+    /// Show whether a change of the master key is in progress
     Status,
 }
 

@@ -1,4 +1,4 @@
-//! `onggi admin node`: lists, drains and removes nodes, and sets their zone and weight.
+//! `onggi admin node`: lists, drains and removes disks, and sets their zone and weight.
 
 use std::time::Duration;
 
@@ -14,32 +14,45 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// List all nodes, including removed ones. Each data directory is a node; the nodes of one process are a host
+    /// List all disks with their machines, including removed disks. Each data directory counts as one disk
     List,
-    /// Move all groups from a node to other nodes. Until it is empty, the node continues to serve requests
+    /// Move all data from a disk to other disks. The disk continues to serve requests until it is empty
     Drain {
+        /// Number of the disk, as `list` shows it
         id: u64,
-        /// Apply to all nodes of the node's host
-        #[arg(long)]
+        /// Apply the command to all disks of the machine that has this disk
+        #[arg(long, visible_alias = "machine")]
         host: bool,
-        /// Wait until the node is empty
+        /// Wait until the disk is empty
         #[arg(long, conflicts_with = "cancel")]
         wait: bool,
-        /// Cancel the drain and make the node active again
+        /// Cancel the drain and make the disk active again
         #[arg(long)]
         cancel: bool,
     },
-    /// Permanently remove an empty node from the cluster
+    /// Permanently remove an empty disk from the cluster
     Remove {
+        /// Number of the disk, as `list` shows it
         id: u64,
-        /// Apply to all nodes of the node's host
-        #[arg(long)]
+        /// Apply the command to all disks of the machine that has this disk
+        #[arg(long, visible_alias = "machine")]
         host: bool,
     },
-    /// Set the failure domain (zone) of a node and its host; data is moved if necessary
-    SetZone { id: u64, zone: String },
-    /// Set a node's share of the data relative to other nodes; 100 is normal, 0 stores nothing
-    SetWeight { id: u64, weight: u32 },
+    /// Set the failure domain (zone) of the machine that has this disk. Data is moved if necessary
+    SetZone {
+        /// Number of the disk, as `list` shows it
+        id: u64,
+        /// Name of the zone, such as that of a rack or a room
+        zone: String,
+    },
+    /// Set a disk's share of the data relative to other disks. The normal weight is 100, and a disk with weight 0
+    /// stores nothing
+    SetWeight {
+        /// Number of the disk, as `list` shows it
+        id: u64,
+        /// New weight of the disk
+        weight: u32,
+    },
 }
 
 pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Result<()> {

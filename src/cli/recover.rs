@@ -27,21 +27,21 @@ const FORMAT: u32 = 1;
 
 #[derive(Debug, Subcommand)]
 pub enum RecoverCommand {
-    /// Print which groups are on the disks of a stopped node, as input for `plan`; changes nothing
+    /// Print which groups are on the disks of a stopped machine, as input for `plan`. This changes nothing
     Report {
         #[command(flatten)]
         drives: DataDirs,
     },
-    /// Choose the node that continues each group without a majority; changes nothing
+    /// For each group without a majority, choose the disk on which it continues. This changes nothing
     Plan {
-        /// Nodes whose disks are permanently lost, like 2,3
+        /// Numbers of the disks that are permanently lost, like 2,3
         #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
         lost: Vec<u64>,
-        /// Reports of all remaining nodes
+        /// Reports of all remaining machines
         #[arg(required = true, value_name = "REPORT")]
         reports: Vec<PathBuf>,
     },
-    /// Apply the plan to a stopped node
+    /// Apply the plan to the disks of a stopped machine
     Apply {
         #[command(flatten)]
         drives: DataDirs,
@@ -50,9 +50,10 @@ pub enum RecoverCommand {
         accept_loss: bool,
         plan: PathBuf,
     },
-    /// Reset the access key and password of the root user; they become valid when the stopped node starts again
+    /// Reset the access key and password of the root user. The new credentials become valid when the stopped machine
+    /// starts again
     Root {
-        /// Data directory of the stopped node
+        /// Data directory of the stopped machine
         #[arg(long, value_name = "DIR", env = "ONGGI_DATA_DIR", default_value = "./onggi-data")]
         data_dir: PathBuf,
     },
@@ -60,7 +61,7 @@ pub enum RecoverCommand {
 
 #[derive(Debug, Args)]
 pub struct DataDirs {
-    /// Data directory of the stopped node; repeat the option if it has several disks
+    /// Data directory of the stopped machine; repeat the option if it has several disks
     #[arg(long, value_name = "DIR", env = "ONGGI_DATA_DIR", default_value = "./onggi-data")]
     data_dir: Vec<PathBuf>,
 }

@@ -25,7 +25,7 @@ pub enum RegionCommand {
     Add {
         /// Name of the other cluster in this cluster's replication rules
         name: String,
-        /// URL of the other cluster's web listener, like `https://eu.example:9001`
+        /// URL of the other cluster's web port, like `https://eu.example:9001`
         #[arg(required = true, value_name = "URL")]
         urls: Vec<String>,
         /// Token that `onggi admin region token create` printed on the other cluster
@@ -34,7 +34,8 @@ pub enum RegionCommand {
         /// Name of this cluster in the other one [default: the cluster's name]
         #[arg(long = "as", value_name = "NAME")]
         own_name: Option<String>,
-        /// URL at which the other cluster reaches this one, if not the web addresses of its nodes; may be repeated
+        /// URL at which the other cluster reaches this cluster, if not at the web addresses of its machines; may be
+        /// repeated
         #[arg(long, value_name = "URL")]
         reachable_at: Vec<String>,
     },
@@ -69,14 +70,14 @@ pub enum RegionCommand {
         /// can act as any of them
         way: AccountsChoice,
     },
-    /// Compare a bucket with its replicas; changes nothing
+    /// Compare a bucket with its replicas, without changing anything
     Verify {
         bucket: String,
         /// Compare only with this region
         #[arg(long, value_name = "NAME")]
         region: Option<String>,
     },
-    /// Set or remove the limit on the bytes per second that all nodes together send to a region
+    /// Set or remove the limit on the bytes per second that all machines together send to a region
     Limit {
         name: String,
         /// A size like 10MiB, or `none`

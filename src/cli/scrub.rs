@@ -10,7 +10,7 @@ use onggi_formats::text::counted;
 
 #[derive(Debug, Subcommand)]
 pub enum ScrubCommand {
-    /// Start to verify all data on the disk
+    /// Start verifying all data on the machine's disks
     Start,
     /// Show the progress and the result of the scrub
     Status,

@@ -12,9 +12,9 @@ use onggi_formats::percent::segment;
 pub enum FactorCommand {
     /// List the second factors of all users
     List,
-    /// Demand a second factor; users without one are signed out, and must set one up on the web page
+    /// Require a second factor. Users who have none are signed out, and must set one up on the web page
     Require(Whom),
-    /// Take back a demand; the demands of one user and of everybody are independent
+    /// Stop requiring a second factor. The requirement for one user and the requirement for all users are independent
     Waive(Whom),
     /// Remove the passkeys, authenticator app and recovery codes of a user, and sign the user out
     Reset { name: String },
@@ -25,7 +25,7 @@ pub struct Whom {
     /// Name of the user
     #[arg(required_unless_present = "all")]
     name: Option<String>,
-    /// Everybody, including later users
+    /// Apply the command to all users, including those who are created later
     #[arg(long, conflicts_with = "name")]
     all: bool,
 }

@@ -28,14 +28,14 @@ pub struct ServerArguments {
     /// Set any setting, as SECTION.KEY=VALUE; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// Directory for all data of the node; repeat the option to use several disks [default: ./onggi-data]
+    /// Directory for the data of this machine; repeat the option to use several disks [default: ./onggi-data]
     #[arg(long, value_name = "DIR")]
     data_dir: Vec<String>,
-    /// Directory on a fast disk that takes only metadata and small objects; may be repeated
+    /// Directory on a fast disk that stores only metadata and small objects; may be repeated
     #[arg(long, value_name = "DIR")]
     metadata_dir: Vec<String>,
     /// Replace the lost disk in this directory with a new, empty one. Writes that only the lost disk had are gone.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, visible_alias = "replace-disk", value_name = "DIR")]
     replace_drive: Vec<PathBuf>,
     /// Address of the S3 API [default: 127.0.0.1:9000]
     #[arg(long, value_name = "IP:PORT")]
@@ -46,19 +46,19 @@ pub struct ServerArguments {
     /// Region that S3 requests must be signed for [default: any]
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
-    /// Address of the web page, admin API, health checks and metrics; HTTPS [default: 127.0.0.1:9001]
+    /// HTTPS address of the web page, admin API, health checks and metrics [default: 127.0.0.1:9001]
     #[arg(long, value_name = "IP:PORT")]
     web_listen: Option<String>,
-    /// Address for connections from other nodes; always mutual TLS [default: 127.0.0.1:9002]
+    /// Address for connections from other machines, which always use mutual TLS [default: 127.0.0.1:9002]
     #[arg(long, value_name = "IP:PORT")]
     peer_listen: Option<String>,
-    /// Join the cluster of this node; several addresses, separated by commas, are tried in order
+    /// Join the cluster of the machine at this address. Several addresses, separated by commas, are tried in order
     #[arg(long, value_name = "HOST:PORT")]
     join: Option<String>,
-    /// Token that `onggi admin token create` printed; needed only at the first start
+    /// Token that `onggi admin token create` printed. It is needed only at the first start
     #[arg(long, value_name = "TOKEN", env = "ONGGI_JOIN_TOKEN", hide_env_values = true, value_parser = parse_secret)]
     join_token: Option<Secret>,
-    /// Failure domain of the node, such as a rack or a room
+    /// Failure domain of this machine, such as a rack or a room
     #[arg(long, value_name = "NAME")]
     zone: Option<String>,
     /// Name of a new cluster [default: onggi]
@@ -70,8 +70,8 @@ pub struct ServerArguments {
     /// Log format: text or json [default: text]
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
-    /// Print the node's addresses and root credentials, and example commands. Do not use it in a service, whose
-    /// output is logged
+    /// Print the server's addresses, the root credentials and example commands. Do not use this option in a service,
+    /// because its output is logged
     #[arg(long)]
     welcome: bool,
 }

@@ -23,7 +23,7 @@ pub enum SpaceCommand {
         #[arg(long, value_name = "SIZE", value_parser = ByteSize::parse)]
         quota: Option<ByteSize>,
     },
-    /// List the spaces, or the members of one
+    /// List the spaces, or the members of one space
     List { name: Option<String> },
     /// Set or remove the quota of a space
     Quota {
@@ -36,10 +36,10 @@ pub enum SpaceCommand {
     Add {
         name: String,
         member: String,
-        /// The member is a team
+        /// Treat the name as that of a team, not of a user
         #[arg(long)]
         team: bool,
-        /// What the member may do
+        /// Role that decides what the member may do
         #[arg(long, value_enum, default_value_t = Role::Editor)]
         role: Role,
     },
@@ -48,14 +48,14 @@ pub enum SpaceCommand {
     Remove {
         name: String,
         member: String,
-        /// The member is a team
+        /// Treat the name as that of a team, not of a user
         #[arg(long)]
         team: bool,
     },
     /// Delete an empty space
     Delete {
         name: String,
-        /// Also delete all of its files, for good
+        /// Also delete all files of the space permanently
         #[arg(long)]
         with_files: bool,
     },

@@ -13,11 +13,12 @@ use onggi_formats::percent::segment;
 pub enum TeamCommand {
     /// Create a team, with which folders and buckets can be shared
     Create { name: String },
-    /// List the teams, or the members of one
+    /// List the teams, or the members of one team
     List { name: Option<String> },
     /// Add a user to a team
     Add { name: String, user: String },
-    /// Remove a user from a team; a member of its group comes back at the next check
+    /// Remove a user from a team. If the team follows an LDAP or single sign-on group that the user is in, the next
+    /// check adds the user again
     #[command(alias = "rm")]
     Remove { name: String, user: String },
     /// Delete a team, and end all shares with it

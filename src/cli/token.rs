@@ -12,12 +12,12 @@ use onggi_formats::percent::segment;
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token that lets one new node join; it is shown only once
+    /// Create a token that lets one new machine join; it is shown only once
     Create {
         /// How long the token is valid, like 30m or 24h
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = Duration::parse)]
         expires: Duration,
-        /// Zone (failure domain) of the node that joins with this token
+        /// Zone (failure domain) of the machine that joins with this token
         #[arg(long, value_name = "NAME")]
         zone: Option<String>,
     },

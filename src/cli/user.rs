@@ -33,14 +33,14 @@ pub enum UserCommand {
         #[arg(long)]
         password_stdin: bool,
     },
-    /// Set the password for the drive; signs the user out everywhere and revokes their app passwords
+    /// Set the password for a user's drive. This signs the user out everywhere and revokes their app passwords
     SetPassword {
         name: String,
         /// Read the password from standard input instead of asking for it
         #[arg(long)]
         password_stdin: bool,
     },
-    /// Show, demand and reset second factors
+    /// Show, require and reset second factors
     SecondFactor {
         #[command(subcommand)]
         command: second_factor::FactorCommand,
@@ -64,8 +64,7 @@ pub enum UserCommand {
         #[command(flatten)]
         rates: limit::Rates,
     },
-    /// Delete a user and their access keys; fails if they have files or buckets, unless an option says what to do
-    /// with them
+    /// Delete a user and their access keys. If the user has files or buckets, an option must say what to do with them
     Delete {
         name: String,
         /// Also delete the user's drive and buckets with all of their contents

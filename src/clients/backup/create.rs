@@ -37,13 +37,13 @@ const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Options {
-    /// Afterwards, delete all backups in the place except this many of the latest
+    /// After the backup, keep only this many of the latest backups in the place, and delete the older ones
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Copy everything again, which replaces damaged files
     #[arg(long)]
     full: bool,
-    /// Continue the backups of the cluster that this cluster was restored from; needed only once
+    /// Continue the backups of the cluster that this cluster was restored from. This option is needed only once
     #[arg(long)]
     take_over: bool,
 }

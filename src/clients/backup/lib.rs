@@ -39,7 +39,7 @@ const LISTED_MAX: usize = 1000;
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Add a backup of everything; only what is new since the last one is copied
+    /// Create a backup of everything. Only data that is new since the last backup is copied
     Create {
         #[command(flatten)]
         place: PlaceArguments,
@@ -51,9 +51,10 @@ pub enum BackupCommand {
         #[command(flatten)]
         place: PlaceArguments,
     },
-    /// Read a whole backup, and verify its checksums; needs no cluster
+    /// Read a whole backup, and verify its checksums. This needs no running cluster
     Check(Which),
-    /// Restore a backup into a new cluster of any shape; if it is interrupted, run it again
+    /// Restore a backup into a new cluster with any number of disks and machines. If the command is interrupted, run it
+    /// again
     Restore {
         #[command(flatten)]
         which: Which,

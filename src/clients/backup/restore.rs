@@ -24,7 +24,7 @@ use crate::{JOBS, Job, report_missing_spaces};
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Options {
-    /// The master key is lost: restore without access keys, and with encrypted objects unreadable
+    /// Restore although the master key is lost. Access keys are not restored, and encrypted objects stay unreadable
     #[arg(long)]
     without_master_key: bool,
     /// Continue even if the data of some objects is damaged in the backup; those objects will be unreadable

@@ -7,10 +7,10 @@ use clap::Args;
 /// Options for connecting to a node.
 #[derive(Debug, Args)]
 pub struct ConnectionArguments {
-    /// Address of the node's web listener
+    /// URL of the server's web port
     #[arg(long, global = true, value_name = "URL", env = "ONGGI_ENDPOINT", default_value = "https://127.0.0.1:9001")]
     pub endpoint: String,
-    /// Data directory of a node on this machine, whose certificate authority and root credentials are used
+    /// Data directory of a server on this machine, whose certificate authority and root credentials are used
     #[arg(long, global = true, value_name = "DIR", env = "ONGGI_DATA_DIR", default_value = "./onggi-data")]
     pub data_dir: PathBuf,
     /// PEM file with a certificate authority to trust, in addition to the system's [default: the one in the data

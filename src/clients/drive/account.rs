@@ -16,7 +16,7 @@ use super::client::{DriveClient, SignIn, Tokens, read_whole_body};
 // A user and their server, for commands that need no sign-in.
 #[derive(Debug, Args)]
 pub struct UserAtServer {
-    /// URL of a node's web listener
+    /// URL of the server's web port, like `https://drive.example:9001`
     #[arg(env = "ONGGI_ENDPOINT", default_value = "https://127.0.0.1:9001")]
     endpoint: String,
     /// Name of the user
@@ -26,7 +26,7 @@ pub struct UserAtServer {
     /// directory]
     #[arg(long, value_name = "FILE", env = "ONGGI_CA")]
     ca: Option<PathBuf>,
-    /// Data directory of a node on this machine, whose certificate authority is trusted
+    /// Data directory of a server on this machine, whose certificate authority is trusted
     #[arg(long, value_name = "DIR", env = "ONGGI_DATA_DIR", default_value = "./onggi-data")]
     data_dir: PathBuf,
 }

@@ -54,7 +54,7 @@ enum Verb {
     Login(account::LoginArguments),
     /// List or change your second factors
     SecondFactor(second_factor::FactorArguments),
-    /// Ask for a mail with a link that sets a new password
+    /// Request a mail with a link to set a new password
     ForgotPassword(account::UserAtServer),
     /// Use a mailed link: accept an invitation, set a new password or confirm an address
     UseLink(mail_link::LinkArguments),
@@ -79,7 +79,7 @@ enum SignedIn {
         #[arg(short, long)]
         recursive: bool,
     },
-    /// Find files by the words in them, also among those that others share with you
+    /// Search the contents of your files, and of the files that others share with you
     Search(search::SearchArguments),
     /// Upload files and folders
     Put(upload::PutArguments),
@@ -94,12 +94,12 @@ enum SignedIn {
     /// Give a folder to another user, with its history, links and members
     Give {
         path: String,
-        /// The new owner: a team space, or a user, who must accept unless you are an admin. If you are only an editor
-        /// of the space, the links and members end
+        /// User or team space that becomes the owner. A user must accept the folder, unless you are an admin. If you
+        /// are only an editor of the space, the folder loses its links and members
         #[arg(long, value_name = "USER")]
         to: String,
     },
-    /// List the folders that you give or are offered
+    /// List the folders that you are giving to others, and those that are offered to you
     Transfers,
     /// Accept a folder, by the ID that `transfers` shows
     Accept { transfer: String },

@@ -16,7 +16,8 @@ const KINDS: [&str; 4] = ["shares", "uploads", "mentions", "alarms"];
 
 #[derive(Debug, Args)]
 pub struct MailArguments {
-    /// A new address, which gets a link to confirm it, or `none`; asks for your password
+    /// New mail address, or `none`. The command asks for your password, and a confirmation link is sent to the new
+    /// address
     #[arg(long)]
     address: Option<String>,
     /// Read the password from standard input instead of asking for it, and the code of a second factor from the next
@@ -26,10 +27,10 @@ pub struct MailArguments {
     /// Language of your mail; until you choose one, it follows the web page
     #[arg(long, value_parser = ["en", "ko"])]
     language: Option<String>,
-    /// Get these kinds of mail; only admins get alarms
+    /// Receive these kinds of mail. Only admins receive alarms
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = KINDS)]
     on: Vec<String>,
-    /// Stop these kinds of mail
+    /// Stop receiving these kinds of mail
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = KINDS)]
     off: Vec<String>,
 }

@@ -20,13 +20,13 @@ const WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub struct SearchArguments {
-    /// Words that a file must all contain
+    /// Words to search for. A file must contain all of them
     #[arg(required = true)]
     words: Vec<String>,
     /// Search only this folder
     #[arg(long, value_name = "FOLDER")]
     path: Option<String>,
-    /// Maximum number of files, newest first
+    /// Maximum number of files to show. The newest files come first
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
 }

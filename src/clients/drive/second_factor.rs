@@ -27,7 +27,7 @@ pub struct FactorArguments {
 enum FactorCommand {
     /// List your second factors
     List,
-    /// Add or replace the authenticator app; this needs no sign-in
+    /// Add or replace the authenticator app. You do not have to be signed in
     AddApp(UserAtServer),
     /// Remove the authenticator app
     RemoveApp,

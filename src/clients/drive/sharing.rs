@@ -25,7 +25,8 @@ pub struct ShareArguments {
     /// Share it with everybody in this team
     #[arg(long, value_name = "TEAM", conflicts_with_all = ["with", "expires", "password", "password_stdin", "max_downloads"])]
     with_team: Option<String>,
-    /// Permission: for links, view, edit, or drop (upload only); for users and teams, viewer, editor or manager
+    /// Permission to grant. A link takes view, edit or drop (upload only). A user or team takes viewer, editor or
+    /// manager
     #[arg(long, value_enum, default_value_t = Role::View)]
     role: Role,
     /// Expiry of the link: a duration like 7d, or a time like 2026-12-24T18:00:00Z

@@ -58,7 +58,7 @@ pub struct ImportArguments {
     /// S3 address of the other store, whose key is read from FROM_ACCESS_KEY and FROM_SECRET_KEY
     #[arg(value_name = "URL", required_unless_present = "directories", conflicts_with = "directories")]
     from: Option<String>,
-    /// Instead of a URL: the data directory of a MinIO that is stopped, like /disk{1...4}; can be repeated. Its secrets
+    /// Data directory of a stopped MinIO to read instead of a URL, like /disk{1...4}; may be repeated. MinIO's secrets
     /// are read from MINIO_ROOT_USER, MINIO_ROOT_PASSWORD and MINIO_KMS_SECRET_KEY
     #[arg(long = "from-directory", value_name = "DIR")]
     directories: Vec<String>,
@@ -68,22 +68,25 @@ pub struct ImportArguments {
     /// PEM file with a certificate authority to trust for the other store
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
-    /// S3 address of this cluster; the buckets belong to the user whose key runs the command, or to Ceph's users
+    /// S3 address of this cluster. The copied buckets belong to the user whose key runs the command, or to the users
+    /// that are copied from Ceph
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9000")]
     to: String,
-    /// Its `s3.region`, if that is set
+    /// Region of this cluster, which is needed only if `s3.region` is set
     #[arg(long, value_name = "NAME", default_value = "us-east-1")]
     to_region: String,
-    /// Only this bucket; can be repeated
+    /// Copy only this bucket; may be repeated
     #[arg(long = "bucket", value_name = "NAME")]
     buckets: Vec<String>,
-    /// Delete the versions, locks and settings that the other store does not have, also those that were written here
+    /// Delete the versions, locks and settings that the other store does not have, including those that were written to
+    /// this cluster
     #[arg(long)]
     delete: bool,
-    /// Also read what is here already from both stores, compare it, and take over changed tags
+    /// Also read the objects that were already copied from both stores, compare them, and copy changed tags
     #[arg(long)]
     check: bool,
-    /// Also copy lifecycle rules; only in the last run, or they could hide versions that are still to come
+    /// Also copy lifecycle rules. Use this option only in the last run, because the rules could hide versions that are
+    /// not copied yet
     #[arg(long)]
     with_lifecycle: bool,
     /// Also copy the access control lists of buckets and objects, which takes one more request for each version
@@ -92,7 +95,7 @@ pub struct ImportArguments {
     /// Also copy the users and access keys of MinIO or Ceph, with their rights
     #[arg(long)]
     with_users: bool,
-    /// Keys that are copied at once
+    /// Number of object keys that are copied in parallel
     #[arg(long, value_name = "NUMBER", default_value_t = JOBS, value_parser = clap::value_parser!(u16).range(1..=256))]
     jobs: u16,
 }

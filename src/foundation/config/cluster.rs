@@ -25,9 +25,9 @@ section! {
         /// Address (HOST:PORT) at which other machines reach this one, if not `peer_listen`. Its host is also recorded
         /// for the S3 and web listeners.
         peer_advertise: Option<HostPort> = None;
-        /// Use this for a start after all machines have got new addresses at once: `OLD=NEW` for the peer address of
-        /// each, like `10.0.0.1:9002=10.7.0.1:9002`. It is ignored once the cluster has this machine's new address on
-        /// record.
+        /// New peer addresses, for a start after the addresses of all machines have changed at once. Write `OLD=NEW`
+        /// for each machine, like `10.0.0.1:9002=10.7.0.1:9002`. The setting is ignored once the cluster has recorded
+        /// this machine's new address.
         new_addresses: Vec<AddressChange> = Vec::new();
         /// Failure domain of this machine, such as a rack or a room. Copies of data are distributed across zones. A
         /// zone in the join token takes precedence.
@@ -37,8 +37,8 @@ section! {
         /// How long a disk may be down before its data is copied to other disks. This must be longer than a machine
         /// takes to boot.
         repair_after: Duration = Duration::from_secs(10 * 60);
-        /// Number of Raft groups that share the key space. A single disk has as many, so that it can grow into a larger
-        /// cluster.
+        /// Number of Raft groups that share the key space. A store on a single disk has the same number, so that it can
+        /// grow into a larger cluster.
         groups: NonZeroU32 = NonZeroU32::MIN.saturating_add(15);
         /// Maximum number of object versions, delete markers and uploads in a group. A larger group is split in two,
         /// between users or spread buckets.

@@ -20,8 +20,8 @@ section! {
         thumbnail_jobs: Option<NonZeroUsize> = NonZeroUsize::new(2);
         /// Memory for the thumbnails that a machine keeps. A small one takes about 30 kB.
         thumbnail_cache_bytes: ByteSize = ByteSize::mib(256);
-        /// Space in the first data directory for thumbnails, which are encrypted there and outlast a restart.
-        /// 0 keeps none.
+        /// Space in the first data directory for thumbnails, which are stored encrypted and survive a restart. With 0,
+        /// no thumbnails are stored on disk.
         thumbnail_disk_bytes: ByteSize = ByteSize::gib(1);
         /// Whether [the contents of files are searched](../files/search.md). Each machine then keeps an encrypted index
         /// on its first working disk.

@@ -55,7 +55,8 @@ section! {
         adopt_users: bool = false;
         /// Whether people can sign in on the web page. If false, they get only S3 credentials.
         web_sign_in: bool = true;
-        /// S3 credentials act in this user's account, with its IAM groups that are named like the person's groups.
+        /// The user in whose account the S3 credentials of people act. They get the rights of that account's IAM groups
+        /// that have the same names as the person's groups.
         account: String = String::new();
         /// How often each machine checks every person in the directory.
         check_interval: Duration = Duration::from_secs(5 * 60);

@@ -8,7 +8,7 @@ use crate::section::section;
 use crate::setting::{HostPort, Origin, Setting};
 
 section! {
-    /// [Mail](../cookbook/mail.md) by SMTP. Set the same on all machines.
+    /// [Mail](../cookbook/mail.md), which is sent by SMTP. Use the same values on all machines.
     MailConfig in "mail" {
         /// The mail server, like `smtp.example.com:587`.
         server: Option<HostPort> = None;
@@ -25,7 +25,7 @@ section! {
         from: String = String::new();
         /// Address of the web page to which links in mail lead, like `https://drive.example.com`.
         web_origin: Option<Origin> = None;
-        /// How long an alarm must fire, or be over, before admins are mailed.
+        /// How long an alarm must have been firing, or have been resolved, before admins get a mail about it.
         alarm_delay: Duration = Duration::from_secs(60);
     }
     problems: |mail| {

@@ -42,19 +42,21 @@ section! {
         check_interval: Duration = Duration::from_secs(15 * 60);
         /// How long a person keeps access while the provider cannot be asked about them, for whatever reason.
         unchecked_max: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-        /// The user whose IAM groups and policies the role `claims` gives.
+        /// The user whose IAM groups and policies apply to sessions of the role `claims`.
         account: String = String::new();
-        /// The claim that names the policies which the role `claims` gives.
+        /// The claim that names the policies for a session of the role `claims`.
         policy_claim: String = "policy".into();
-        /// Policies that the role `claims` gives to everybody.
+        /// Policies that apply to every session of the role `claims`.
         policies: Vec<String> = Vec::new();
         /// Another name for the role `claims`, in any ARN.
         claims_role: String = String::new();
-        /// If false, nobody signs in or assumes the role `self`.
+        /// Whether people get users of their own. If false, nobody can sign in through the provider or assume the role
+        /// `self`.
         own_users: bool = true;
         /// More issuers, whose tokens can only assume roles that trust them, like that of a Kubernetes cluster.
         role_issuers: Vec<SafeUrl> = Vec::new();
-        /// `ISSUER=FILE` for each of `role_issuers` that gives out its keys only for a token.
+        /// Token files, as `ISSUER=FILE`, for those of `role_issuers` that require a token to download their signing
+        /// keys.
         role_issuer_tokens: Vec<String> = Vec::new();
         /// Audiences and applications whose tokens STS accepts besides `client_id`, like `sts.amazonaws.com`.
         audiences: Vec<String> = Vec::new();

@@ -29,8 +29,8 @@ Secrets are not settings. They are read from the environment, or generated at th
 | variable | if it is not set |
 | --- | --- |
 | `ONGGI_ROOT_ACCESS_KEY`, `ONGGI_ROOT_SECRET_KEY` | generated at the first start, shown once if standard output is a terminal, and stored in `<data-dir>/root-credentials` (0600) |
-| `ONGGI_MASTER_KEY` (64 hex digits), encrypts secrets at rest; must be the same on all nodes of a cluster | generated at the first start of a cluster, sent to nodes that join, and stored in `<data-dir>/master-key` (0600) |
-| `ONGGI_JOIN_TOKEN` (or `--join-token`, which other users of the machine can see), for the first start of a node that joins | a node with a new data directory and `cluster.join` does not start |
+| `ONGGI_MASTER_KEY` (64 hex digits), encrypts secrets at rest; must be the same on all machines of a cluster | generated at the first start of a cluster, sent to machines that join, and stored in `<data-dir>/master-key` (0600) |
+| `ONGGI_JOIN_TOKEN` (or `--join-token`, which other users of the machine can see), for the first start of a machine that joins | a machine with a new data directory and `cluster.join` does not start |
 ";
 
 /// Returns the whole page.

@@ -42,7 +42,7 @@ section! {
         public_acls: bool = true;
         /// A key that is denied `s3:ListAllMyBuckets` gets the buckets that it may list, instead of an error.
         always_list_buckets: bool = false;
-        /// How long access logs of buckets wait for their delivery.
+        /// How long the access log entries of buckets are collected before they are delivered.
         access_log_delay: Duration = Duration::from_secs(300);
         /// For tests only: the length of a day for lifecycle rules, from `1s` to `1d`. Rules keep the length that was
         /// set when they were put.

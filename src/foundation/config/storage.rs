@@ -28,8 +28,9 @@ section! {
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
         /// How many machines, or disks of the only machine, may be lost at once: 1, 2, or `auto`. `auto` means 2 if
-        /// there are at least six, not counting two or more SSDs beside hard disks, or if `code` is set to shards that
-        /// fit. 2 needs four disks or five machines. Use the same value on all machines.
+        /// there are at least six of them, or if `code` is set to an erasure code that fits. Two or more SSDs beside
+        /// hard disks do not count towards the six. The value 2 needs four disks or five machines. Use the same value
+        /// on all machines.
         failures_to_tolerate: Tolerance = Tolerance::Auto;
         /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
         /// shards from `2+2` to `8+2`, which need as many disks or machines. Use the same value on all machines.
@@ -56,13 +57,14 @@ section! {
         scrub_bytes_per_second: ByteSize = ByteSize::mib(24);
         /// Time from the end of one scrub to the start of the next.
         scrub_interval: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-        /// Maximum rate per second at which a node copies missing data from other nodes, for repairs and for groups
+        /// Maximum rate per second at which a disk copies missing data from other disks, for repairs and for groups
         /// that move to it, while the cluster serves clients. A higher rate makes small writes slower; with dedicated
         /// disks and networks, it can be higher. The metadata of a large group may be copied faster, so that it is
         /// complete within minutes.
         repair_bytes_per_second: ByteSize = ByteSize::mib(32);
-        /// The repair rate that applies, if it is higher, while no machine has served a client for half a second. If
-        /// only `repair_bytes_per_second` is set, that applies here, too.
+        /// Repair rate while the cluster is idle, which means that no machine has served a client for half a second. It
+        /// applies only if it is higher than `repair_bytes_per_second`. If only `repair_bytes_per_second` is set, that
+        /// rate also applies to an idle cluster.
         repair_idle_bytes_per_second: ByteSize = ByteSize::mib(256);
         /// Lower `repair_bytes_per_second`, down to a quarter, while repairs make writes slower than usual. If off,
         /// data is safe again sooner.
