@@ -64,7 +64,7 @@ pub struct Member {
 #[derive(Clone, Copy)]
 pub struct PinnedFile {
     pub(super) entry: EntryId,
-    rev: u64,
+    pub(super) rev: u64,
     pub bytes: u64,
 }
 

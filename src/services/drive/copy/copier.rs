@@ -15,7 +15,7 @@ use crate::drive::entries::Entry;
 use crate::drive::feed::Item;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::revisions::StoredFile;
-use crate::drive::whole_folder::Member;
+use crate::drive::whole_folder::{Member, PinnedFile};
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
 
@@ -72,13 +72,24 @@ impl Copier<'_> {
     async fn copy_member(&self, member: &Member, folder: &str, on_file: &(dyn Fn(u64) + Sync)) -> Result<()> {
         let path = name::tree_path(&format!("{folder}/{}", member.path))?;
         let Some(listed) = member.file else { return self.ensure_folder(path).await };
-        let file = self.drive.file(self.from, At::Entry(listed.entry), None).await?;
+        let file = self.source_file(listed).await?;
         let is_copied = self.policy == CopyPolicy::Resume && self.has_content_at(&path, &file.revision).await?;
         if !is_copied {
             self.copy_file(&file, path, WriteMode::Add).await?;
         }
         on_file(listed.bytes);
         Ok(())
+    }
+
+    /// Returns the current revision of a listed file.
+    async fn source_file(&self, listed: PinnedFile) -> Result<StoredFile> {
+        match self.drive.file(self.from, At::Entry(listed.entry), None).await {
+            // Somebody has deleted the file since the listing. A file in the trash is found by its revision.
+            Err(Error::Refused(Refusal::NoSuchEntry)) if self.policy == CopyPolicy::Resume => {
+                self.drive.file(self.from, At::Entry(listed.entry), Some(listed.rev)).await
+            }
+            found => found,
+        }
     }
 
     async fn ensure_folder(&self, path: TreePath) -> Result<()> {
