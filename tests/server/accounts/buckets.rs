@@ -258,6 +258,9 @@ async fn a_policy_that_forbids_overwriting_holds_for_uploads_in_pieces() {
     for (if_exists, expected) in [("", StatusCode::OK), ("&if_exists=replace", StatusCode::FORBIDDEN)] {
         let path = format!("/upload?uploadType=resumable&key=a{if_exists}");
         let begun = ana.send(Method::POST, &path, &[("x-upload-content-length", "1")], b"").await;
+        let asked = ana.send(Method::PUT, begun.header("location"), &[("content-range", "bytes */1")], b"").await;
+        let early = if expected == StatusCode::OK { StatusCode::PERMANENT_REDIRECT } else { expected };
+        assert_eq!(asked.status, early, "a denied upload is refused before its data is sent");
         let sent = ana.send(Method::PUT, begun.header("location"), &[("content-range", "bytes 0-0/1")], b"a").await;
         assert_eq!(sent.status, expected, "{}", sent.text());
     }

@@ -325,6 +325,12 @@ pub async fn resume(
     if api.services().multipart.find(&principal, &target).await?.is_some() {
         logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&object), &of_upload)).await?;
     }
+    // The completion is admitted even if parts are missing, so that a query of the progress refuses a denied upload
+    // before its data is sent. The access log keeps the request as a part.
+    let operation = Operation::CompleteMultipartUpload;
+    let headers = session.completion_headers();
+    let admitted = user.admit_with_headers(&api, operation, s3_target(&object), &of_upload, headers);
+    let complete = logging::unlogged(admitted).await?;
     let parts = match api.services().multipart.parts(&principal, &target, 0, usize::from(PARTS_MAX)).await {
         Ok(page) if received(&page.parts) < session.size => {
             return Ok(resume_upload::incomplete(received(&page.parts)));
@@ -334,9 +340,6 @@ pub async fn resume(
         Err(Error::Refused(Refusal::NoSuchUpload)) => Vec::new(),
         Err(error) => return Err(error.into()),
     };
-    let operation = Operation::CompleteMultipartUpload;
-    let headers = session.completion_headers();
-    let complete = user.admit_with_headers(&api, operation, s3_target(&object), &of_upload, headers).await?;
     let reference = |part: PartRecord| PartReference { number: part.number, md5: part.md5, checksum: None };
     let parts = PartList::Given(parts.into_iter().map(reference).collect());
     multipart::complete_upload(api.services(), complete, parts).await?;
