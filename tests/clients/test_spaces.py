@@ -205,7 +205,10 @@ def test_folders_are_given_and_files_outlive_people(server, people, tmp_path):
     drive("--in", "works", "sync", str(tmp_path / "works"), "--once")
     assert (tmp_path / "works" / "plans" / "a.txt").read_text() == "plan"
     leo.drive.put("/notes.txt", b"left behind")
+    # S3 stores longer media types than the drive accepts.
+    s3_of(BINARY, server, "leo").put_object(Bucket="leo--drive", Key="typed", Body=b"long type", ContentType="text/" + "x" * 300)
     admin(server, "user", "delete", "leo", "--give-files-to", "works")
+    assert vic.ask("GET", at("works", "/Files of leo/typed")).content == b"long type"
     assert vic.ask("GET", at("works", "/Files of leo/notes.txt")).content == b"left behind"
     assert leo.status("GET", at("works", "/b.txt")) == 401
 

@@ -3,7 +3,6 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::id::EntryId;
-use onggi_cluster::metadata::limits::MEDIA_TYPE_BYTES;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, WriteMode};
 use onggi_cluster::metadata::tree::query::Walked;
@@ -116,20 +115,17 @@ impl Copier<'_> {
     /// Stores a file at `path` in the target, and returns the copy.
     pub async fn copy_file(&self, file: &StoredFile, path: TreePath, mode: WriteMode) -> Result<Entry> {
         let revision = &file.revision;
-        let mut target = FileTarget {
+        // S3 stores longer media types than `put_file` accepts. The drive ignores such a type, so the copy has none.
+        let media_type = revision.headers.content_type.clone().filter(|text| name::MEDIA_TYPE.check(text).is_ok());
+        let target = FileTarget {
             path,
             revises: None,
             mode,
-            autorename: false,
+            autorename: self.policy == CopyPolicy::Resume,
             client_modified_ms: Some(revision.client_modified_ms.unwrap_or(revision.modified_ms)),
-            media_type: revision.headers.content_type.clone(),
+            media_type,
             attributes: Attributes::from_revision(revision),
         };
-        if self.policy == CopyPolicy::Resume {
-            target.autorename = true;
-            // An older release accepted longer media types.
-            target.media_type.take_if(|text| text.len() > MEDIA_TYPE_BYTES);
-        }
         let claims = FileClaims { bytes: Some(revision.bytes), content_hash: revision.content_hash, md5: None };
         let pieces = self.drive.read_file(file, 0..revision.bytes).await?.into_pieces();
         let stored = self.drive.put_file(self.to, target, claims, pieces).await;
