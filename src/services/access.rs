@@ -6,10 +6,10 @@
 //! Invariant: a request is refused unless one of these settings allows it, and a Deny in the policy always wins.
 
 pub mod authorization;
+pub mod credential_check;
 pub mod key_limits;
 pub mod policy;
 pub(crate) mod principal;
-pub mod standing;
 pub mod trust;
 
 use std::sync::Arc;

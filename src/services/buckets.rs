@@ -27,6 +27,7 @@ use super::error::{Error, Result};
 use super::metadata_access::MetadataAccess;
 use super::name::BucketName;
 use crate::access::authorization::{self, PolicyService};
+use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
 
 #[derive(Clone)]
@@ -70,7 +71,7 @@ impl BucketService {
             self.metadata.require_level(BucketSetting::Acl(None).needed_level()).await?;
         }
         self.metadata.require_level(BucketSetting::OwnershipControls(new.ownership).needed_level()).await?;
-        self.metadata.create_bucket(principal.user, name, new).await?;
+        self.metadata.create_bucket(principal, name, new).await?;
         if self.ignores_public_acls && !name.is_drive() {
             let block = PublicAccessBlock { ignore_public_acls: true, ..PublicAccessBlock::default() };
             self.set_bucket_setting(principal, name, BucketSetting::PublicAccessBlock(Some(block))).await?;
@@ -115,13 +116,13 @@ impl BucketService {
     }
 
     /// Limits the size of a bucket of any user; `None` removes the limit. For operators.
-    pub async fn set_quota(&self, name: &BucketName, quota_bytes: Option<u64>) -> Result<()> {
+    pub async fn set_quota(&self, check: &CredentialCheck, name: &BucketName, quota_bytes: Option<u64>) -> Result<()> {
         let in_bucket = self.metadata.read_bucket_of(self.owner(name).await?, name, |_, _, _| Ok(())).await?;
         let owner = in_bucket.owner;
         let bucket = in_bucket.bucket.id;
         let setting = BucketSetting::Quota(quota_bytes);
         self.metadata.require_level(setting.needed_level()).await?;
-        self.metadata.commit(owner, OwnerChange::SetBucketSetting { bucket, setting }).await.map(drop)
+        self.metadata.commit(check, owner, OwnerChange::SetBucketSetting { bucket, setting }).await.map(drop)
     }
 
     pub async fn owner(&self, name: &BucketName) -> Result<UserId> {
@@ -227,7 +228,7 @@ impl BucketService {
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
         self.metadata.require_level(setting.needed_level()).await?;
         let change = OwnerChange::SetBucketSetting { bucket: bucket.id, setting };
-        self.metadata.commit(owner, change).await?;
+        self.metadata.commit(&principal.credential_check, owner, change).await?;
         self.policies.clear_owner_cache();
         Ok(())
     }
@@ -243,7 +244,7 @@ impl BucketService {
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
         self.metadata.require_level(Level(2)).await?;
         let change = OwnerChange::ChangeBucketTags { bucket: bucket.id, set, remove };
-        self.metadata.commit(owner, change).await.map(drop)
+        self.metadata.commit(&principal.credential_check, owner, change).await.map(drop)
     }
 
     async fn get_with_owner(&self, principal: &Principal, name: &BucketName) -> Result<(OwnerKey, BucketRecord)> {

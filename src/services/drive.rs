@@ -201,7 +201,8 @@ impl DriveService {
             }
             (None, None) => OwnerChange::Tree { bucket, author, quota_bytes, change },
         };
-        let outcome = self.metadata.commit(actor.principal.owner_key(), change).await?;
+        let outcome =
+            self.metadata.commit(&actor.principal.credential_check, actor.principal.owner_key(), change).await?;
         self.notifier.changed(actor.principal.owner_key());
         if let Outcome::EntryChanged(changed) = &outcome {
             actor.audit_path(&changed.path);

@@ -15,12 +15,14 @@ pub mod objects;
 pub mod presign;
 pub mod rate_limits;
 pub mod replication;
+pub mod request_scope;
 
 mod fresh;
 mod metadata_access;
 mod name;
 mod short_cache;
 
+pub use access::credential_check::CredentialCheck;
 pub use access::principal::Secret;
 pub use access::principal::{Principal, account_id, federated_user_arn, iam_arn, identity_arn, parse_account_id};
 pub use buckets::lifecycle::Expiry;

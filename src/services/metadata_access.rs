@@ -1,7 +1,8 @@
 //! The services' access to the metadata client. It resolves a bucket and authorizes the principal in one step, reads
 //! consistent snapshots, and commits changes.
 //!
-//! Invariant: no service reaches an owner's records without passing `authorize` here.
+//! Invariant: no service reaches an owner's records without passing `authorize` here. A commit to those records takes
+//! the `CredentialCheck` of whoever asked for it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,8 +29,8 @@ use onggi_cluster::{BlobWriter, DataClient, DataKey, HeldView, MetadataClient, R
 use onggi_types::format::Level;
 
 use crate::access::authorization::authorize;
+use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
-use crate::access::standing;
 use crate::error::{Error, Result};
 use crate::name::BucketName;
 use crate::objects::bucket_view;
@@ -315,11 +316,11 @@ impl MetadataAccess {
         Ok(existing.filter(|record| !record.pending))
     }
 
-    pub async fn create_bucket(&self, owner: UserId, name: &BucketName, new: NewBucket) -> Result<()> {
+    pub async fn create_bucket(&self, owner: &Principal, name: &BucketName, new: NewBucket) -> Result<()> {
         check_text("CreateBucket.location", new.location.len())?;
-        standing::repeat_stale_checks().await?;
+        owner.credential_check.repeat_if_stale().await?;
         let _step = access::commit_step();
-        refusal_to_error(self.client.create_bucket_with(owner, name.as_str().to_owned(), new).await?).map(drop)
+        refusal_to_error(self.client.create_bucket_with(owner.user, name.as_str().to_owned(), new).await?).map(drop)
     }
 
     /// Creates the bucket of a drive. Its name determines that it is one.
@@ -396,8 +397,14 @@ impl MetadataAccess {
         Ok(self.client.read_own_copy(query).await?)
     }
 
-    pub fn commit(&self, owner: OwnerKey, change: OwnerChange) -> BoxFuture<'_, Result<Outcome>> {
-        self.propose(Change::Owner { owner, change }, None, true)
+    /// Commits a change of an owner's records, if `check` still passes.
+    pub fn commit<'a>(
+        &'a self,
+        check: &'a CredentialCheck,
+        owner: OwnerKey,
+        change: OwnerChange,
+    ) -> BoxFuture<'a, Result<Outcome>> {
+        self.propose(Change::Owner { owner, change }, None, Some(check))
     }
 
     /// Commits a change of an object. Its events describe the request, which is left out of the log entry if the bucket
@@ -409,17 +416,18 @@ impl MetadataAccess {
         change: OwnerChange,
     ) -> BoxFuture<'a, Result<Outcome>> {
         let request = if bucket.has_notifications { principal.request.as_deref() } else { None };
-        self.propose(Change::Owner { owner, change }, request, true)
+        self.propose(Change::Owner { owner, change }, request, Some(&principal.credential_check))
     }
 
     /// Commits a change of a sign-in. It skips the recheck of the credentials, because the change may end the very
     /// sign-in that requests it.
     pub fn commit_grant(&self, owner: OwnerKey, change: OwnerChange) -> BoxFuture<'_, Result<Outcome>> {
-        self.propose(Change::Owner { owner, change }, None, false)
+        self.propose(Change::Owner { owner, change }, None, None)
     }
 
+    /// Commits a change of the system group. The credentials are not rechecked.
     pub fn commit_system(&self, change: SystemChange) -> BoxFuture<'_, Result<Outcome>> {
-        self.propose(Change::System(change), None, false)
+        self.propose(Change::System(change), None, None)
     }
 
     /// Commits a change after checking the length of its texts, whichever API they came through. Boxed, because a change
@@ -428,11 +436,11 @@ impl MetadataAccess {
         &'a self,
         change: Change,
         request: Option<&'a EventRequest>,
-        needs_standing: bool,
+        check: Option<&'a CredentialCheck>,
     ) -> BoxFuture<'a, Result<Outcome>> {
         Box::pin(async move {
-            if needs_standing {
-                standing::repeat_stale_checks().await?;
+            if let Some(check) = check {
+                check.repeat_if_stale().await?;
             }
             let _step = access::commit_step();
             check_change(&change)?;

@@ -401,7 +401,7 @@ impl ObjectService {
         let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
         self.metadata.require_level(Level(if origin.alias().is_some() { 3 } else { 2 })).await?;
         let change = OwnerChange::ImportMarker { bucket: in_bucket.bucket.id, key: target.key.into_string(), origin };
-        self.metadata.commit(in_bucket.owner, change).await.map(drop)
+        self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await.map(drop)
     }
 
     /// Deletes all keys in one log entry. Each key has its own result, in order. `bypass_governance` ignores retention
@@ -467,7 +467,7 @@ impl ObjectService {
         let key = found.key.into_string();
         let version = found.version;
         let change = OwnerChange::SetObjectAcl { bucket: found.bucket.id, key, version, acl };
-        self.metadata.commit(found.owner, change).await.map(drop)
+        self.metadata.commit(&principal.credential_check, found.owner, change).await.map(drop)
     }
 
     /// Replaces the tags of a version, and returns this version. Empty `tags` remove them.
@@ -485,7 +485,7 @@ impl ObjectService {
             version: VersionSelector::Id(found.version),
             tags,
         };
-        self.metadata.commit(found.owner, change).await?;
+        self.metadata.commit(&principal.credential_check, found.owner, change).await?;
         Ok(found)
     }
 

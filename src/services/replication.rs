@@ -74,7 +74,10 @@ impl ReplicationService {
         let mark = SystemChange::MarkReplicated { user: principal.user, bucket: source.bucket.id };
         self.metadata.commit_system(mark).await?;
         let set = SetReplication { bucket: source.bucket.id, role: rules.role, rules: rules.rules };
-        self.metadata.commit(source.owner, OwnerChange::SetReplication(set)).await.map(drop)
+        self.metadata
+            .commit(&principal.credential_check, source.owner, OwnerChange::SetReplication(set))
+            .await
+            .map(drop)
     }
 
     /// Removes all rules of the bucket, if there are any.
@@ -87,7 +90,10 @@ impl ReplicationService {
             return Ok(());
         }
         let set = SetReplication { bucket: in_bucket.bucket.id, role: String::new(), rules: Vec::new() };
-        self.metadata.commit(in_bucket.owner, OwnerChange::SetReplication(set)).await.map(drop)
+        self.metadata
+            .commit(&principal.credential_check, in_bucket.owner, OwnerChange::SetReplication(set))
+            .await
+            .map(drop)
     }
 
     async fn check_destination(

@@ -60,8 +60,8 @@ impl AdminApi {
     }
 
     /// Returns the principal of any user, so that an admin can call services that only accept requests from owners.
-    pub(crate) async fn principal(&self, user: UserId) -> Result<Principal> {
-        Ok(Principal::new(self.services.identity.user(user).await?, String::new()))
+    pub(crate) async fn principal(&self, admin: &Principal, user: UserId) -> Result<Principal> {
+        Ok(Principal::new(self.services.identity.user(user).await?, admin.credential_check.clone()))
     }
 
     pub fn router(self) -> Router {

@@ -9,7 +9,7 @@ use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, MANAGED_POLICY};
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_services::accounts::identity::{NewIamUser, ROOT_KEY};
-use onggi_services::{BucketName, Error, KeyPair, Principal, Secret, Services};
+use onggi_services::{BucketName, CredentialCheck, Error, KeyPair, Principal, Secret, Services};
 use serde_json::json;
 
 use crate::admin::existing;
@@ -155,7 +155,7 @@ impl Setup {
         if self.has_provider {
             store_built_in_policies(services).await.context("store the built-in policies")?;
         }
-        let root = Principal::new(services.identity.user(UserId::ROOT).await?, String::new());
+        let root = Principal::new(services.identity.user(UserId::ROOT).await?, CredentialCheck::none());
         for bucket in &self.buckets {
             bucket.create(services, &root).await.with_context(|| format!("create bucket {}", bucket.name))?;
         }

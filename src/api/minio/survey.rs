@@ -9,7 +9,7 @@ use onggi_admin::message::{LocalDisk, Status};
 use onggi_cluster::metadata::bucket::Counters;
 use onggi_gateway::extension::ExtensionContext;
 use onggi_services::buckets::BucketSummary;
-use onggi_services::{Principal, Result};
+use onggi_services::{CredentialCheck, Principal, Result};
 use tokio::sync::Mutex;
 
 const CACHE_TIME: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ impl SurveyCache {
             machines.push(Machine { address: report.web_address, disks: report.nodes.len(), status });
         }
         for user in inside.services.identity.users().await? {
-            buckets.extend(inside.services.buckets.summaries(&Principal::new(user, String::new())).await?);
+            buckets.extend(inside.services.buckets.summaries(&Principal::new(user, CredentialCheck::none())).await?);
         }
         let survey = Arc::new(Survey { here: inside.system.status(), machines, buckets });
         *last = Some((Instant::now(), survey.clone()));

@@ -21,7 +21,6 @@ use onggi_formats::http::host_of;
 use onggi_observability::access;
 use onggi_services::access::authorization::{Admission, RequestSender};
 use onggi_services::access::policy::RequestOrigin;
-use onggi_services::access::standing;
 use onggi_services::{BucketName, Principal, Secret, Services};
 
 use crate::auth::{AuthOptions, Authenticator, SignedRequest, anonymous_body_integrity, look_up_secret, session_token};
@@ -147,9 +146,7 @@ impl S3Api {
                 let answer = Box::pin(self.serve_website(&bucket, &request, &info));
                 add_common_headers(facts.for_website().log_request(logs, region, answer).await, &info.id)
             }
-            None => {
-                standing::scope_request(facts.log_request(logs, region, Box::pin(self.handle_s3(request, info)))).await
-            }
+            None => facts.log_request(logs, region, Box::pin(self.handle_s3(request, info))).await,
         }
     }
 
@@ -417,9 +414,6 @@ impl S3Api {
                     .authenticate(signed, |access_key| look_up_secret(services, access_key, token, found))
                     .await?;
                 let principal = principal.ok_or(ErrorCode::AccessDenied)?;
-                if !matches!(head.method, Method::GET | Method::HEAD) {
-                    services.identity.recheck_before_commit(&principal);
-                }
                 (Some(principal), proven.body, Some(proven.signature), proven.presigned)
             }
         };

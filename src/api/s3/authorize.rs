@@ -96,7 +96,8 @@ async fn admit_restricted(
     }
     encryption::require_key(Some(restricted), Action::GenerateDataKey, named_key.as_deref())?;
     if asked.open != WRITE_KEY_PREFIXES && !matches!(route.operation.row().verb, Verb::Get | Verb::Head) {
-        restricted.recheck_before_commit(services, restricted.admitted.clone(), bucket_owner.needs);
+        let needed = bucket_owner.needs;
+        restricted.recheck_before_commit(services, bucket_owner, restricted.admitted.clone(), needed);
     }
     Ok(())
 }
@@ -325,40 +326,45 @@ pub fn resolved_access(restricted: &RestrictedCaller, facts: &Facts) -> Result<A
 }
 
 /// Authorizes an operation that `is_reauthorized` for the second time, now with all its `facts`, together with the
-/// further actions in `more` on the same target. Returns the same as `required_grant`.
+/// further actions in `more` on the same target. Returns the same as `required_grant`. The decision is added to the
+/// checks of `bucket_owner`, so the operation must commit with that principal.
 pub fn reauthorize(
     services: &Services,
-    restricted: Option<&RestrictedCaller>,
+    (bucket_owner, restricted): (&mut Principal, Option<&RestrictedCaller>),
     facts: &Facts,
     more: &[Action],
 ) -> Result<Option<ObjectGrant>> {
     let Some(restricted) = restricted else { return Ok(None) };
     let access = resolved_access(restricted, facts)?;
     let more = more.iter().map(|action| access.with_action(*action)).collect();
-    authorize_resolved(services, restricted, access, more)
+    authorize_resolved(services, (bucket_owner, restricted), access, more)
 }
 
 /// Like `reauthorize`, for an access that `resolved_access` returned.
 pub fn authorize_resolved(
     services: &Services,
-    restricted: &RestrictedCaller,
+    (bucket_owner, restricted): (&mut Principal, &RestrictedCaller),
     access: Access,
     mut more: Vec<Access>,
 ) -> Result<Option<ObjectGrant>> {
     more.iter().try_for_each(|access| require(Some(restricted), access))?;
     let needed = required_grant(Some(restricted), &access)?;
     more.push(access);
-    restricted.recheck_before_commit(services, more, needed);
+    restricted.recheck_before_commit(services, bucket_owner, more, needed);
     Ok(needed)
 }
 
 /// Like `reauthorize`, for the source of a copied part. The other condition keys were evaluated when the upload was
 /// created.
-pub fn authorize_copied_part(services: &Services, restricted: Option<&RestrictedCaller>, facts: &Facts) -> Result<()> {
+pub fn authorize_copied_part(
+    services: &Services,
+    (bucket_owner, restricted): (&mut Principal, Option<&RestrictedCaller>),
+    facts: &Facts,
+) -> Result<()> {
     let Some(restricted) = restricted else { return Ok(()) };
     let mut access = resolved_access(restricted, facts)?;
     access.open = UPLOAD_CREATION_KEYS;
-    authorize_resolved(services, restricted, access, Vec::new()).map(drop)
+    authorize_resolved(services, (bucket_owner, restricted), access, Vec::new()).map(drop)
 }
 
 pub fn may(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
@@ -450,7 +456,7 @@ pub async fn authorize_against_existing(
 /// Authorizes each deletion of a request separately, and replaces the denied ones by their errors.
 pub async fn authorize_deletions(
     services: &Services,
-    (bucket_owner, restricted): (&Principal, Option<&RestrictedCaller>),
+    (bucket_owner, restricted): (&mut Principal, Option<&RestrictedCaller>),
     deletions: &mut [Result<Deletion>],
     bypasses_governance: bool,
 ) {
@@ -464,7 +470,7 @@ pub async fn authorize_deletions(
         let accesses: Vec<Access> = bypass.into_iter().chain([delete.clone()]).collect();
         let decided = match accesses.iter().try_for_each(|access| require(Some(restricted), access)) {
             Ok(()) => {
-                authorize_against_existing(services, (bucket_owner, Some(restricted)), (&delete, *version), condition)
+                authorize_against_existing(services, (&*bucket_owner, Some(restricted)), (&delete, *version), condition)
                     .await
             }
             denied => denied,
@@ -476,7 +482,7 @@ pub async fn authorize_deletions(
         // Evaluating a policy may take a millisecond for each key, so let other requests run in between.
         tokio::task::yield_now().await;
     }
-    restricted.recheck_before_commit(services, allowed, None);
+    restricted.recheck_before_commit(services, bucket_owner, allowed, None);
 }
 
 /// Refuses a forced deletion if a policy or a limited key restricts the caller, because the policy would have to be

@@ -222,7 +222,7 @@ pub async fn get_object_retention(services: &Services, request: Request) -> Resu
     Ok(reply::xml(retention_document(&retention)))
 }
 
-pub async fn put_object_retention(services: &Services, request: Request) -> Result<Reply> {
+pub async fn put_object_retention(services: &Services, mut request: Request) -> Result<Reply> {
     let target = request.object()?;
     let version = request.version()?;
     let bypass = bypasses_governance(&request.headers)?;
@@ -231,7 +231,7 @@ pub async fn put_object_retention(services: &Services, request: Request) -> Resu
     let more = if bypass { &[Action::BypassGovernanceRetention][..] } else { &[] };
     authorize::reauthorize(
         services,
-        request.restricted.as_ref(),
+        (&mut request.principal, request.restricted.as_ref()),
         &lock_facts(ObjectLock { retention, legal_hold: None }),
         more,
     )?;
@@ -245,13 +245,13 @@ pub async fn get_object_legal_hold(services: &Services, request: Request) -> Res
     Ok(reply::xml(legal_hold(is_on)))
 }
 
-pub async fn put_object_legal_hold(services: &Services, request: Request) -> Result<Reply> {
+pub async fn put_object_legal_hold(services: &Services, mut request: Request) -> Result<Reply> {
     let target = request.object()?;
     let version = request.version()?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let is_on = parse_legal_hold(&document)?;
     let lock = ObjectLock { retention: None, legal_hold: Some(is_on) };
-    authorize::reauthorize(services, request.restricted.as_ref(), &lock_facts(lock), &[])?;
+    authorize::reauthorize(services, (&mut request.principal, request.restricted.as_ref()), &lock_facts(lock), &[])?;
     services.object_locks.set_legal_hold(&request.principal, &target, version, is_on).await?;
     Ok(reply::empty(StatusCode::OK))
 }

@@ -24,7 +24,6 @@ use onggi_observability::access;
 use onggi_observability::metrics::Metrics;
 use onggi_region_api::RegionApi;
 use onggi_s3::bucket::logging::RequestFacts;
-use onggi_services::access::standing;
 use onggi_web_middleware::auth::PeerAddress;
 use onggi_web_middleware::routes::get;
 use serde_json::json;
@@ -154,7 +153,7 @@ impl Api for Web {
             Some(answer) => answer,
             None => {
                 let of_bucket = (name.0 == "buckets").then(|| RequestFacts::from_request(&request, &info));
-                let answer = standing::scope_request(self.routes.call(request.map(Body::new)));
+                let answer = self.routes.call(request.map(Body::new));
                 let answer = answer.map(|answered| answered.unwrap_or_else(|never| match never {}));
                 match of_bucket {
                     Some(request) => Box::pin(self.buckets.s3.log_console_request(request, answer)).await,

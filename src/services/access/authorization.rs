@@ -6,7 +6,7 @@
 //!
 //! For each request of a restricted caller, one linearizable read returns the access settings of the bucket. If only
 //! the object's ACL can admit the caller, both are read together. An ACL is in the same log entry as its object, so
-//! nobody sees one without the other. A slow write is authorized again before its commit (`standing`).
+//! nobody sees one without the other. A slow write is authorized again before its commit (`CredentialCheck`).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -20,13 +20,13 @@ use onggi_cluster::metadata::tree::Author;
 use onggi_types::format::Level;
 
 use crate::Services;
+use crate::access::credential_check::CredentialCheck;
 use crate::access::key_limits::KeyLimits;
 use crate::access::policy::pins::{self, PinnedPolicy};
 use crate::access::policy::{
     Access, AccessTarget, Action, Budget, Facts, Policy, PolicyFault, RequestOrigin, Requester,
 };
 use crate::access::principal::Principal;
-use crate::access::standing;
 use crate::access::{BucketAccess, ObjectGrant, Verdict};
 use crate::accounts::teams::TeamService;
 use crate::buckets::access_logs::LoggedBucket;
@@ -231,7 +231,8 @@ impl PolicyService {
         };
         match (host, access, sender) {
             (Some(host), Some(mut access), sender) => {
-                let mut principal = Principal::clone(&host);
+                let mut principal =
+                    Principal { credential_check: sender.credential_check(), ..Principal::clone(&host) };
                 if let Some(who) = sender.principal.as_ref()
                     && bucket.is_drive()
                 {
@@ -308,17 +309,11 @@ impl PolicyService {
         let Some((owner, key)) = owner.filter(|(owner, _)| owner.enabled) else { return Ok(None) };
         self.metadata.cache_owner_key(now, bucket.as_str().to_owned(), owner.id, key);
         let host = Arc::new(Principal {
-            user: owner.id,
             // Hidden, because restricted callers would see it in listings, and the owner signs in with it.
             name: String::new(),
             admin: false,
-            access_key: String::new(),
-            quota_bytes: owner.quota_bytes,
-            needs: None,
-            tags_seen: None,
-            limits: None,
-            author: None,
-            request: None,
+            // The principal is cached, so `admit` adds the sender's checks for each request.
+            ..Principal::new(owner, CredentialCheck::none())
         });
         self.hosts.put(now, bucket.as_str().to_owned(), host.clone());
         Ok(Some(host))
@@ -364,6 +359,14 @@ impl RequestSender {
         let principal = self.principal.clone().ok_or(Error::AccessDenied)?;
         let restricted = RestrictedCaller::new(self, access, teams, bucket);
         Ok(Admission { principal: Principal { limits: None, ..principal }, restricted: Some(restricted), log: None })
+    }
+
+    /// Returns the checks of the sender's credential. An anonymous sender has none.
+    fn credential_check(&self) -> CredentialCheck {
+        match &self.principal {
+            Some(principal) => principal.credential_check.clone(),
+            None => CredentialCheck::none(),
+        }
     }
 
     fn is_limited(&self) -> bool {
@@ -421,14 +424,20 @@ impl RestrictedCaller {
         }
     }
 
-    /// Registers a recheck before the commit, so that the request can write only while the accesses in `decided` are
-    /// still allowed. `needed` is the permission that the object's ACL granted.
-    pub fn recheck_before_commit(&self, services: &Services, decided: Vec<Access>, needed: Option<ObjectGrant>) {
+    /// Adds a check to `bucket_owner`, the principal of the admission, so that it can commit only while the accesses in
+    /// `decided` are still allowed. `needed` is the permission that the object's ACL granted.
+    pub fn recheck_before_commit(
+        &self,
+        services: &Services,
+        bucket_owner: &mut Principal,
+        decided: Vec<Access>,
+        needed: Option<ObjectGrant>,
+    ) {
         let policies = services.policies.clone();
         let identity = services.identity.clone();
         let admitted = Arc::new((policies, identity, self.sender.clone(), self.bucket.clone(), decided));
         let owner = self.access.owner();
-        standing::recheck_before_commit_since(self.since, move || {
+        bucket_owner.credential_check.recheck_before_commit_since(self.since, move || {
             let admitted = admitted.clone();
             async move {
                 let (policies, identity, sender, bucket, decided) = &*admitted;
@@ -441,13 +450,17 @@ impl RestrictedCaller {
                 }
                 let Admission { principal, restricted, .. } =
                     policies.admit(sender, &BucketName::parse(bucket)?).await?;
-                let stands = |restricted: Self| {
+                let is_still_allowed = |restricted: Self| {
                     decided.iter().all(|access| match restricted.verdict(access) {
                         Verdict::IfObjectAllows(grant) => Some(grant) == needed,
                         verdict => verdict == Verdict::Allowed,
                     })
                 };
-                if principal.user == owner && restricted.is_none_or(stands) { Ok(()) } else { Err(Error::AccessDenied) }
+                if principal.user == owner && restricted.is_none_or(is_still_allowed) {
+                    Ok(())
+                } else {
+                    Err(Error::AccessDenied)
+                }
             }
         });
     }
@@ -555,6 +568,7 @@ mod tests {
     use onggi_cluster::id::UserId;
 
     use crate::access::authorization::authorize;
+    use crate::access::credential_check::CredentialCheck;
     use crate::access::principal::Principal;
     use crate::error::Error;
 
@@ -570,6 +584,7 @@ mod tests {
             limits: None,
             author: None,
             request: None,
+            credential_check: CredentialCheck::none(),
         }
     }
 

@@ -11,12 +11,13 @@ use onggi_cluster::metadata::tree::Author;
 
 use super::key_limits::{IamIdentity, KeyLimits};
 use crate::access::ObjectGrant;
+use crate::access::credential_check::CredentialCheck;
 use crate::access::policy::Facts;
 
 pub use onggi_formats::aws_id::{account_id, parse_account_id};
 pub use onggi_formats::key_pair::Secret;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Principal {
     pub user: UserId,
     pub name: String,
@@ -39,6 +40,9 @@ pub struct Principal {
     pub author: Option<Arc<Author>>,
     /// The request that event notifications describe. Its sender need not be this user.
     pub request: Option<Arc<EventRequest>>,
+    /// The checks that are repeated before each commit. They concern the sender of the request, who need not be this
+    /// user.
+    pub credential_check: CredentialCheck,
 }
 
 /// Returns the ARN of an IAM user, or of the owner of an account, whose path is `/`.
@@ -71,20 +75,21 @@ pub fn federated_user_arn(account: UserId, name: &str) -> String {
 pub(crate) const FEDERATED_USER: &str = "federated user";
 
 impl Principal {
-    /// Creates a principal with all rights of the user. `access_key` is empty if the user was authenticated in another
-    /// way.
-    pub fn new(user: UserRecord, access_key: String) -> Self {
+    /// Creates a principal with all rights of the user, and without an access key. To act in the user's name for a
+    /// caller, pass a clone of the caller's `credential_check`.
+    pub fn new(user: UserRecord, credential_check: CredentialCheck) -> Self {
         Self {
             user: user.id,
             name: user.name,
             admin: user.admin,
-            access_key,
+            access_key: String::new(),
             quota_bytes: user.quota_bytes,
             needs: None,
             tags_seen: None,
             limits: None,
             author: None,
             request: None,
+            credential_check,
         }
     }
 

@@ -10,13 +10,12 @@ use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_storage_engine::env::spawn;
 
-use crate::access::standing;
 use crate::accounts::token::{Token, TokenKind, hashes_equal};
 use crate::accounts::{
     ACCESS_TOKEN_LIFE, Account, AccountError, AccountService, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, Result,
     SHOWN_CODE_LIFE, ms, user_name,
 };
-use crate::{Error, Principal};
+use crate::{CredentialCheck, Error, Principal};
 
 /// The precision of a grant's time of last use: the record is updated at most once in this interval.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -48,14 +47,14 @@ impl AccountService {
             Some(token) => self.caller_for_token(&token).await.map(|caller| (token, caller)),
             None => Err(AccountError::InvalidToken),
         };
-        let (token, caller) = self.count_invalid_token(found, address)?;
+        let (token, mut caller) = self.count_invalid_token(found, address)?;
         match proof {
             Proof::Bearer(_) => {}
             Proof::Basic { user, .. } if user_name::is_same(user, &caller.principal.name) => {}
             Proof::Basic { .. } => return self.count_invalid_token(Err(AccountError::InvalidToken), address),
             Proof::Console { csrf, .. } => check_csrf(&token, csrf)?,
         }
-        self.recheck_before_commit(caller.principal.user, caller.grant);
+        caller.principal.credential_check = self.credential_check(caller.principal.user, caller.grant);
         Ok(caller)
     }
 
@@ -79,7 +78,8 @@ impl AccountService {
         }
         self.record_use(token, &grant, now);
         let caller = Caller {
-            principal: Principal::new(account.user, String::new()),
+            // The caller is cached, so `caller` adds the check for each request.
+            principal: Principal::new(account.user, CredentialCheck::none()),
             device: grant.name,
             grant: grant.grant,
             proof,
@@ -89,25 +89,24 @@ impl AccountService {
     }
 
     /// Returns the principal of a user, or `None` if the user does not exist or is disabled.
-    pub async fn principal(&self, user: UserId) -> Result<Option<Principal>> {
+    pub async fn principal(&self, user: UserId, check: CredentialCheck) -> Result<Option<Principal>> {
         let account = self.account(user).await?;
         let user = account.map(|account| account.user).filter(|user| user.enabled);
-        Ok(user.map(|user| Principal::new(user, String::new())))
+        Ok(user.map(|user| Principal::new(user, check)))
     }
 
     /// Returns the user's principal if `grant`, a sign-in or app password, is still valid. This authenticates
     /// credentials that were issued under that grant.
     pub async fn principal_for_grant(&self, user: UserId, grant: GrantId) -> Result<Principal> {
-        let principal = self.check_grant(user, grant).await?;
-        self.recheck_before_commit(user, grant);
-        Ok(principal)
+        let account = self.check_grant(user, grant).await?;
+        Ok(Principal::new(account.user, self.credential_check(user, grant)))
     }
 
-    /// Registers a recheck before the commit, so that the request can write only while the grant is valid. The access
-    /// token may expire in the meantime.
-    fn recheck_before_commit(&self, user: UserId, grant: GrantId) {
+    /// Returns a check that passes only while the grant is valid. The access token may expire in the meantime.
+    fn credential_check(&self, user: UserId, grant: GrantId) -> CredentialCheck {
         let accounts = self.clone();
-        standing::recheck_before_commit(move || {
+        let mut check = CredentialCheck::none();
+        check.recheck_before_commit(move || {
             let accounts = accounts.clone();
             async move {
                 accounts.check_grant(user, grant).await.map(drop).map_err(|error| match error {
@@ -116,13 +115,14 @@ impl AccountService {
                 })
             }
         });
+        check
     }
 
-    async fn check_grant(&self, user: UserId, grant: GrantId) -> Result<Principal> {
+    async fn check_grant(&self, user: UserId, grant: GrantId) -> Result<Account> {
         let (grant, account) = futures::try_join!(self.grant(user, grant), self.account(user))?;
         let valid = grant.zip(account).filter(|(grant, account)| account.is_grant_valid(grant, self.latest_time()));
         let (_, account) = valid.ok_or(AccountError::InvalidToken)?;
-        Ok(Principal::new(account.user, String::new()))
+        Ok(account)
     }
 
     /// Records the last use in the background, so that the request does not wait.
@@ -191,7 +191,7 @@ impl Account {
 
 // An authenticated user, and how they proved their identity.
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Caller {
     pub principal: Principal,
     /// Name of the app password or of the device that signed in, which the history shows next to the user.

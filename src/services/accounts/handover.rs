@@ -17,6 +17,7 @@ use onggi_storage_engine::env::spawn;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::Principal;
 use crate::accounts::identity::IdentityService;
 use crate::buckets::BucketService;
@@ -121,11 +122,12 @@ impl HandoverService {
         if to.id == user.id || !to.enabled {
             return Err(Error::NoHeir);
         }
+        // The handover outlives the admin's request, and so it does not depend on the admin's credential.
         let way = HandoverRoute {
             // The name of a folder must not end with a dot.
             folder: format!("/Files of {}", user.name.trim_end_matches('.')),
-            from: Actor::new(Principal::new(user.clone(), String::new()), DEVICE.to_owned()),
-            to: Actor::new(Principal::new(to, String::new()), DEVICE.to_owned()),
+            from: Actor::new(Principal::new(user.clone(), CredentialCheck::none()), DEVICE.to_owned()),
+            to: Actor::new(Principal::new(to, CredentialCheck::none()), DEVICE.to_owned()),
         };
         self.check_buckets(&way.from.principal).await?;
         let root = self.drive.entry(&way.from, At::Entry(EntryId::ROOT)).await?.record.totals();

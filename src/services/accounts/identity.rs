@@ -14,6 +14,7 @@ use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
 
+use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::{Principal, Secret};
 use crate::accounts::{self, AccountError, AccountService, Caller, user_name};
 use crate::drive::drive_bucket::DriveKeys;
@@ -71,8 +72,14 @@ impl IdentityService {
         self.drive_keys.key_of(user)
     }
 
-    /// Returns the principal and the secret of an access key. The key and its user must be enabled.
+    /// Returns the principal and the secret of an access key. The key and its user must be enabled, and the
+    /// principal can commit only while they are.
     pub async fn credentials(&self, access_key: &str) -> Result<Credentials> {
+        Ok(self.with_credential_check(self.cached_credentials(access_key).await?))
+    }
+
+    /// Like `credentials`, but the principal has no checks, because requests share the cached value.
+    async fn cached_credentials(&self, access_key: &str) -> Result<Credentials> {
         let now = Instant::now();
         if let Some(credentials) = self.cache.get(access_key, now) {
             return Ok(credentials);
@@ -94,7 +101,8 @@ impl IdentityService {
     /// able to diagnose a node that cannot reach a majority.
     pub async fn credentials_from_local_copy(&self, access_key: &str) -> Result<Credentials> {
         let wanted = access_key.to_owned();
-        self.decrypt_credentials(self.metadata.read_system_local_copy(move |view| FoundKey::read(view, &wanted)).await?)
+        let found = self.metadata.read_system_local_copy(move |view| FoundKey::read(view, &wanted)).await?;
+        Ok(self.with_credential_check(self.decrypt_credentials(found)?))
     }
 
     fn decrypt_credentials(&self, found: Option<FoundKey>) -> Result<Credentials> {
@@ -104,7 +112,9 @@ impl IdentityService {
         }
         let limits = limits.map(|limits| limits.into_limits(self.metadata.latest_time())).transpose()?.map(Arc::new);
         let secret = self.unseal_secret(&key)?;
-        Ok(Credentials { principal: Principal { limits, ..Principal::new(user, key.access_key) }, secret })
+        let principal =
+            Principal { access_key: key.access_key, limits, ..Principal::new(user, CredentialCheck::none()) };
+        Ok(Credentials { principal, secret })
     }
 
     async fn look_up_drive_key(&self, user: UserId) -> Result<Credentials> {
@@ -117,7 +127,7 @@ impl IdentityService {
         }
         let KeyPair { access_key, secret } = self.drive_keys.key_of(user.id);
         // A presigned URL gives access to the drive, and never to the admin API.
-        let principal = Principal { admin: false, ..Principal::new(user, access_key) };
+        let principal = Principal { admin: false, access_key, ..Principal::new(user, CredentialCheck::none()) };
         Ok(Credentials { principal, secret })
     }
 

@@ -19,6 +19,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::credential_check::CredentialCheck;
 use crate::accounts::user_name;
 use crate::drive::departure::{Departure, postponed};
 use crate::error::{Error, Result};
@@ -48,19 +49,19 @@ impl TeamService {
         self.commit(TeamChange::CreateTeam { name: team_name(name.to_owned()) }).await
     }
 
-    pub async fn delete(&self, team: UserId) -> Result<()> {
+    pub async fn delete(&self, check: &CredentialCheck, team: UserId) -> Result<()> {
         let members = self.metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
-        self.commit_departure(team, members, TeamChange::DeleteTeam { team }).await
+        self.commit_departure(check, team, members, TeamChange::DeleteTeam { team }).await
     }
 
     pub async fn add(&self, team: UserId, user: UserId) -> Result<()> {
         self.commit(TeamChange::AddToTeam { team, user }).await
     }
 
-    pub async fn remove(&self, team: UserId, user: UserId) -> Result<()> {
+    pub async fn remove(&self, check: &CredentialCheck, team: UserId, user: UserId) -> Result<()> {
         let membership = self.metadata.read_system(move |view| team::membership(view, team, user)).await?;
         let leaving = if membership.is_some() { vec![user] } else { Vec::new() };
-        self.commit_departure(team, leaving, TeamChange::RemoveFromTeam { team, user }).await
+        self.commit_departure(check, team, leaving, TeamChange::RemoveFromTeam { team, user }).await
     }
 
     /// The job that ends the shares inside spaces that were unavailable when people left their teams.
@@ -104,7 +105,9 @@ impl TeamService {
         if plan == Plan::default() || (plan.leave.is_empty() && self.metadata.require_level(Level(3)).await.is_err()) {
             return Ok(());
         }
-        let departure = Departure::from_teams(&self.metadata, plan.leave.clone(), vec![user]).await?;
+        // The identity provider decides about the groups, so the change depends on no credential.
+        let departure =
+            Departure::from_teams(&self.metadata, CredentialCheck::none(), plan.leave.clone(), vec![user]).await?;
         departure
             .with_joined_teams(plan.join.clone())
             .run_with(self.commit(TeamChange::FollowGroups { user, groups }))
@@ -182,8 +185,14 @@ impl TeamService {
         Ok(is_known || self.teams_of_user(user).await?.contains(&team))
     }
 
-    async fn commit_departure(&self, team: UserId, users: Vec<UserId>, change: TeamChange) -> Result<()> {
-        let departure = Departure::from_teams(&self.metadata, vec![team], users).await?;
+    async fn commit_departure(
+        &self,
+        check: &CredentialCheck,
+        team: UserId,
+        users: Vec<UserId>,
+        change: TeamChange,
+    ) -> Result<()> {
+        let departure = Departure::from_teams(&self.metadata, check.clone(), vec![team], users).await?;
         departure.run_with(self.commit(change)).await
     }
 

@@ -19,6 +19,7 @@ use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::credential_check::CredentialCheck;
 use crate::access::principal::{Principal, account_id};
 use crate::accounts::identity::IdentityService;
 use crate::error::{Error, ErrorKind, Result};
@@ -151,7 +152,7 @@ impl AccessLogService {
         let options = PutOptions { headers, ..PutOptions::default() };
         let bytes = records.len() as u64;
         let body = ObjectBytes { first: records, rest: None }.into_body(bytes);
-        self.objects.put(&Principal::new(owner, String::new()), target, options, body).await.map(drop)
+        self.objects.put(&Principal::new(owner, CredentialCheck::none()), target, options, body).await.map(drop)
     }
 }
 

@@ -60,7 +60,13 @@ impl LifecycleService {
         let mark = |has_changed| SystemChange::MarkLifecycle { user, bucket, has_changed };
         // The first mark ensures that the rules are never ignored, and the second that they are applied at once.
         self.metadata.commit_system(mark(false)).await?;
-        self.metadata.commit(in_bucket.owner, OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle })).await?;
+        self.metadata
+            .commit(
+                &principal.credential_check,
+                in_bucket.owner,
+                OwnerChange::SetLifecycle(SetLifecycle { bucket, lifecycle }),
+            )
+            .await?;
         self.metadata.commit_system(mark(true)).await.map(drop)
     }
 
@@ -74,7 +80,10 @@ impl LifecycleService {
             return Ok(());
         }
         let set = SetLifecycle { bucket: in_bucket.bucket.id, lifecycle: LifecycleRecord::default() };
-        self.metadata.commit(in_bucket.owner, OwnerChange::SetLifecycle(set)).await.map(drop)
+        self.metadata
+            .commit(&principal.credential_check, in_bucket.owner, OwnerChange::SetLifecycle(set))
+            .await
+            .map(drop)
     }
 }
 

@@ -75,7 +75,7 @@ impl NotificationService {
             self.metadata.commit_system(SystemChange::MarkNotified { user: principal.user }).await?;
         }
         let set = SetNotifications { bucket: in_bucket.bucket.id, notifications: NotificationRecord { rules } };
-        self.metadata.commit(in_bucket.owner, OwnerChange::SetNotifications(set)).await?;
+        self.metadata.commit(&principal.credential_check, in_bucket.owner, OwnerChange::SetNotifications(set)).await?;
         self.reads.clear_rule_cache();
         Ok(())
     }

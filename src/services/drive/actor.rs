@@ -18,9 +18,9 @@ use crate::{Principal, fresh};
 /// Maximum length of a device's name in the name of a conflicted copy.
 const DEVICE_CHARS_MAX: usize = 30;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Actor {
-    /// Owner of the tree.
+    /// The owner of the tree. Its `credential_check` is that of whoever acts.
     pub principal: Principal,
     /// Name that the device gives itself, like "web" or "laptop", or empty.
     pub device: String,

@@ -17,7 +17,6 @@ use onggi_cluster::metadata::tree::command::{AppendSession, TreeChange};
 use onggi_cluster::metadata::upload::{self, ManifestRecord, NewPart};
 use onggi_storage_engine::env::spawn;
 
-use crate::access::standing;
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
 use crate::drive::content_hash::ContentHash;
@@ -27,6 +26,7 @@ use crate::drive::session_details::SessionDetails;
 use crate::error::{BoxError, Error, Result};
 use crate::objects::body::RunningHash;
 use crate::objects::found::StoredContent;
+use crate::request_scope::in_request_scope;
 
 /// How long the uploads are kept afterwards, because the response may be lost and the client may ask again. Until they
 /// are deleted, they count towards the quota in addition to the file.
@@ -45,7 +45,7 @@ impl DriveService {
         let service = self.clone();
         let actor = actor.clone();
         let run = async move { service.copy_and_finish(&actor, partials, details, target).await };
-        spawn(standing::in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
+        spawn(in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
     }
 
     async fn copy_and_finish(

@@ -17,11 +17,11 @@ use onggi_cluster::metadata::tree::command::{At, TreeChange};
 use onggi_cluster::metadata::tree::{self, TreePath};
 use onggi_storage_engine::env::spawn;
 
-use crate::access::standing;
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
 use crate::drive::entries::Entry;
 use crate::error::{Error, Result};
+use crate::request_scope::in_request_scope;
 
 pub use across::CrossTreeCopy;
 pub(crate) use copier::{Copier, CopyPolicy};
@@ -53,6 +53,6 @@ impl DriveService {
 /// Runs a copy in its own task, so that it finishes even if the caller is dropped. Connections that wait for a long time
 /// often break.
 async fn run_to_completion(copy: impl Future<Output = Result<Entry>> + Send + 'static) -> Result<Entry> {
-    let finished = spawn(standing::in_request_scope(copy)).await;
+    let finished = spawn(in_request_scope(copy)).await;
     finished.map_err(|panic| onggi_cluster::Error::caused_by(ErrorKind::Internal, "copy a file or folder", panic))?
 }

@@ -171,7 +171,9 @@ impl DriveService {
             quota_bytes: actor.principal.quota_bytes,
             change: TreeChange::Move { from: At::Entry(entry), to, rename: None },
         };
-        let moved = expect_entry_changed(self.metadata.commit(actor.principal.owner_key(), change).await?)?;
+        let moved = expect_entry_changed(
+            self.metadata.commit(&actor.principal.credential_check, actor.principal.owner_key(), change).await?,
+        )?;
         self.notifier.changed(actor.principal.owner_key());
         actor.audit_path(&moved.path);
         Ok(moved.into())

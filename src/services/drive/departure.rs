@@ -20,9 +20,9 @@ use onggi_types::format::Level;
 use tokio::time::{Instant, timeout_at};
 
 use super::{bucket_names, space};
-use crate::Principal;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
+use crate::{CredentialCheck, Principal};
 
 /// How long a change of a team waits for its spaces, before and again after it.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -60,7 +60,12 @@ struct Members {
 
 impl Departure {
     /// Prepares the departure of `users` from `teams`.
-    pub async fn from_teams(metadata: &MetadataAccess, teams: Vec<UserId>, users: Vec<UserId>) -> Result<Self> {
+    pub async fn from_teams(
+        metadata: &MetadataAccess,
+        check: CredentialCheck,
+        teams: Vec<UserId>,
+        users: Vec<UserId>,
+    ) -> Result<Self> {
         let asked = teams.clone();
         let read = metadata.read_system(move |view| {
             let mut teams_by_owner = BTreeMap::<UserId, Vec<UserId>>::new();
@@ -71,7 +76,7 @@ impl Departure {
             }
             let mut spaces = Vec::new();
             for (owner, teams) in teams_by_owner {
-                let owner = query::user(view, owner)?.map(|space| Principal::new(space, String::new()));
+                let owner = query::user(view, owner)?.map(|space| Principal::new(space, check.clone()));
                 spaces.extend(owner.map(|owner| NotedSpace { owner, teams }));
             }
             Ok(spaces)
@@ -140,7 +145,7 @@ pub(crate) async fn around_removal(
         return removal.await;
     }
     // Afterwards, nothing shows that those who left the team earlier were members.
-    Box::pin(postponed::finish_in_space(metadata, space.user)).await?;
+    Box::pin(postponed::finish_in_space(metadata, space)).await?;
     let people = metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
     let holders = people.into_iter().chain([team]).collect();
     let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], holders };
@@ -177,7 +182,7 @@ impl Leavers {
         let author = Author { user: space.user, device: String::new() };
         let change = TreeChange::RemoveMember { folder, user };
         let change = OwnerChange::Tree { bucket, author, quota_bytes: space.quota_bytes, change };
-        match self.metadata.commit(space.owner_key(), change).await {
+        match self.metadata.commit(&space.credential_check, space.owner_key(), change).await {
             Err(Error::Refused(Refusal::NotAMember)) => return Ok(()),
             ended => ended?,
         };

@@ -225,7 +225,7 @@ impl DriveBucket<'_> {
         };
         let change =
             OwnerChange::Tree { bucket: self.bucket.id, author, quota_bytes: self.principal.quota_bytes, change };
-        self.metadata.commit(self.owner, change).await
+        self.metadata.commit(&self.principal.credential_check, self.owner, change).await
     }
 }
 

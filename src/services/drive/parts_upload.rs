@@ -112,7 +112,13 @@ impl DriveService {
 
     pub async fn abort_parts(&self, actor: &Actor, key: String, upload: UploadId) -> Result<()> {
         let bucket = self.read(actor, |_, tree| Ok(tree.0.bucket)).await?;
-        self.metadata.commit(actor.principal.owner_key(), OwnerChange::AbortUpload { bucket, key, upload }).await?;
+        self.metadata
+            .commit(
+                &actor.principal.credential_check,
+                actor.principal.owner_key(),
+                OwnerChange::AbortUpload { bucket, key, upload },
+            )
+            .await?;
         Ok(())
     }
 }

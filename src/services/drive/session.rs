@@ -26,10 +26,10 @@ use super::actor::Actor;
 use super::content_hash::{BLOCK_BYTES, ContentDigests, ContentHash, PieceDigests, PieceHash};
 use super::new_file::{FileClaims, FileTarget, check_media_type};
 use super::session_details::{SessionDetails, SharedPlace};
-use crate::access::standing;
 use crate::error::{BoxError, Error, Result};
 use crate::fresh;
 use crate::objects::body::BodyHash;
+use crate::request_scope::in_request_scope;
 
 /// Lifetime of a session after the last byte that arrived.
 pub const SESSION_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -156,7 +156,7 @@ impl DriveService {
                 SessionKind::Concurrent => service.append_concurrent(&actor, record, piece).await,
             }
         };
-        spawn(standing::in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
+        spawn(in_request_scope(run)).await.map_err(|_panic| Error::Hashing)?
     }
 
     /// Closes a session, so that it accepts no more data.

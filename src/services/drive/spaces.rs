@@ -1,7 +1,8 @@
 //! Roles in team spaces, and members who act in the name of a space (docs/internals/authorization.md). `shares::spaces`
 //! manages the spaces and their members, and `access` decides what a role allows in S3.
 //!
-//! Invariant: a member changes something in the name of a space only while they have the role for it (`standing`).
+//! Invariant: a member changes something in the name of a space only while they have the role for it, which
+//! `as_owner` adds to the `CredentialCheck`.
 
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::bucket;
@@ -12,7 +13,6 @@ use super::actor::Actor;
 use super::links::role_rank;
 use super::{DriveService, bucket_names, space};
 use crate::Principal;
-use crate::access::standing;
 use crate::accounts::teams::TeamService;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
@@ -46,13 +46,13 @@ impl DriveService {
     /// Lets a member of a space act as its owner, if they have at least the role `least`. An actor who is the owner is
     /// returned unchanged.
     pub async fn as_owner(&self, actor: Actor, least: MemberRole) -> Result<Actor> {
-        let Actor { principal, device, member, deputy, admin } = actor;
+        let Actor { mut principal, device, member, deputy, admin } = actor;
         let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy, admin }) };
         let user = member.user;
         self.check_role(&principal, user, least).await?;
         let drive = self.clone();
         let owner = principal.clone();
-        standing::recheck_before_commit(move || {
+        principal.credential_check.recheck_before_commit(move || {
             let drive = drive.clone();
             let owner = owner.clone();
             async move { drive.check_role(&owner, user, least).await }

@@ -24,7 +24,7 @@ use crate::drive::actor::Actor;
 use crate::drive::shares::ShareError;
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
-use crate::{Principal, fresh};
+use crate::{CredentialCheck, Principal, fresh};
 
 /// Name of the device in the trash.
 const DEVICE: &str = "transfer";
@@ -62,8 +62,9 @@ pub fn bytes_with_history(totals: Totals) -> u64 {
     totals.bytes + totals.revision_bytes
 }
 
+/// Returns an actor for reads and for the job, which outlives the credentials of those who asked for the transfer.
 fn actor_of(user: UserRecord) -> Actor {
-    Actor::new(Principal::new(user, String::new()), DEVICE.to_owned())
+    Actor::new(Principal::new(user, CredentialCheck::none()), DEVICE.to_owned())
 }
 
 fn is_party(user: UserId, job: &TransferRecord) -> bool {

@@ -50,7 +50,12 @@ impl ObjectLockService {
         let change = OwnerChange::SetRetention { bucket, key, version, retention, bypass_governance };
         // A lock can be removed even if the version's key is gone.
         let needed_key = retention.and(found.sealed_key.as_ref());
-        self.objects.encryption.keys.commit_under(needed_key, self.metadata.commit(found.owner, change)).await.map(drop)
+        self.objects
+            .encryption
+            .keys
+            .commit_under(needed_key, self.metadata.commit(&principal.credential_check, found.owner, change))
+            .await
+            .map(drop)
     }
 
     pub async fn set_legal_hold(
@@ -66,7 +71,12 @@ impl ObjectLockService {
         let version = found.version;
         let change = OwnerChange::SetLegalHold { bucket, key, version, is_on };
         let needed_key = if is_on { found.sealed_key.as_ref() } else { None };
-        self.objects.encryption.keys.commit_under(needed_key, self.metadata.commit(found.owner, change)).await.map(drop)
+        self.objects
+            .encryption
+            .keys
+            .commit_under(needed_key, self.metadata.commit(&principal.credential_check, found.owner, change))
+            .await
+            .map(drop)
     }
 
     async fn find(

@@ -184,7 +184,7 @@ impl MultipartService {
             }
             (_, None) => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock },
         };
-        match self.metadata.commit(in_bucket.owner, change).await? {
+        match self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await? {
             Outcome::UploadCreated { upload } => Ok(CreatedUpload { upload, expiry, encryption }),
             outcome => Err(Error::unexpected(outcome)),
         }
@@ -223,7 +223,7 @@ impl MultipartService {
         let key = open.upload.key;
         let upload = open.upload.upload;
         let change = OwnerChange::put_part(sealed_key, open.bucket.id, key, upload, part, principal.quota_bytes);
-        self.metadata.commit(open.owner, change).await?;
+        self.metadata.commit(&principal.credential_check, open.owner, change).await?;
         Ok(stored)
     }
 
@@ -343,7 +343,7 @@ impl MultipartService {
         }
         let change =
             OwnerChange::AbortUpload { bucket: open.bucket.id, key: open.upload.key, upload: open.upload.upload };
-        self.metadata.commit(open.owner, change).await.map(drop)
+        self.metadata.commit(&principal.credential_check, open.owner, change).await.map(drop)
     }
 
     /// Returns an upload that is in progress.

@@ -17,6 +17,7 @@ use onggi_cluster::metadata::replication::{
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_regions::{Compared, DriveInRegion, drive_in_regions, mirrored_regions_and_users};
 
+use crate::access::credential_check::CredentialCheck;
 use crate::error::{Error, Result};
 use crate::fresh;
 use crate::metadata_access::MetadataAccess;
@@ -104,24 +105,24 @@ impl OutboxService {
 
     /// Sends all versions again that match the rules. Versions that the destination already has are not sent twice.
     /// With `region`, only sends to this region. Returns the number of destinations.
-    pub async fn resync(&self, name: &BucketName, region: Option<&str>) -> Result<usize> {
+    pub async fn resync(&self, check: &CredentialCheck, name: &BucketName, region: Option<&str>) -> Result<usize> {
         let replicated = self.replicated(name, region).await?;
         for known in &replicated.destinations {
             let refill = RefillOutbox::Begin { destination: known.id, with_replicas: true };
-            self.refill(&replicated, refill).await?;
+            self.refill(check, &replicated, refill).await?;
         }
-        self.replay_to(&replicated).await
+        self.replay_to(check, &replicated).await
     }
 
     /// Sends all dead letters again. Returns the number of destinations.
-    pub async fn replay(&self, name: &BucketName, region: Option<&str>) -> Result<usize> {
-        self.replay_to(&self.replicated(name, region).await?).await
+    pub async fn replay(&self, check: &CredentialCheck, name: &BucketName, region: Option<&str>) -> Result<usize> {
+        self.replay_to(check, &self.replicated(name, region).await?).await
     }
 
-    async fn replay_to(&self, replicated: &Replicated) -> Result<usize> {
+    async fn replay_to(&self, check: &CredentialCheck, replicated: &Replicated) -> Result<usize> {
         for known in &replicated.destinations {
             let replay = RefillOutbox::Replay { destination: known.id, rows: DEAD_LETTERS_PER_COMMAND };
-            while self.refill(replicated, replay.clone()).await? == (Outcome::Refilled { more: true }) {}
+            while self.refill(check, replicated, replay.clone()).await? == (Outcome::Refilled { more: true }) {}
         }
         let destinations: HashSet<_> = replicated.destinations.iter().map(|known| &known.destination).collect();
         Ok(destinations.len())
@@ -156,9 +157,9 @@ impl OutboxService {
         Ok(Replicated { owner: found.owner, owner_name, bucket: found.bucket.id, destinations })
     }
 
-    async fn refill(&self, replicated: &Replicated, refill: RefillOutbox) -> Result<Outcome> {
+    async fn refill(&self, check: &CredentialCheck, replicated: &Replicated, refill: RefillOutbox) -> Result<Outcome> {
         let change = OwnerChange::RefillOutbox { bucket: replicated.bucket, refill };
-        self.metadata.commit(replicated.owner, change).await
+        self.metadata.commit(check, replicated.owner, change).await
     }
 }
 

@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
-use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::usage::DAYS;
-use onggi_services::{BucketName, Principal};
+use onggi_services::{BucketName, CredentialCheck, Principal};
 use onggi_web_middleware::routes;
 use onggi_web_middleware::usage_json::UsageJson;
 use serde::Deserialize;
@@ -62,16 +62,20 @@ pub async fn list_buckets(State(api): State<AdminApi>, Query(filter): Query<Filt
     params(("name" = String, Path, description = "The name of the user.")), responses((status = 200, body = UsageJson)),
 )]
 pub async fn usage(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<UsageJson>> {
-    let owner = Principal::new(api.services.identity.user_by_name(&name).await?, String::new());
+    let owner = Principal::new(api.services.identity.user_by_name(&name).await?, CredentialCheck::none());
     Ok(Json(api.services.buckets.usage(&owner, DAYS).await?.into()))
 }
 
 /// Create a bucket for a user
 #[utoipa::path(post, path = "/buckets", request_body = CreateBucket, responses((status = 200, body = Bucket)))]
-pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Bucket>> {
+pub async fn create_bucket(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    body: Bytes,
+) -> Result<Json<Bucket>> {
     let CreateBucket { name, owner, location, object_lock } = wire::parse(&body)?;
     let name = BucketName::parse(&name)?;
-    let owner = Principal::new(api.services.identity.user_by_name(&owner).await?, String::new());
+    let owner = Principal::new(api.services.identity.user_by_name(&owner).await?, admin.credential_check);
     let new = NewBucket { location, object_lock, ..NewBucket::default() };
     api.services.buckets.create(&owner, &name, new).await?;
     let record = api.services.buckets.get(&owner, &name).await?;
@@ -83,17 +87,22 @@ pub async fn create_bucket(State(api): State<AdminApi>, body: Bytes) -> Result<J
     patch, path = "/buckets/{name}", request_body = UpdateBucket,
     params(("name" = String, Path, description = "The name of the bucket.")), responses((status = 200, body = Bucket)),
 )]
-pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Bucket>> {
+pub async fn update_bucket(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<Bucket>> {
     let UpdateBucket { quota_bytes } = wire::parse(&body)?;
     let name = BucketName::parse(&name)?;
     let buckets = &api.services.buckets;
-    let owner = api.principal(buckets.owner(&name).await?).await?;
+    let owner = api.principal(&admin, buckets.owner(&name).await?).await?;
     if name.is_drive() {
         return Err(AdminError::conflict(
             "the bucket is the drive of a user: set the quota of the user, or of the space",
         ));
     }
-    buckets.set_quota(&name, quota_bytes).await?;
+    buckets.set_quota(&admin.credential_check, &name, quota_bytes).await?;
     let record = buckets.get(&owner, &name).await?;
     Ok(Json(describe_bucket(&api, &owner, record).await?))
 }
@@ -116,6 +125,7 @@ pub struct Deletion {
 )]
 pub async fn delete_bucket(
     State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
     Path(name): Path<String>,
     Query(Deletion { with_objects }): Query<Deletion>,
 ) -> Result<StatusCode> {
@@ -131,13 +141,13 @@ pub async fn delete_bucket(
             "the bucket is the drive of a user: it can only be deleted with all files in it",
         ));
     }
-    buckets.delete(&api.principal(owner).await?, &name).await?;
+    buckets.delete(&api.principal(&admin, owner).await?, &name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn list_user_buckets(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
     // The services only accept requests from owners, so an admin lists the buckets in the name of each user.
-    let owner = Principal::new(user, String::new());
+    let owner = Principal::new(user, CredentialCheck::none());
     let history = api.services.buckets.usage(&owner, GROWTH_DAYS + 1).await?.buckets.into_iter();
     let before: HashMap<String, u64> = history.filter_map(|(name, bytes)| Some((name, *bytes.first()?))).collect();
     let mut buckets: Vec<Bucket> = Vec::new();

@@ -7,7 +7,7 @@ use axum::extract::State;
 use onggi_cluster::metadata::usage::{DAY_MS, DAYS};
 use onggi_observability::recent::unix_ms;
 use onggi_observability::traffic::{INTERVAL_MS, Intervals};
-use onggi_services::Principal;
+use onggi_services::{CredentialCheck, Principal};
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
@@ -36,7 +36,7 @@ pub async fn traffic(State(api): State<AdminApi>) -> Json<TotalTraffic> {
 pub async fn usage(State(api): State<AdminApi>) -> Result<Json<TotalUsage>> {
     let mut histories = Vec::new();
     for user in api.services.identity.users().await? {
-        let owner = Principal::new(user, String::new());
+        let owner = Principal::new(user, CredentialCheck::none());
         let history = api.services.buckets.usage(&owner, DAYS).await?;
         histories.push((history.first_day, history.bytes));
     }

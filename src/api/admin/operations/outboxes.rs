@@ -1,14 +1,14 @@
 //! Outboxes, which hold what buckets still have to send to their replication destinations.
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::alias::{VersionAlias, id_text};
 use onggi_cluster::metadata::replication::{DeadLetterRecord, Destination};
 use onggi_regions::{DriveInRegion, NamedVersion, PolicyProblem, PolicyProblems, Verdict, Verdicts};
 use onggi_services::replication::outbox::OutboxStatus;
-use onggi_services::{BucketName, Error};
+use onggi_services::{BucketName, Error, Principal};
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
@@ -199,9 +199,15 @@ fn parse_position(after: ObjectVersion) -> Result<NamedVersion> {
     params(("bucket" = String, Path, description = "The name of the source bucket.")),
     responses((status = 200, body = SentAgain)),
 )]
-pub async fn resync(State(api): State<AdminApi>, Path(bucket): Path<String>, body: Bytes) -> Result<Json<SentAgain>> {
+pub async fn resync(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(bucket): Path<String>,
+    body: Bytes,
+) -> Result<Json<SentAgain>> {
     let SendAgain { region } = wire::parse(&body)?;
-    let destinations = api.services.outboxes.resync(&BucketName::parse(&bucket)?, region.as_deref()).await?;
+    let bucket = BucketName::parse(&bucket)?;
+    let destinations = api.services.outboxes.resync(&admin.credential_check, &bucket, region.as_deref()).await?;
     Ok(Json(SentAgain { destinations }))
 }
 
@@ -211,8 +217,14 @@ pub async fn resync(State(api): State<AdminApi>, Path(bucket): Path<String>, bod
     params(("bucket" = String, Path, description = "The name of the source bucket.")),
     responses((status = 200, body = SentAgain)),
 )]
-pub async fn replay(State(api): State<AdminApi>, Path(bucket): Path<String>, body: Bytes) -> Result<Json<SentAgain>> {
+pub async fn replay(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(bucket): Path<String>,
+    body: Bytes,
+) -> Result<Json<SentAgain>> {
     let SendAgain { region } = wire::parse(&body)?;
-    let destinations = api.services.outboxes.replay(&BucketName::parse(&bucket)?, region.as_deref()).await?;
+    let bucket = BucketName::parse(&bucket)?;
+    let destinations = api.services.outboxes.replay(&admin.credential_check, &bucket, region.as_deref()).await?;
     Ok(Json(SentAgain { destinations }))
 }

@@ -13,7 +13,7 @@ use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::shares::{FolderMember, ShareError};
-use onggi_services::{Error, Principal};
+use onggi_services::{CredentialCheck, Error, Principal};
 use onggi_web_middleware::routes;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -202,12 +202,12 @@ async fn find(api: &AdminApi, name: &str) -> Result<UserRecord> {
 /// Returns an actor for the space. The services only accept requests from owners, so an admin sets members in the name
 /// of the space.
 async fn owner(api: &AdminApi, admin: &Principal, name: &str) -> Result<Actor> {
-    let space = Principal::new(find(api, name).await?, String::new());
+    let space = Principal::new(find(api, name).await?, admin.credential_check.clone());
     Ok(Actor { admin: Some(admin.name.clone()), ..Actor::new(space, "admin".to_owned()) })
 }
 
 async fn to_message(api: &AdminApi, space: UserRecord) -> Result<Space> {
-    let owner = Principal::new(space.clone(), String::new());
+    let owner = Principal::new(space.clone(), CredentialCheck::none());
     let buckets = api.services.buckets.summaries(&owner).await?;
     let used_bytes: u64 = buckets.iter().map(|bucket| bucket.counters.bytes).sum();
     let UserRecord { id, name, enabled, quota_bytes, created_ms, .. } = space;

@@ -1,11 +1,12 @@
 //! Teams and their members.
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::metadata::account::team::TeamRecord;
 use onggi_cluster::metadata::names::check_team_name;
+use onggi_services::Principal;
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
@@ -47,9 +48,13 @@ pub async fn list(State(api): State<AdminApi>) -> Result<Json<Teams>> {
     delete, path = "/teams/{name}", operation_id = "delete_team",
     params(("name" = String, Path, description = "The name of the team.")), responses((status = 204)),
 )]
-pub async fn delete(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
+pub async fn delete(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+) -> Result<StatusCode> {
     let team = api.services.teams.by_name(&name).await?.id;
-    api.services.teams.delete(team).await?;
+    api.services.teams.delete(&admin.credential_check, team).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -94,10 +99,14 @@ pub async fn add(State(api): State<AdminApi>, Path(name): Path<String>, body: By
     ),
     responses((status = 204)),
 )]
-pub async fn remove(State(api): State<AdminApi>, Path((name, user)): Path<(String, String)>) -> Result<StatusCode> {
+pub async fn remove(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path((name, user)): Path<(String, String)>,
+) -> Result<StatusCode> {
     let team = api.services.teams.by_name(&name).await?.id;
     let user = api.services.identity.user_by_name(&user).await?.id;
-    api.services.teams.remove(team, user).await?;
+    api.services.teams.remove(&admin.credential_check, team, user).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::account::iam::{
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_services::accounts::identity::{ALL_RIGHTS, KeyEntry, NewIamUser, NewUser, ROOT_KEY};
 use onggi_services::accounts::user_name;
-use onggi_services::{Error, ErrorKind, Principal};
+use onggi_services::{CredentialCheck, Error, ErrorKind, Principal};
 
 use crate::AdminApi;
 use crate::setup::document::{Document, IamUser, Key, User, Webhook};
@@ -124,6 +124,14 @@ impl Run<'_> {
         !self.is_dry
     }
 
+    /// Returns the checks of the admin's credential. There is none at startup.
+    pub fn credential_check(&self) -> CredentialCheck {
+        match self.admin {
+            Some(admin) => admin.credential_check.clone(),
+            None => CredentialCheck::none(),
+        }
+    }
+
     pub fn declares_user(&self, name: &str) -> bool {
         self.document.users.iter().any(|user| user_name::is_same(&user.name, name))
     }
@@ -132,7 +140,7 @@ impl Run<'_> {
     pub async fn owner(&self, name: &str) -> Result<Option<Principal>> {
         let is_declared = self.declares_user(name);
         match existing(self.api.services.identity.user_by_name(name).await)? {
-            Some(user) => Ok(Some(Principal::new(user, String::new()))),
+            Some(user) => Ok(Some(Principal::new(user, self.credential_check()))),
             None if self.is_dry && is_declared => Ok(None),
             None => bail!("the owner is not a user: declare it in [users.{name}]"),
         }

@@ -126,7 +126,9 @@ impl Bucket {
         let buckets = &api.services.buckets;
         let standing_owner = existing(buckets.owner(name).await)?;
         let owner = match (&self.owner, standing_owner) {
-            (None, Some(owner)) => Some(Principal::new(api.services.identity.user(owner).await?, String::new())),
+            (None, Some(owner)) => {
+                Some(Principal::new(api.services.identity.user(owner).await?, run.credential_check()))
+            }
             (owner, _) => run.owner(owner.as_deref().unwrap_or(ROOT)).await?,
         };
         let is_owners = standing_owner.is_none() || standing_owner == owner.as_ref().map(|owner| owner.user);

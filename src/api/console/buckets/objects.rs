@@ -374,10 +374,11 @@ pub async fn delete(
     }
     let bucket = BucketName::parse(&name)?;
     let target = Target::Bucket { bucket: bucket.clone() };
-    let request = user.admit(&api, Operation::DeleteObjects, target, &[]).await?;
+    let mut request = user.admit(&api, Operation::DeleteObjects, target, &[]).await?;
     let entries: Vec<_> =
         objects.into_iter().map(|Version { key, version }| DeleteEntry::unconditional(key, version)).collect();
-    let outcomes = delete_entries(api.services(), request.actor(), &bucket, &entries, false).await?;
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    let outcomes = delete_entries(api.services(), actor, &bucket, &entries, false).await?;
     let results = entries.into_iter().zip(outcomes).map(|(DeleteEntry { key, .. }, outcome)| {
         match outcome.map_err(BucketError::from) {
             Ok(deleted) => DeletedObject { key, mark: deleted.delete_marker_version_id, error: None },
@@ -418,7 +419,7 @@ pub async fn restore(
 /// drop the object's website redirect, and refuse an object that is larger than 5 GiB or has a customer's key (SSE-C).
 async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget, version: &str) -> Result<()> {
     let reading = user.admit(api, Operation::GetObject, s3_target(&object), &[("versionId", version)]).await?;
-    let writing = user.admit(api, Operation::CopyObject, s3_target(&object), &[]).await?;
+    let mut writing = user.admit(api, Operation::CopyObject, s3_target(&object), &[]).await?;
     let version = versioning::parse_id(Some(version))?;
     let objects = &api.services().objects;
     let admission = api.services().policies.admit(reading.sender(), &object.bucket).await?;
@@ -427,7 +428,7 @@ async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget,
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = objects.find(&reading.principal, &object, version).await?;
         let tags = &source.object.tags;
-        let actor = writing.actor();
+        let actor = (&mut writing.principal, writing.restricted.as_ref());
         if !tags.is_empty() {
             authorize::require(
                 actor.1,
@@ -448,7 +449,7 @@ async fn restore_version(api: &BucketApi, user: &PageUser, object: ObjectTarget,
 async fn remove_delete_markers(api: &BucketApi, user: &PageUser, object: ObjectTarget) -> Result<()> {
     let ObjectTarget { bucket, key } = object;
     let target = Target::Bucket { bucket: bucket.clone() };
-    let request = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
+    let mut request = user.admit(api, Operation::DeleteObjects, target, &[]).await?;
     let limit = ENTRIES_MAX as usize;
     let list = ListVersions { prefix: key.to_string(), delimiter: None, after: None, limit };
     let versions = api.services().listing.versions(&request.principal, &bucket, list, None).await?.versions;
@@ -460,7 +461,8 @@ async fn remove_delete_markers(api: &BucketApi, user: &PageUser, object: ObjectT
     if markers.is_empty() {
         return Err(DriveError::conflict("conflict", "the object is not deleted").into());
     }
-    for outcome in delete_entries(api.services(), request.actor(), &bucket, &markers, false).await? {
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    for outcome in delete_entries(api.services(), actor, &bucket, &markers, false).await? {
         outcome?;
     }
     Ok(())

@@ -199,11 +199,11 @@ async fn begin(
 ) -> Result<Response> {
     let media_type = head.headers.get("x-upload-content-type");
     let headers = media_type.map(|media_type| (CONTENT_TYPE, media_type.clone())).into_iter().collect();
-    let create = admit_free_key(api, user, Operation::CreateMultipartUpload, target, if_exists, headers).await?;
+    let mut create = admit_free_key(api, user, Operation::CreateMultipartUpload, target, if_exists, headers).await?;
     let size = of_drive::announced_length(&head.headers)?.filter(|size| *size > 0).ok_or_else(|| {
         DriveError::invalid("a `resumable` upload must begin with the size of the object in X-Upload-Content-Length")
     })?;
-    let upload = multipart::begin_upload(api.services(), &create).await?.upload;
+    let upload = multipart::begin_upload(api.services(), &mut create).await?.upload;
     let ObjectTarget { bucket, key } = create.object()?;
     let origin = request::origin(&head.uri, &head.headers);
     let new = if_exists != IfExists::Replace;

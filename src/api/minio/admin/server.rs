@@ -2,7 +2,7 @@
 
 use onggi_admin::message::LocalDisk;
 use onggi_s3::reply::Reply;
-use onggi_services::{BucketName, Principal};
+use onggi_services::{BucketName, CredentialCheck, Principal};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -39,7 +39,8 @@ impl Call<'_> {
             return Err(MinioError::not_implemented("A quota other than a hard limit on the size"));
         }
         let bytes = [size, quota].into_iter().find(|bytes| *bytes > 0);
-        self.inside.services.buckets.set_quota(&self.bucket()?, bytes).await?;
+        let check = &self.caller.principal.credential_check;
+        self.inside.services.buckets.set_quota(check, &self.bucket()?, bytes).await?;
         empty_reply()
     }
 
@@ -47,7 +48,7 @@ impl Call<'_> {
         self.caller.require_operator("GetBucketQuota")?;
         let buckets = &self.inside.services.buckets;
         let name = self.bucket()?;
-        let owner = Principal::new(self.identity.user(buckets.owner(&name).await?).await?, String::new());
+        let owner = Principal::new(self.identity.user(buckets.owner(&name).await?).await?, CredentialCheck::none());
         Ok(json_reply(&match buckets.get(&owner, &name).await?.quota_bytes {
             Some(bytes) => json!({"quota": bytes, "size": bytes, "quotatype": "hard"}),
             None => json!({"quota": 0, "size": 0}),

@@ -347,10 +347,10 @@ pub async fn get_bucket_acl(services: &Services, request: Request) -> Result<Rep
 pub async fn put_bucket_acl(services: &Services, mut request: Request) -> Result<Reply> {
     let access = load_bucket_access(services, &request).await?.into_owned();
     let bucket = request.bucket()?.clone();
-    let principal = request.principal.clone();
+    let mut principal = request.principal.clone();
     let restricted = request.restricted.take();
     let asked = requested_acl(services, &access, access.owner(), request).await?;
-    authorize::reauthorize(services, restricted.as_ref(), &acl_facts(&asked), &[])?;
+    authorize::reauthorize(services, (&mut principal, restricted.as_ref()), &acl_facts(&asked), &[])?;
     let setting = BucketSetting::Acl(access.acl_of_bucket(&asked)?);
     services.buckets.set_bucket_setting(&principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
@@ -371,7 +371,7 @@ pub async fn put_object_acl(services: &Services, mut request: Request) -> Result
     let owner = found.acl.as_ref().map_or(access.owner(), |acl| acl.owner);
     let asked = requested_acl(services, &access, owner, request).await?;
     let acl = access.acl_of_object(found.acl.as_ref(), &asked)?;
-    principal.needs = authorize::reauthorize(services, restricted.as_ref(), &acl_facts(&asked), &[])?;
+    principal.needs = authorize::reauthorize(services, (&mut principal, restricted.as_ref()), &acl_facts(&asked), &[])?;
     if let Some(restricted) = restricted.as_ref().filter(|restricted| restricted.user() == Some(owner)) {
         require_may_grant(restricted, &authorize::resolved_access(restricted, &acl_facts(&asked))?, acl.as_ref())?;
     }

@@ -132,11 +132,11 @@ const COPY_SOURCE_VERSION_ID: HeaderName = HeaderName::from_static("x-amz-copy-s
 /// Maximum size for one CopyObject or UploadPartCopy (Amazon S3 User Guide, "Copying objects").
 const SOURCE_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
 
-pub async fn copy_object(services: &Services, request: Request) -> Result<Reply> {
-    ticket::keeping_connection(Box::pin(copy(services, &request))).await
+pub async fn copy_object(services: &Services, mut request: Request) -> Result<Reply> {
+    ticket::keeping_connection(Box::pin(copy(services, &mut request))).await
 }
 
-async fn copy(services: &Services, request: &Request) -> Result<Reply> {
+async fn copy(services: &Services, request: &mut Request) -> Result<Reply> {
     let target = request.object()?;
     let mut options = options(request)?;
     let named = CopySource::from_request(request)?;
@@ -152,8 +152,8 @@ async fn copy(services: &Services, request: &Request) -> Result<Reply> {
         if let Some(directive) = request.header("x-amz-metadata-directive") {
             facts.add("s3:x-amz-metadata-directive", directive);
         }
-        options.acl =
-            admit_copy(services, request.actor(), (&source, &target), &options, facts, &request.headers).await?;
+        let actor = (&mut request.principal, request.restricted.as_ref());
+        options.acl = admit_copy(services, actor, (&source, &target), &options, facts, &request.headers).await?;
         if source.object.bytes > SOURCE_BYTES_MAX {
             let message =
                 "The specified copy source is larger than the maximum allowable size for a copy source: 5368709120";
@@ -180,7 +180,7 @@ async fn copy(services: &Services, request: &Request) -> Result<Reply> {
 /// copy.
 pub async fn admit_copy(
     services: &Services,
-    (principal, restricted): (&Principal, Option<&RestrictedCaller>),
+    (principal, restricted): (&mut Principal, Option<&RestrictedCaller>),
     (source, target): (&FoundObject, &ObjectTarget),
     options: &CopyOptions,
     facts: Facts,
@@ -190,7 +190,7 @@ pub async fn admit_copy(
     let tags = tags.as_ref().unwrap_or(&source.object.tags);
     let new =
         NewObject { tags, lock: *lock, condition: Some(condition), encryption, redirect: redirect.as_deref(), facts };
-    let acl = new.admit(services, (principal, restricted), &target.bucket, headers).await?;
+    let acl = new.admit(services, (&mut *principal, restricted), &target.bucket, headers).await?;
     let keeps_key = *encryption == Encryption::None
         && source.is_owned_by(principal)
         && !target.bucket.is_drive()
@@ -295,16 +295,17 @@ pub(crate) fn write_source_version(reply: &mut Reply, source: &FoundObject) {
 /// Maximum size of a part (Amazon S3 User Guide, "Multipart upload limits").
 const PART_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
 
-pub async fn upload_part_copy(services: &Services, request: Request) -> Result<Reply> {
-    ticket::keeping_connection(Box::pin(copy_part(services, &request))).await
+pub async fn upload_part_copy(services: &Services, mut request: Request) -> Result<Reply> {
+    ticket::keeping_connection(Box::pin(copy_part(services, &mut request))).await
 }
 
-async fn copy_part(services: &Services, request: &Request) -> Result<Reply> {
+async fn copy_part(services: &Services, request: &mut Request) -> Result<Reply> {
     let target = request.upload()?;
     let number = request.required_part_number()?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let named = CopySource::from_request(request)?;
-    authorize::authorize_copied_part(services, request.restricted.as_ref(), &named.facts())?;
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    authorize::authorize_copied_part(services, actor, &named.facts())?;
     encryption::require_same_as_upload(services, request).await?;
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = find_source(services, request, &named, false).await?;

@@ -118,7 +118,7 @@ pub fn to_xml(replies: &[DeleteReply<'_>], quiet: bool) -> String {
 }
 
 /// Runs DeleteObject. The status is 204 even if there is nothing to delete.
-pub async fn delete_object(services: &Services, request: Request) -> Result<Reply> {
+pub async fn delete_object(services: &Services, mut request: Request) -> Result<Reply> {
     if is_forced(&request)? {
         // In MinIO, this deletes all keys with this prefix.
         return Err(S3Error::header_not_implemented("x-minio-force-delete"));
@@ -132,8 +132,8 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
     let deletion = Deletion { key: target.key, version, condition: conditional::delete_condition(&request.headers)? };
     let bypass = object_lock::bypasses_governance(&request.headers)?;
     let mut only = [Ok::<_, S3Error>(deletion)];
-    authorize::authorize_deletions(services, (&request.principal, request.restricted.as_ref()), &mut only, bypass)
-        .await;
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    authorize::authorize_deletions(services, actor, &mut only, bypass).await;
     let [deletion] = only;
     let deleted = services.objects.delete(&request.principal, &target.bucket, deletion?, bypass).await?;
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
@@ -146,14 +146,14 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
     Ok(reply)
 }
 
-pub async fn delete_objects(services: &Services, request: Request) -> Result<Reply> {
+pub async fn delete_objects(services: &Services, mut request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     // The document is read only after the access to the bucket has been checked.
     services.buckets.get(&request.principal, &bucket).await?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::Required).await?;
     let delete = parse_request(&document)?;
     let bypass = bypasses_governance(&request.headers)?;
-    let actor = (&request.principal, request.restricted.as_ref());
+    let actor = (&mut request.principal, request.restricted.as_ref());
     let outcomes = delete_entries(services, actor, &bucket, &delete.objects, bypass).await?;
     let replies: Vec<_> = outcomes
         .into_iter()
@@ -171,14 +171,14 @@ pub async fn delete_objects(services: &Services, request: Request) -> Result<Rep
 /// has its own result, and a missing key counts as deleted.
 pub async fn delete_entries(
     services: &Services,
-    (principal, restricted): (&Principal, Option<&RestrictedCaller>),
+    (principal, restricted): (&mut Principal, Option<&RestrictedCaller>),
     bucket: &BucketName,
     entries: &[DeleteEntry],
     bypasses_governance: bool,
 ) -> Result<Vec<Result<DeletedObject, OperationError>>, OperationError> {
     entries.iter().for_each(|entry| note_object(bucket, &entry.key, entry.version_id.as_deref()));
     let mut parsed: Vec<Result<Deletion>> = entries.iter().map(deletion).collect();
-    authorize::authorize_deletions(services, (principal, restricted), &mut parsed, bypasses_governance).await;
+    authorize::authorize_deletions(services, (&mut *principal, restricted), &mut parsed, bypasses_governance).await;
     let valid = parsed.iter().filter_map(|deletion| deletion.as_ref().ok().cloned()).collect();
     // The results are in the order of the valid deletions.
     let mut decided = services.objects.delete_many(principal, bucket, valid, bypasses_governance).await?.into_iter();

@@ -170,8 +170,8 @@ const CHECKSUM_ALGORITHM: HeaderName = HeaderName::from_static("x-amz-checksum-a
 
 const CHECKSUM_TYPE: HeaderName = HeaderName::from_static("x-amz-checksum-type");
 
-pub async fn create_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
-    let begun = begin_upload(services, &request).await?;
+pub async fn create_multipart_upload(services: &Services, mut request: Request) -> Result<Reply> {
+    let begun = begin_upload(services, &mut request).await?;
     let (bucket, key) = request.target.object()?;
     let mut reply = reply::xml(initiated(bucket.as_str(), key, &begun.upload.to_string()));
     lifecycle::write_abort_headers(begun.expiry.as_ref(), reply.headers_mut());
@@ -184,7 +184,7 @@ pub async fn create_multipart_upload(services: &Services, request: Request) -> R
 }
 
 /// Runs CreateMultipartUpload without writing its response.
-pub async fn begin_upload(services: &Services, request: &Request) -> Result<CreatedUpload, OperationError> {
+pub async fn begin_upload(services: &Services, request: &mut Request) -> Result<CreatedUpload, OperationError> {
     let target = request.object()?;
     let mut options = CreateOptions {
         headers: headers::object_headers(&request.headers)?,
@@ -202,7 +202,8 @@ pub async fn begin_upload(services: &Services, request: &Request) -> Result<Crea
         origin: origin::from_request(&request)?,
     };
     let new = NewObject::for_upload(&options);
-    options.acl = new.admit(services, request.actor(), &target.bucket, &request.headers).await?;
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    options.acl = new.admit(services, actor, &target.bucket, &request.headers).await?;
     Ok(services.multipart.create(&request.principal, target, options).await?)
 }
 

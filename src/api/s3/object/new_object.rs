@@ -48,7 +48,7 @@ impl<'a> NewObject<'a> {
     pub async fn admit(
         mut self,
         services: &Services,
-        (principal, restricted): (&Principal, Option<&RestrictedCaller>),
+        (principal, restricted): (&mut Principal, Option<&RestrictedCaller>),
         bucket: &BucketName,
         headers: &HeaderMap,
     ) -> Result<Option<Acl>> {
@@ -77,10 +77,10 @@ impl<'a> NewObject<'a> {
         // The additional actions apply to the new object, which has no existing tags.
         let of_new = write.clone().with_existing_tags(&Pairs::new());
         let more = more.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, action)| of_new.with_action(action));
-        authorize::authorize_resolved(services, restricted, write.clone(), more.collect())?;
+        authorize::authorize_resolved(services, (&mut *principal, restricted), write.clone(), more.collect())?;
         authorize::authorize_against_existing(
             services,
-            (principal, Some(restricted)),
+            (&*principal, Some(restricted)),
             (&write, VersionSelector::Latest),
             condition,
         )

@@ -66,7 +66,6 @@ pub async fn post_object(
                 })
                 .await?;
             let principal = principal.ok_or(ErrorCode::AccessDenied)?;
-            services.identity.recheck_before_commit(&principal);
             let made = form.get("x-amz-signature").and(form.get("x-amz-date"));
             let signature =
                 Signature { place: "POST", made_s: made.and_then(parse_iso_8601_basic), is_payload_unsigned: true };
@@ -95,9 +94,9 @@ pub async fn post_object(
         target: Target::Object { bucket: target.bucket.clone(), key: target.key.as_str().to_owned() },
         query: Query::default(),
     };
-    let Admission { principal, restricted, .. } =
+    let Admission { mut principal, restricted, .. } =
         authorize_and_count(services, sender, &route, &headers, request.request_id).await?;
-    let actor = (&principal, restricted.as_ref());
+    let actor = (&mut principal, restricted.as_ref());
     options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &headers).await?;
     let body = upload(file, file_bytes, &headers)?;
     let written = services.objects.put(&principal, target.clone(), options, body).await?;

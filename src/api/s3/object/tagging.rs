@@ -83,7 +83,7 @@ pub async fn get_object_tagging(services: &Services, request: Request) -> Result
     Ok(reply)
 }
 
-pub async fn put_object_tagging(services: &Services, request: Request) -> Result<Reply> {
+pub async fn put_object_tagging(services: &Services, mut request: Request) -> Result<Reply> {
     let target = request.object()?;
     let version = request.version()?;
     let document = request.body.into_document(&request.headers, DocumentChecksum::IfSent).await?;
@@ -91,7 +91,7 @@ pub async fn put_object_tagging(services: &Services, request: Request) -> Result
     check_object_tags(&tags)?;
     let mut written = Facts::default();
     condition_keys::add_new_tags(&mut written, &tags);
-    authorize::reauthorize(services, request.restricted.as_ref(), &written, &[])?;
+    authorize::reauthorize(services, (&mut request.principal, request.restricted.as_ref()), &written, &[])?;
     let found = services.objects.set_tags(&request.principal, &target, version, tags).await?;
     let mut reply = reply::empty(StatusCode::OK);
     let versioned = found.bucket.versioning != Versioning::Never;

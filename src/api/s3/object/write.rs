@@ -29,7 +29,7 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
 }
 
 /// Runs PutObject without writing its response.
-pub async fn store_object(services: &Services, request: Request) -> Result<Written, OperationError> {
+pub async fn store_object(services: &Services, mut request: Request) -> Result<Written, OperationError> {
     let target = request.object()?;
     let mut options = PutOptions {
         headers: headers::object_headers(&request.headers)?,
@@ -42,8 +42,8 @@ pub async fn store_object(services: &Services, request: Request) -> Result<Writt
         storage_class: headers::storage_class(&request.headers),
         origin: origin::from_request(&request)?,
     };
-    options.acl =
-        NewObject::for_put(&options).admit(services, request.actor(), &target.bucket, &request.headers).await?;
+    let actor = (&mut request.principal, request.restricted.as_ref());
+    options.acl = NewObject::for_put(&options).admit(services, actor, &target.bucket, &request.headers).await?;
     let body = request.body.into_upload(&request.headers)?;
     Ok(services.objects.put(&request.principal, target, options, body).await?)
 }

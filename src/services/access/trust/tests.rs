@@ -7,11 +7,11 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::IamPolicy;
 use serde_json::{Value, json};
 
-use crate::Principal;
 use crate::access::authorization::RequestSender;
 use crate::access::key_limits::{IamIdentity, KeyLimits};
 use crate::access::policy::{Access, AccessTarget, Action, CLAIM, PolicyFault, Requester};
 use crate::access::trust::Trust;
+use crate::{CredentialCheck, Principal};
 
 const CI: &str = "arn:aws:iam::000000000003:user/ci";
 
@@ -29,7 +29,11 @@ fn trust(changes: &[Value]) -> Result<Trust, PolicyFault> {
 fn ana(limits: Option<KeyLimits>) -> RequestSender {
     let user =
         UserRecord { id: UserId(3), name: "ana".into(), created_ms: 0, enabled: true, admin: false, quota_bytes: None };
-    let principal = Principal { limits: limits.map(Arc::new), ..Principal::new(user, "K".to_owned()) };
+    let principal = Principal {
+        access_key: "K".to_owned(),
+        limits: limits.map(Arc::new),
+        ..Principal::new(user, CredentialCheck::none())
+    };
     RequestSender { principal: Some(principal), origin: Requester::for_user(None).origin, facts: Arc::default() }
 }
 

@@ -5,7 +5,6 @@
 //! Invariant: nothing is stored. The token contains the whole session, encrypted under a dedicated key. Each request
 //! looks up the parent access key and the role again, so a session ends when either of them does.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
@@ -19,10 +18,10 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::view::MetadataView;
 use serde::{Deserialize, Serialize};
 
+use crate::access::credential_check::CredentialCheck;
 use crate::access::key_limits::{IamIdentity, KeyLimits, PRINCIPAL_TAG};
 use crate::access::policy::Facts;
 use crate::access::principal::{Principal, Secret};
-use crate::access::standing;
 use crate::accounts::group_links;
 use crate::accounts::identity::{Credentials, IdentityService};
 use crate::error::{Error, Result};
@@ -145,7 +144,7 @@ impl IdentityService {
         if !self.metadata.latest_time().is_between(issued_ms, session.expires_ms) {
             return Err(Error::SessionExpired);
         }
-        self.credentials_for_session(session, access_key, token).await
+        Ok(self.with_credential_check(self.credentials_for_session(session, access_key, token).await?))
     }
 
     /// Returns the access key that requested a session, if a key did.
@@ -157,11 +156,11 @@ impl IdentityService {
     }
 
     /// Returns the principal of an access key with its current rights. A session is accepted even if it has expired
-    /// since its request began.
-    pub async fn current_principal(&self, access_key: &str, token: Option<&Secret>) -> Result<Principal> {
+    /// since its request began. The principal has no checks, so it is only for decisions.
+    pub(crate) async fn current_principal(&self, access_key: &str, token: Option<&Secret>) -> Result<Principal> {
         let credentials = match token.map(Secret::expose) {
             Some(token) => self.credentials_for_session(self.open_session(access_key, token)?, access_key, token).await,
-            None => self.credentials(access_key).await,
+            None => self.cached_credentials(access_key).await,
         };
         match credentials {
             Err(Error::UnknownAccessKey | Error::Disabled) => Err(Error::AccessDenied),
@@ -169,15 +168,19 @@ impl IdentityService {
         }
     }
 
-    /// Registers a recheck before the commit, so that the request can write only while the sender's access key is
-    /// valid.
-    pub fn recheck_before_commit(&self, principal: &Principal) {
+    /// Adds a check to the principal that passes only while its access key or session is valid.
+    pub(super) fn with_credential_check(&self, mut credentials: Credentials) -> Credentials {
+        let principal = &mut credentials.principal;
+        let identity = self.clone();
+        let access_key = principal.access_key.clone();
         let token = principal.limits.as_ref().and_then(|limits| limits.session_token.clone());
-        let admitted = Arc::new((self.clone(), principal.access_key.clone(), token));
-        standing::recheck_before_commit(move || {
-            let admitted = admitted.clone();
-            async move { admitted.0.current_principal(&admitted.1, admitted.2.as_ref()).await.map(drop) }
+        principal.credential_check.recheck_before_commit(move || {
+            let identity = identity.clone();
+            let access_key = access_key.clone();
+            let token = token.clone();
+            async move { identity.current_principal(&access_key, token.as_ref()).await.map(drop) }
         });
+        credentials
     }
 
     fn open_session(&self, access_key: &str, token: &str) -> Result<Session> {
@@ -197,7 +200,7 @@ impl IdentityService {
             facts.add_unknown("jwt:");
         }
         let parent = match session.parent {
-            SessionParent::AccessKey(parent) => Some(self.credentials(&parent).await?.principal),
+            SessionParent::AccessKey(parent) => Some(self.cached_credentials(&parent).await?.principal),
             SessionParent::User(user) => Some(self.principal_of_account(UserId(user)).await?),
             SessionParent::Bearer => None,
             SessionParent::Password(user) => {
@@ -261,7 +264,7 @@ impl IdentityService {
     /// Returns the principal of an enabled account, without admin rights. Sessions have no access to the admin API.
     async fn principal_of_account(&self, account: UserId) -> Result<Principal> {
         match self.user(account).await {
-            Ok(user) if user.enabled => Ok(Principal { admin: false, ..Principal::new(user, String::new()) }),
+            Ok(user) if user.enabled => Ok(Principal { admin: false, ..Principal::new(user, CredentialCheck::none()) }),
             Ok(_) | Err(Error::Refused(Refusal::NoSuchUser)) => Err(Error::Disabled),
             Err(error) => Err(error),
         }

@@ -38,7 +38,7 @@ impl CommentService {
         let users: Vec<UserRecord> = read.await?;
         let mut checks = Vec::with_capacity(users.len());
         for user in &users {
-            checks.push(self.link_for(user, owner, &file));
+            checks.push(self.link_for(user, actor, &file));
         }
         let links = try_join_all(checks).await?;
         Ok(users.iter().zip(links).filter(|(_, link)| link.is_some()).map(|(user, _)| user.name.clone()).collect())
@@ -84,7 +84,7 @@ impl CommentService {
 
     /// Notifies one user of a mention. Returns false if the user cannot see the file.
     async fn notify_one(&self, actor: &Actor, file: &File, comment: &CommentRecord, to: &UserRecord) -> Result<bool> {
-        let Some(link) = self.link_for(to, actor.principal.user, file).await? else { return Ok(false) };
+        let Some(link) = self.link_for(to, actor, file).await? else { return Ok(false) };
         let by = actor.name_of(comment.author).unwrap_or_default().to_owned();
         let notice = Notice::Mention { by, file: file.name.clone(), text: comment.text.clone(), link };
         self.mail.notify(to.id, notice).await?;
@@ -110,7 +110,8 @@ impl CommentService {
     }
 
     /// Returns where the web page shows the file to the user, or `None` if the user does not see it.
-    async fn link_for(&self, user: &UserRecord, owner: UserId, file: &File) -> Result<Option<String>> {
+    async fn link_for(&self, user: &UserRecord, actor: &Actor, file: &File) -> Result<Option<String>> {
+        let owner = actor.principal.user;
         let id = file.id;
         if !user.enabled {
             return Ok(None);
@@ -118,7 +119,7 @@ impl CommentService {
         if user.id == owner {
             return Ok(Some(page_address(None, id)));
         }
-        let who = Principal::new(user.clone(), String::new());
+        let who = Principal::new(user.clone(), actor.principal.credential_check.clone());
         for folder in &file.roots {
             let root = SharedRoot { owner, folder: *folder };
             let member = match self.shares.enter(&who, "", root).await {

@@ -9,7 +9,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::{At, WriteMode};
 
-use crate::access::standing;
+use crate::access::credential_check::CredentialCheck;
 use crate::drive::actor::Actor;
 use crate::drive::copy::{Copier, CopyPolicy, run_to_completion};
 use crate::drive::entries::Entry;
@@ -100,8 +100,10 @@ impl DriveService {
 
     /// Moves an unfinished copy to the trash, and returns `cause`.
     async fn roll_back_copy(&self, actor: &Actor, copy: EntryId, cause: Error) -> Error {
-        // Use a new scope without rechecks, because the cause may be that the request's credentials were revoked.
-        if let Err(error) = standing::scope_request(self.trash_entry(actor, At::Entry(copy), None)).await {
+        // The rollback is not rechecked, because the cause may be that the request's credentials were revoked.
+        let mut actor = actor.clone();
+        actor.principal.credential_check = CredentialCheck::none();
+        if let Err(error) = self.trash_entry(&actor, At::Entry(copy), None).await {
             tracing::info!(%error, "a copy to another drive has failed, and stays as far as it came");
         }
         cause

@@ -15,9 +15,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{Leavers, SPACES_AT_ONCE};
-use crate::Principal;
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
+use crate::{CredentialCheck, Principal};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// Notes in one command.
@@ -44,7 +44,12 @@ pub(super) async fn note(
 }
 
 /// Finishes the departures of a user from those of the owners that are spaces.
-pub(crate) async fn finish_for_user(metadata: &MetadataAccess, user: UserId, owners: BTreeSet<UserId>) -> Result<()> {
+pub(crate) async fn finish_for_user(
+    metadata: &MetadataAccess,
+    check: &CredentialCheck,
+    user: UserId,
+    owners: BTreeSet<UserId>,
+) -> Result<()> {
     if owners.is_empty() {
         return Ok(());
     }
@@ -55,12 +60,13 @@ pub(crate) async fn finish_for_user(metadata: &MetadataAccess, user: UserId, own
         }
         Ok(departures)
     });
-    Box::pin(finish(metadata, read.await?)).await
+    Box::pin(finish(metadata, check, read.await?)).await
 }
 
-pub(super) async fn finish_in_space(metadata: &MetadataAccess, space: UserId) -> Result<()> {
-    let departures = metadata.read_system(move |view| departure::in_space(view, space)).await?;
-    finish(metadata, departures).await
+pub(super) async fn finish_in_space(metadata: &MetadataAccess, space: &Principal) -> Result<()> {
+    let id = space.user;
+    let departures = metadata.read_system(move |view| departure::in_space(view, id)).await?;
+    finish(metadata, &space.credential_check, departures).await
 }
 
 /// The job, which works on the leader of the system group.
@@ -76,18 +82,18 @@ pub(crate) async fn run(metadata: MetadataAccess, stop: CancellationToken) {
 
 async fn finish_all(metadata: &MetadataAccess) -> Result<()> {
     let departures = metadata.read_system_local_copy(departure::all).await?;
-    finish(metadata, departures).await
+    finish(metadata, &CredentialCheck::none(), departures).await
 }
 
 /// A space that is still unavailable does not keep the others from being finished.
-async fn finish(metadata: &MetadataAccess, departures: Vec<DepartureRecord>) -> Result<()> {
+async fn finish(metadata: &MetadataAccess, check: &CredentialCheck, departures: Vec<DepartureRecord>) -> Result<()> {
     let mut by_space_and_team = BTreeMap::<(UserId, UserId), BTreeSet<UserId>>::new();
     for departure in departures {
         by_space_and_team.entry((departure.space, departure.team)).or_default().insert(departure.user);
     }
     let mut attempts = Vec::new();
     for ((space, team), users) in by_space_and_team {
-        attempts.push(finish_with_team(metadata, space, team, users));
+        attempts.push(finish_with_team(metadata, check, space, team, users));
     }
     let mut outcomes = Vec::new();
     while !attempts.is_empty() {
@@ -99,6 +105,7 @@ async fn finish(metadata: &MetadataAccess, departures: Vec<DepartureRecord>) -> 
 
 async fn finish_with_team(
     metadata: &MetadataAccess,
+    check: &CredentialCheck,
     space: UserId,
     team: UserId,
     users: BTreeSet<UserId>,
@@ -126,7 +133,7 @@ async fn finish_with_team(
         && !holders.is_empty()
     {
         let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], holders };
-        leavers.end_shares_if_member(&Principal::new(owner, String::new()), &[]).await?;
+        leavers.end_shares_if_member(&Principal::new(owner, check.clone()), &[]).await?;
     }
     for departures in obsolete.chunks(NOTES_MAX) {
         let change = TeamChange::ForgetDepartures { departures: departures.to_vec() };

@@ -9,8 +9,6 @@ use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRecord, LinkRole, SessionKind, TreePath};
 use subtle::ConstantTimeEq;
 
-use crate::Error;
-use crate::access::standing;
 use crate::drive::actor::Actor;
 use crate::drive::attributes::Attributes;
 use crate::drive::entries::Entry;
@@ -23,6 +21,7 @@ use crate::drive::session::{NewSession, Pieces, Session};
 use crate::drive::session_details::{LinkDestination, SessionDetails, SessionMode};
 use crate::drive::shares::{Result, ShareError, ShareService};
 use crate::drive::whole_folder::WholeFolder;
+use crate::{CredentialCheck, Error, Principal};
 
 /// Name of the device in the history.
 const DEVICE: &str = "share link";
@@ -46,7 +45,7 @@ pub struct LinkAccess {
 impl ShareService {
     /// Admits a visitor by a link's token. `unlocked` is the proof that `unlock` returned.
     pub async fn access(&self, token: &str, unlocked: Option<&str>) -> Result<LinkAccess> {
-        let OpenedLink { actor, stored } = self.open(token).await?;
+        let OpenedLink { mut actor, stored } = self.open(token).await?;
         let link = stored.link;
         if let Some(phc) = &link.password {
             let is_unlocked = |proof| self.key.is_unlocked(link.link, phc, proof, self.metadata.latest_time());
@@ -56,16 +55,17 @@ impl ShareService {
         }
         let top = stored.entry.ok_or_else(no_such_link)?;
         if link.role != LinkRole::View {
-            self.recheck_before_commit(token, &link, actor.principal.user);
+            self.recheck_before_commit(&mut actor.principal, token, &link);
         }
         Ok(LinkAccess { link, top, actor })
     }
 
-    /// Registers a recheck before the commit, so that the request can write only while the link is valid and has the
-    /// same owner, role and password.
-    fn recheck_before_commit(&self, token: &str, link: &LinkRecord, owner: UserId) {
+    /// Adds a check to `principal`, so that it can commit only while the link is valid and has the same owner, role and
+    /// password.
+    fn recheck_before_commit(&self, principal: &mut Principal, token: &str, link: &LinkRecord) {
+        let owner = principal.user;
         let admitted = Arc::new((self.clone(), token.to_owned(), link.role, link.password.clone()));
-        standing::recheck_before_commit(move || {
+        principal.credential_check.recheck_before_commit(move || {
             let admitted = admitted.clone();
             async move {
                 let (shares, token, role, password) = &*admitted;
@@ -100,7 +100,8 @@ impl ShareService {
     }
 
     async fn link_in_drive_of(&self, user: UserId, link: LinkId) -> Result<Option<OpenedLink>> {
-        let Some(principal) = self.accounts.principal(user).await? else { return Ok(None) };
+        // `access` adds the check of the link.
+        let Some(principal) = self.accounts.principal(user, CredentialCheck::none()).await? else { return Ok(None) };
         let actor = Actor::new(principal, DEVICE.to_owned());
         let stored = self.drive.link(&actor, link).await?;
         Ok(stored.map(|stored| OpenedLink { actor, stored }))

@@ -73,8 +73,9 @@ impl ShareService {
             return Err(ShareError::Invalid("you cannot share with yourself"));
         }
         self.check_shareable(actor, folder, role).await?;
-        postponed::finish_for_user(&self.metadata, member.id, BTreeSet::from([owner])).await?;
-        self.metadata.commit(member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
+        let check = &actor.principal.credential_check;
+        postponed::finish_for_user(&self.metadata, check, member.id, BTreeSet::from([owner])).await?;
+        self.metadata.commit(check, member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
         self.set_member_and_notify(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder, Some(role));
         let members = self.drive.members(actor, folder).await?;
@@ -141,7 +142,7 @@ impl ShareService {
 
     /// Returns `who` as an actor in the folder, if they or one of their teams are a member.
     pub async fn enter(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Actor> {
-        let departures = self.finish_departures(who.user, vec![root]);
+        let departures = self.finish_departures(who, vec![root]);
         let (actor, ()) = futures::try_join!(self.actor_without_check(who, device, root), departures)?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
         // An owner does not become a guest by being in the team.
@@ -153,9 +154,9 @@ impl ShareService {
     }
 
     /// Ends those of these shares that the user has lost with a team, while their space was unavailable.
-    async fn finish_departures(&self, user: UserId, roots: Vec<SharedRoot>) -> Result<()> {
+    async fn finish_departures(&self, who: &Principal, roots: Vec<SharedRoot>) -> Result<()> {
         let owners = roots.into_iter().filter(|root| root.folder != EntryId::ROOT).map(|root| root.owner).collect();
-        Ok(postponed::finish_for_user(&self.metadata, user, owners).await?)
+        Ok(postponed::finish_for_user(&self.metadata, &who.credential_check, who.user, owners).await?)
     }
 
     pub async fn leave(&self, who: &Actor, root: SharedRoot) -> Result<()> {
@@ -182,7 +183,9 @@ impl ShareService {
             self.share_notes(actor.principal.user).await?.into_keys().map(|(by, _)| by).collect();
         let mut found = Vec::new();
         for users in Vec::from_iter(users).chunks(LOOKUPS_MAX) {
-            let principals = try_join_all(users.iter().map(|user| self.accounts.principal(*user))).await?;
+            let lookups =
+                users.iter().map(|user| self.accounts.principal(*user, actor.principal.credential_check.clone()));
+            let principals = try_join_all(lookups).await?;
             found.extend(principals.into_iter().flatten());
         }
         Ok(found)
@@ -197,7 +200,7 @@ impl ShareService {
                 rows.push((SharedRoot { owner, folder }, notes));
             }
         }
-        self.finish_departures(actor.principal.user, rows.iter().map(|row| row.0).collect()).await?;
+        self.finish_departures(&actor.principal, rows.iter().map(|row| row.0).collect()).await?;
         let mut found = Vec::new();
         for rows in rows.chunks(LOOKUPS_MAX) {
             let looked = try_join_all(rows.iter().map(|row| self.resolve_share(actor, row.0, &row.1))).await?;
@@ -231,7 +234,7 @@ impl ShareService {
         };
         for note in notes {
             if is_gone && note.noted_ms + NOTE_GRACE.as_millis() as u64 <= self.metadata.earliest_ms() {
-                self.delete_note(actor.principal.user, root, *note).await?;
+                self.delete_note(&actor.principal, root, *note).await?;
             }
         }
         Ok(None)
@@ -240,7 +243,7 @@ impl ShareService {
     /// Returns `who` as an actor in the folder, without checking the membership. Returns `None` if the owner was
     /// deleted or disabled.
     async fn actor_without_check(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Option<Actor>> {
-        let owner = self.accounts.principal(root.owner).await?;
+        let owner = self.accounts.principal(root.owner, who.credential_check.clone()).await?;
         let member =
             Member { user: who.user, name: who.name.clone(), folder: root.folder, team: None, is_manager: false };
         Ok(owner.map(|owner| Actor::for_member(owner, member, device)))

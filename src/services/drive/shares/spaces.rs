@@ -20,7 +20,7 @@ use super::{Result, ShareError, ShareService};
 use crate::accounts::user_name;
 use crate::drive::actor::Actor;
 use crate::drive::{bucket_names, name};
-use crate::{Error, Principal};
+use crate::{CredentialCheck, Error, Principal};
 
 /// The most managers who get mail about one upload. Each mail costs a command.
 const NOTIFIED_MANAGERS_MAX: usize = 20;
@@ -67,7 +67,7 @@ impl ShareService {
             }
             let found = self.metadata.read_system(move |view| query::user(view, id)).await?;
             let Some(found) = found.filter(|found| found.enabled) else { continue };
-            let owner = Principal::new(found, String::new());
+            let owner = Principal::new(found, CredentialCheck::none());
             match self.drive.check_role(&owner, who.user, MemberRole::Viewer).await {
                 Err(Error::Refused(Refusal::NotAMember)) => continue,
                 checked => checked?,

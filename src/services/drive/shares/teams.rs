@@ -16,10 +16,10 @@ use onggi_cluster::metadata::tree::query::shared_folder::{self, Shared};
 
 use super::members::audit;
 use super::{FolderMember, Result, ShareService, SharedRoot};
-use crate::Error;
 use crate::accounts::teams::TeamService;
 use crate::drive::actor::Actor;
 use crate::drive::departure;
+use crate::{Error, Principal};
 
 const SUGGESTIONS_MAX: usize = 10;
 
@@ -127,12 +127,15 @@ impl ShareService {
     }
 
     /// Deletes a note of the user, unless it was renewed.
-    pub(super) async fn delete_note(&self, user: UserId, root: SharedRoot, note: ShareNote) -> Result<()> {
+    pub(super) async fn delete_note(&self, who: &Principal, root: SharedRoot, note: ShareNote) -> Result<()> {
         let by = root.owner;
         let folder = root.folder;
         let noted_ms = note.noted_ms;
         let forgotten = match note.team {
-            None => self.metadata.commit(user.owner_key(), OwnerChange::ForgetShared { by, folder, noted_ms }),
+            None => {
+                let forget = OwnerChange::ForgetShared { by, folder, noted_ms };
+                self.metadata.commit(&who.credential_check, who.user.owner_key(), forget)
+            }
             Some(team) => {
                 let forget = TeamChange::ForgetShare { team, by, folder, noted_ms };
                 self.metadata.commit_system(SystemChange::ChangeTeam(forget))

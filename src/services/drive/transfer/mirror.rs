@@ -250,7 +250,11 @@ impl Mirror {
         let by = self.to.user();
         let user = metadata.read_system(move |view| account::query::user(view, member)).await?;
         let noted = if user.is_some() {
-            metadata.commit(member.owner_key(), OwnerChange::NoteShared { by, folder })
+            metadata.commit(
+                &self.to.actor.principal.credential_check,
+                member.owner_key(),
+                OwnerChange::NoteShared { by, folder },
+            )
         } else {
             metadata.commit_system(SystemChange::ChangeTeam(TeamChange::NoteShare { team: member, by, folder }))
         };

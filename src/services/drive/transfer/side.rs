@@ -83,7 +83,8 @@ impl TransferSide {
         let bucket = self.tree.0.bucket;
         let author = self.actor.author();
         let quota_bytes = self.actor.principal.quota_bytes;
-        self.drive.metadata.commit(self.tree.0.owner, OwnerChange::Tree { bucket, author, quota_bytes, change }).await
+        let change = OwnerChange::Tree { bucket, author, quota_bytes, change };
+        self.drive.metadata.commit(&self.actor.principal.credential_check, self.tree.0.owner, change).await
     }
 
     pub async fn drop_copy(&self, copy: EntryId) -> Result<()> {

@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName};
 use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::command::At;
+use onggi_services::CredentialCheck;
 use onggi_services::drive::actor::Actor;
 use onggi_web_middleware::auth::AuthError;
 use onggi_web_middleware::html;
@@ -127,7 +128,8 @@ pub async fn send(
     let opened = api.temporary_links().open(&sealed).and_then(|bytes| serde_json::from_slice::<Link>(&bytes).ok());
     let now = api.accounts().latest_time();
     let link = opened.filter(|link| now.is_within(link.expires * 1000, LIFE)).ok_or_else(gone)?;
-    let principal = api.accounts().principal(UserId(link.user)).await.map_err(AuthError)?.ok_or_else(gone)?;
+    let principal = api.accounts().principal(UserId(link.user), CredentialCheck::none()).await;
+    let principal = principal.map_err(AuthError)?.ok_or_else(gone)?;
     ticket::admit(Sender::VisitorOf(principal.user)).await?;
     let actor = Actor::new(principal, String::new());
     let file = api.drive().file(&actor, At::Entry(EntryId(link.entry)), Some(link.rev)).await?;

@@ -13,7 +13,6 @@ use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::SessionKind;
 use onggi_services::Error;
-use onggi_services::access::standing;
 use onggi_services::drive::DriveService;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::chunks::{ChunkName, UNNAMED};
@@ -22,6 +21,7 @@ use onggi_services::drive::new_file::FileClaims;
 use onggi_services::drive::session::{NewSession, Session};
 use onggi_services::drive::session_details::SessionDetails;
 use onggi_services::drive::shares::ShareError;
+use onggi_services::request_scope::in_request_scope;
 use onggi_storage_engine::env::spawn;
 use sha2::{Digest, Sha256};
 
@@ -234,6 +234,6 @@ async fn finish(asked: &DavRequest<'_>, transfer: Transfer) -> Result<Response> 
         }
         Ok::<_, Error>(stored)
     };
-    let stored = spawn(standing::in_request_scope(storing)).await.unwrap_or(Err(Error::Hashing));
+    let stored = spawn(in_request_scope(storing)).await.unwrap_or(Err(Error::Hashing));
     upload::upload_response(asked, stored, replaced.is_none())
 }

@@ -18,7 +18,7 @@ use crate::drive::name;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::slots::Slots;
 use crate::drive::thumbnails::{ThumbnailRequest, Thumbnails};
-use crate::{KeyPair, Services};
+use crate::{CredentialCheck, KeyPair, Services};
 
 const PICTURE: Bytes = Bytes::from_static(b"a picture that no disk may show");
 
@@ -43,7 +43,7 @@ async fn drive_of_ana() -> (Cluster, DriveService, Actor) {
     let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
     services.identity.initialize("test", &KeyPair::generate()).await.unwrap();
     let ana = services.identity.create_user(NewUser { name: "ana".into(), admin: false, quota_bytes: None }).await;
-    let ana = services.accounts.principal(ana.unwrap()).await.unwrap().unwrap();
+    let ana = services.accounts.principal(ana.unwrap(), CredentialCheck::none()).await.unwrap().unwrap();
     (cluster, services.drive, Actor::new(ana, String::new()))
 }
 

@@ -18,7 +18,7 @@ use crate::drive::actor::Actor;
 use crate::drive::bucket_names;
 use crate::drive::name::tree_path;
 use crate::drive::transfer::actor_of;
-use crate::{BucketName, KeyPair, Services};
+use crate::{BucketName, CredentialCheck, KeyPair, Services};
 
 const DONE: TransferState = TransferState::Ended(TransferEnd::Done);
 const GONE: TransferState = TransferState::Ended(TransferEnd::Gone);
@@ -50,7 +50,10 @@ impl Office {
         for name in ["ana", "ben", "cem"] {
             let user =
                 services.identity.create_user(NewUser { name: name.into(), admin: true, quota_bytes: None }).await;
-            people.push(Actor::new(services.accounts.principal(user.unwrap()).await.unwrap().unwrap(), String::new()));
+            people.push(Actor::new(
+                services.accounts.principal(user.unwrap(), CredentialCheck::none()).await.unwrap().unwrap(),
+                String::new(),
+            ));
         }
         services.drive.create_folder(&people[0], tree_path("/box").unwrap(), false).await.unwrap();
         let shared = services.shares.create(&people[0], the_box(), LinkRole::Drop, Default::default()).await.unwrap();
