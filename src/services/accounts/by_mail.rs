@@ -23,7 +23,7 @@ impl AccountService {
         second: SecondStep,
         address: IpAddr,
     ) -> Result<()> {
-        self.reauthenticate(caller.principal.user, &caller.principal.name, password, second, address).await.map(drop)
+        self.reauthenticate(&caller.principal, password, second, address).await.map(drop)
     }
 
     /// Counts an unauthenticated request against the failure budget of its address, like an invalid token.

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 
 use crate::accounts::teams::TeamService;
 use crate::metadata_access::MetadataAccess;
-use crate::{Result, mail};
+use crate::{CredentialCheck, Result, mail};
 
 pub(super) use sign_in::DirectoryPasswordCheck;
 pub use sign_in::LdapIdentity;
@@ -183,11 +183,11 @@ impl LdapService {
 
     /// Updates the teams and the mail address of an admitted person from the directory. This runs at each sign-in and
     /// each check, so the next run retries what fails.
-    async fn sync_user(&self, user: UserId, profile: &Profile) {
+    async fn sync_user(&self, check: &CredentialCheck, user: UserId, profile: &Profile) {
         self.remember_groups(user, profile).await;
         if !profile.are_groups_hidden
             && let Err(error) =
-                self.teams.sync_directory_teams(user, profile.teams.clone(), profile.hidden_groups.clone()).await
+                self.teams.sync_directory_teams(check, user, profile.teams.clone(), profile.hidden_groups.clone()).await
         {
             tracing::warn!(user = user.0, %error, "cannot make a person's teams follow the directory");
         }

@@ -134,7 +134,7 @@ impl AccountService {
         let principal = &require_account_manager(caller)?.principal;
         self.require_local_password(principal.user).await?;
         check_password(&principal.name, &new)?;
-        let existing = self.reauthenticate(principal.user, &principal.name, old, second, address).await?;
+        let existing = self.reauthenticate(principal, old, second, address).await?;
         let hash = self.hasher.hash(new).await?;
         let change =
             SetPassword { user: principal.user, hash, ends_app_passwords: false, expected: Some(existing.sign_ins) };

@@ -18,7 +18,7 @@ use crate::accounts::exchange::Challenge;
 use crate::accounts::ldap::DirectoryPasswordCheck;
 use crate::accounts::{AccountError, Result};
 use crate::drive::name::DEVICE;
-use crate::{KeyPair, Secret, fresh};
+use crate::{CredentialCheck, KeyPair, Principal, Secret, fresh};
 
 #[derive(Clone, Debug)]
 pub struct SignIn {
@@ -144,24 +144,23 @@ impl AccountService {
     /// Checks the password and the second factor of a user who is signed in already.
     pub(super) async fn reauthenticate(
         &self,
-        user: UserId,
-        name: &str,
+        who: &Principal,
         password: Secret,
         second: SecondStep,
         address: IpAddr,
     ) -> Result<PasswordRecord> {
         let device = String::new();
         let client = String::new();
-        let sign_in = SignIn { user: name.to_owned(), password, second, device, client, address };
-        let proven = self.authenticate(&sign_in).await?;
+        let sign_in = SignIn { user: who.name.clone(), password, second, device, client, address };
+        let proven = self.authenticate_for(&who.credential_check, &sign_in, Purpose::Access).await?;
         // Another user may have this name in the meantime.
-        if proven.user.id == user { Ok(proven.password) } else { Err(AccountError::WrongPassword) }
+        if proven.user.id == who.user { Ok(proven.password) } else { Err(AccountError::WrongPassword) }
     }
 
     /// Authenticates a user who wants to change their second factors. Returns the user, and the value of `sign_ins` for
     /// which the proof is valid.
     pub(super) async fn authenticate_for_factor_change(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
-        let proven = self.authenticate_for(sign_in, Purpose::Factors).await?;
+        let proven = self.authenticate_for(&CredentialCheck::none(), sign_in, Purpose::Factors).await?;
         Ok((proven.user, proven.password.sign_ins))
     }
 
@@ -181,12 +180,18 @@ impl AccountService {
     }
 
     async fn authenticate(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
-        self.authenticate_for(sign_in, Purpose::Access).await
+        self.authenticate_for(&CredentialCheck::none(), sign_in, Purpose::Access).await
     }
 
     /// Checks the password and the second factor. Every API that accepts a user's password calls this function.
-    async fn authenticate_for(&self, sign_in: &SignIn, purpose: Purpose) -> Result<VerifiedUser> {
-        let proven = match self.check_first_factor(sign_in).await {
+    /// `check` is that of a user who is signed in already.
+    async fn authenticate_for(
+        &self,
+        check: &CredentialCheck,
+        sign_in: &SignIn,
+        purpose: Purpose,
+    ) -> Result<VerifiedUser> {
+        let proven = match self.check_first_factor(check, sign_in).await {
             Ok(proven) => {
                 let checked = Box::pin(self.check_second_factor(&proven.user, &sign_in.second, purpose)).await;
                 checked.map(|()| proven)
@@ -207,12 +212,12 @@ impl AccountService {
         proven
     }
 
-    async fn check_first_factor(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
+    async fn check_first_factor(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<VerifiedUser> {
         let attempt = self
             .failures
             .begin(&sign_in.user, sign_in.address, Instant::now())
             .map_err(|retry_after| AccountError::TooManyAttempts { retry_after })?;
-        let checked = self.verify_password(sign_in).await;
+        let checked = self.verify_password(check, sign_in).await;
         // An error is not a wrong password.
         if !matches!(checked, Ok(None)) {
             attempt.succeeded();
@@ -222,13 +227,13 @@ impl AccountService {
     }
 
     /// Verifies the password, locally or in the directory. Returns `None` if the user name or the password is wrong.
-    async fn verify_password(&self, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
+    async fn verify_password(&self, check: &CredentialCheck, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
         let account = self.account_by_name(&sign_in.user).await?;
         let named = account.as_ref().map(|account| account.user.id);
         let known = account.and_then(|account| Some((account.user, account.password?)));
         let hash = known.as_ref().map(|(_, password)| password.hash.clone());
         let is_right = self.hasher.verify(sign_in.password.clone(), hash).await?;
-        match Box::pin(self.check_directory_password(sign_in, named, is_right)).await? {
+        match Box::pin(self.check_directory_password(check, sign_in, named, is_right)).await? {
             DirectoryPasswordCheck::Local if is_right => {
                 Ok(known.map(|(user, password)| VerifiedUser { user, password }))
             }

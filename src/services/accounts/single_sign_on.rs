@@ -39,7 +39,7 @@ use crate::accounts::single_sign_on::provider::{Client, IssuedTokens, Provider};
 use crate::accounts::single_sign_on::token::Token;
 use crate::accounts::teams::{TeamService, matching_groups};
 use crate::metadata_access::MetadataAccess;
-use crate::{Error, KeyPair, Secret, fresh};
+use crate::{CredentialCheck, Error, KeyPair, Secret, fresh};
 
 pub use token::Claims;
 
@@ -267,7 +267,7 @@ impl SingleSignOn {
             return Ok(());
         }
         let groups = matching_groups(&config.team_groups, &claims.texts(&config.groups_claim));
-        TeamService::new(self.metadata.clone()).sync_group_teams(user, groups).await
+        TeamService::new(self.metadata.clone()).sync_group_teams(&CredentialCheck::none(), user, groups).await
     }
 
     /// Returns whether the groups admit the person, and whether as an admin.

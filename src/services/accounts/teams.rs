@@ -97,7 +97,7 @@ impl TeamService {
 
     /// Sets the user's group-derived memberships to exactly these groups, and creates missing teams. A group is skipped
     /// if its name is not a valid team name or belongs to another team. Writes nothing if nothing has changed.
-    pub async fn sync_group_teams(&self, user: UserId, groups: Vec<String>) -> Result<()> {
+    pub async fn sync_group_teams(&self, check: &CredentialCheck, user: UserId, groups: Vec<String>) -> Result<()> {
         let groups = valid_names(groups);
         let asked = groups.clone();
         let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
@@ -105,9 +105,7 @@ impl TeamService {
         if plan == Plan::default() || (plan.leave.is_empty() && self.metadata.require_level(Level(3)).await.is_err()) {
             return Ok(());
         }
-        // The identity provider decides about the groups, so the change depends on no credential.
-        let departure =
-            Departure::from_teams(&self.metadata, CredentialCheck::none(), plan.leave.clone(), vec![user]).await?;
+        let departure = Departure::from_teams(&self.metadata, check.clone(), plan.leave.clone(), vec![user]).await?;
         departure
             .with_joined_teams(plan.join.clone())
             .run_with(self.commit(TeamChange::FollowGroups { user, groups }))
@@ -122,6 +120,7 @@ impl TeamService {
     /// Those of the groups that are `hidden` keep the user in their teams, but add them to none.
     pub(crate) async fn sync_directory_teams(
         &self,
+        check: &CredentialCheck,
         user: UserId,
         groups: Vec<String>,
         hidden: Vec<String>,
@@ -140,7 +139,7 @@ impl TeamService {
             }
             Ok(names)
         });
-        self.sync_group_teams(user, read.await?).await
+        self.sync_group_teams(check, user, read.await?).await
     }
 
     /// Creates the teams that `sync_group_teams` would, without members. Writes nothing if none is missing.

@@ -1,8 +1,9 @@
 //! The LDAP directory, as the responding machine reaches it.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use bytes::Bytes;
+use onggi_services::Principal;
 use onggi_services::accounts::ldap::{LdapService, Profile, Verdict};
 use onggi_web_middleware::routes;
 
@@ -51,11 +52,16 @@ pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Chec
     post, path = "/ldap/link", operation_id = "link_ldap_user", request_body = LinkLdap,
     responses((status = 200, body = LdapPerson)),
 )]
-pub async fn link(State(api): State<AdminApi>, body: Bytes) -> Result<Json<LdapPerson>> {
+pub async fn link(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    body: Bytes,
+) -> Result<Json<LdapPerson>> {
     let LinkLdap { user, name } = wire::parse(&body)?;
     let ldap = directory(&api)?;
     let user = api.services.identity.user_by_name(&user).await?;
-    let profile = api.services.accounts.link_to_directory(ldap, &user, name.as_ref().unwrap_or(&user.name)).await?;
+    let name = name.as_ref().unwrap_or(&user.name);
+    let profile = api.services.accounts.link_to_directory(&admin.credential_check, ldap, &user, name).await?;
     Ok(Json(person(&api, ldap, profile).await?))
 }
 

@@ -18,7 +18,7 @@ use crate::accounts::group_links::{groups_named, lacks_denial};
 use crate::accounts::ldap::absence::CheckResult;
 use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, matches_any_name};
 use crate::accounts::user_name;
-use crate::{Error, Result};
+use crate::{CredentialCheck, Error, Result};
 
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(10);
 /// The most connections in one round. After this many have broken, the remaining people wait for the next round.
@@ -160,7 +160,7 @@ impl LdapService {
         {
             let admin = profile.admin();
             self.end_iam_groups(answer, profile).await?;
-            self.sync_user(user.id, profile).await;
+            self.sync_user(&CredentialCheck::none(), user.id, profile).await;
             if !is_current(record, user, admin) {
                 self.commit_check(record, Word::In { admin }).await?;
                 tracing::info!(target: "onggi::audit", user = %user.name, ?admin, "the directory vouches for the user");

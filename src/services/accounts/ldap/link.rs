@@ -7,6 +7,7 @@ use onggi_cluster::metadata::account::person::PersonChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_types::format::Level;
 
+use crate::access::credential_check::CredentialCheck;
 use crate::accounts::ldap::sign_in::unavailable;
 use crate::accounts::ldap::{LdapService, Profile, Verdict};
 use crate::accounts::{AccountError, AccountService, Result};
@@ -14,7 +15,13 @@ use crate::accounts::{AccountError, AccountService, Result};
 impl AccountService {
     /// Links the user to the entry that `name` finds, as at a sign-in. The user keeps files, keys and shares; their
     /// sign-ins end.
-    pub async fn link_to_directory(&self, ldap: &LdapService, user: &UserRecord, name: &str) -> Result<Profile> {
+    pub async fn link_to_directory(
+        &self,
+        check: &CredentialCheck,
+        ldap: &LdapService,
+        user: &UserRecord,
+        name: &str,
+    ) -> Result<Profile> {
         if user.id == UserId::ROOT {
             return Err(AccountError::Invalid("root cannot be linked to the directory"));
         }
@@ -31,7 +38,7 @@ impl AccountService {
         tracing::info!(target: "onggi::audit", user = %user.name, %dn, "the user was linked to an entry of the directory");
         // If the person is not admitted, the next check disables the user.
         if matches!(profile.verdict, Verdict::In { .. }) {
-            match self.admit_person(ldap, &profile).await {
+            match self.admit_person(check, ldap, &profile).await {
                 // A user whom an operator has disabled stays disabled.
                 Ok(_) | Err(AccountError::Disabled) => {}
                 Err(error) => return Err(error),

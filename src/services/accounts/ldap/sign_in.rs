@@ -18,7 +18,7 @@ use crate::accounts::group_links::groups_named;
 use crate::accounts::identity::IdentityService;
 use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current};
 use crate::accounts::{AccountError, AccountService, Result, SignIn, user_name};
-use crate::{Error, KeyPair};
+use crate::{CredentialCheck, Error, KeyPair};
 
 const NAME_TAKEN: &str = "somebody else has your name here: ask an operator";
 
@@ -60,6 +60,7 @@ impl AccountService {
     /// the typed name, and `is_right_here` says whether the typed password matches their stored password.
     pub(in crate::accounts) async fn check_directory_password(
         &self,
+        check: &CredentialCheck,
         sign_in: &SignIn,
         named: Option<UserId>,
         is_right_here: bool,
@@ -82,7 +83,7 @@ impl AccountService {
             profile => profile?,
         };
         match profile {
-            Some(profile) => self.admit_person(ldap, &profile).await.map(DirectoryPasswordCheck::Right),
+            Some(profile) => self.admit_person(check, ldap, &profile).await.map(DirectoryPasswordCheck::Right),
             None => Ok(DirectoryPasswordCheck::Wrong),
         }
     }
@@ -111,7 +112,7 @@ impl AccountService {
             "" => None,
             account => Some(iam_group_links(ldap, identity, account, &profile).await?),
         };
-        let user = self.admit_person(ldap, &profile).await?;
+        let user = self.admit_person(&CredentialCheck::none(), ldap, &profile).await?;
         // Only now is the user known: they may be new or adopted, or have another name than the typed one.
         if self.needs_second_factor(user.id).await? {
             return Err(AccountError::Denied(
@@ -166,7 +167,12 @@ impl AccountService {
     }
 
     /// Returns the user of a person whose password was correct. The user is created at the first sign-in.
-    pub(super) async fn admit_person(&self, ldap: &LdapService, profile: &Profile) -> Result<UserRecord> {
+    pub(super) async fn admit_person(
+        &self,
+        check: &CredentialCheck,
+        ldap: &LdapService,
+        profile: &Profile,
+    ) -> Result<UserRecord> {
         let admin = match profile.verdict {
             Verdict::In { .. } => profile.admin(),
             Verdict::Locked => return Err(AccountError::Disabled),
@@ -186,7 +192,7 @@ impl AccountService {
                 self.commit_person(ldap, profile, profile.subject(), name).await?
             }
         };
-        ldap.sync_user(user, profile).await;
+        ldap.sync_user(check, user, profile).await;
         let user = self.account(user).await?.map(|account| account.user);
         user.filter(|user| user.enabled).ok_or(AccountError::Disabled)
     }
