@@ -208,7 +208,9 @@ fn put_keys<'k>(
     let mut taken = Vec::new();
     for key in keys {
         let standing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(&key.access_key))?;
-        if standing.is_some_and(|standing| standing.user != user) {
+        // Machines that know only level 3 overlook limited keys here, and all replicas must decide alike.
+        let is_limited = draft.level >= Level(4) && draft.exists(&SystemSpace.limited_key(&key.access_key))?;
+        if is_limited || standing.is_some_and(|standing| standing.user != user) {
             taken.push(key.access_key.clone());
         } else {
             account::apply::put_key(draft, &AccessKeyRecord { user, ..key.clone() });
@@ -231,6 +233,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::account::iam::{KeyRights, LimitedKeyRecord};
+    use crate::region::NewRegion;
     use crate::test_group::TestGroup;
     use crate::testing::{access_key, initialization};
 
@@ -264,5 +268,35 @@ mod tests {
     #[test]
     fn a_cluster_that_is_being_upgraded_writes_what_its_older_nodes_write() {
         assert_eq!(raised_at(Level(3)), [false; 3]);
+    }
+
+    #[test]
+    fn a_mirrored_key_does_not_hide_a_local_limited_key() {
+        let mut group = TestGroup::new();
+        group.level = Level(4);
+        group.commit_system(initialization());
+        group.commit_system(SystemChange::CreateUser { name: "ann".to_owned(), admin: false, quota_bytes: None });
+        let rights = KeyRights::Policy("{}".to_owned());
+        let key = LimitedKeyRecord { key: access_key("K", ANN), rights, expires_ms: None };
+        assert_eq!(group.commit_system(SystemChange::CreateLimitedKey { key }), Outcome::Done);
+
+        let home = [1; 16];
+        let region = NewRegion { name: "berlin".to_owned(), cluster: home, urls: Vec::new(), authority: Bytes::new() };
+        group.commit_system(SystemChange::AddRegion { region });
+        group.commit_system(SystemChange::AgreeAccounts { region: "berlin".to_owned(), sends: false, takes: true });
+        let user = MirroredUser {
+            number: UserId(7),
+            name: "ben".to_owned(),
+            enabled: true,
+            quota_bytes: None,
+            password: None,
+            keys: vec![access_key("K", UserId(7))],
+            digest: [1; 32],
+        };
+        let mirror = MirrorUser { from: HomeRevision { home, revision: 1 }, user };
+        let outcome = group.commit_system(SystemChange::MirrorUser(mirror));
+
+        assert_eq!(outcome, Outcome::UserMirrored { keys_taken: vec!["K".to_owned()] });
+        assert_eq!(account::query::access_key(&group.records, "K").unwrap(), None);
     }
 }

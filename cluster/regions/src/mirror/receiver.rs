@@ -334,7 +334,8 @@ fn unchanged_conflict(
         return Ok(None);
     }
     for key in &known.keys_taken {
-        if account::query::access_key(view, key)?.is_none_or(|key| key.user == known.user) {
+        let is_limited = account::iam::limited_key(view, key)?.is_some();
+        if !is_limited && account::query::access_key(view, key)?.is_none_or(|key| key.user == known.user) {
             return Ok(None);
         }
     }
