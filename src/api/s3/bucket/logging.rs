@@ -224,7 +224,8 @@ pub struct RequestFacts {
     uri: Uri,
     version: Version,
     headers: [Option<HeaderValue>; 3],
-    is_signed_in_header: bool,
+    /// The version of the signature in the `Authorization` header.
+    header_signature: Option<&'static str>,
     /// Size of the uploaded object.
     uploaded: Option<HeaderValue>,
     info: RequestInfo,
@@ -242,7 +243,9 @@ impl RequestFacts {
             uri: request.uri().clone(),
             version: request.version(),
             headers: [REFERER, USER_AGENT, HOST].map(|name| headers.get(name).cloned()),
-            is_signed_in_header: headers.contains_key(AUTHORIZATION),
+            header_signature: headers
+                .get(AUTHORIZATION)
+                .map(|value| if value.as_bytes().starts_with(b"AWS ") { "SigV2" } else { "SigV4" }),
             uploaded: uploaded.cloned(),
             info: info.clone(),
             is_of_website: false,
@@ -376,8 +379,8 @@ impl PendingLogRecord {
             .each_ref()
             .map(|value| if is_main { value.as_ref().map(HeaderValue::as_bytes) } else { None });
         let is_v4_in_query = query.get_ignore_case("X-Amz-Signature").is_some();
-        let (signature, authentication) = match (facts.is_signed_in_header, is_v4_in_query, query.has("Signature")) {
-            (true, ..) => (Some("SigV4"), Some("AuthHeader")),
+        let (signature, authentication) = match (facts.header_signature, is_v4_in_query, query.has("Signature")) {
+            (Some(version), ..) => (Some(version), Some("AuthHeader")),
             (_, true, _) => (Some("SigV4"), Some("QueryString")),
             (.., true) => (Some("SigV2"), Some("QueryString")),
             _ => (None, None),
