@@ -168,7 +168,7 @@ impl Backups {
         if self.metadata.has_reached_level(LEVEL_MIN).await {
             Ok(self.metadata.level())
         } else {
-            Err(Error::new(ErrorKind::Unavailable, "not all nodes run a release that has backups yet"))
+            Err(Error::new(ErrorKind::Unavailable, "not all machines run a release that has backups yet"))
         }
     }
 

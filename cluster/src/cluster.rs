@@ -142,7 +142,7 @@ impl Cluster {
         let groups = self.inner.groups.all();
         if let Some((group, entry)) = groups.iter().find_map(|group| Some((group.id(), group.overwritten_entry()?))) {
             return Some(format!(
-                "node {} has acknowledged changes that its leader lacks (group {}, near entry {entry}): a member was \
+                "disk {} has acknowledged changes that its leader lacks (group {}, near entry {entry}): a member was \
                  started from an old copy of its data directory. Keep this directory, which may have the only copy",
                 self.inner.node.0, group.0
             ));
@@ -150,8 +150,8 @@ impl Cluster {
         let (group, entry) = groups.iter().find_map(|group| Some((group, group.lost_entry()?)))?;
         let end = group.status().last_log_index.unwrap_or(0);
         Some(format!(
-            "node {} lost data that it had confirmed to other nodes: its log of group {} ends at entry {end}, but the \
-             leader continues after entry {entry}. It was started from an old copy of its data directory, or its disk \
+            "disk {} lost data that it had confirmed to other disks: its log of group {} ends at entry {end}, but the \
+             leader continues after entry {entry}. It was started from an old copy of its data directory, or its device \
              lost synced data",
             self.inner.node.0,
             group.id().0

@@ -204,7 +204,7 @@ impl DataClient {
     pub fn replica_writer(&self, owner: OwnerKey) -> Result<BlobWriter> {
         match &self.inner.options.encryption {
             Some(encryption) if self.encrypts_all() && !encryption.applies(true) => {
-                Err(Error::new(ErrorKind::Unavailable, "not all nodes can read encrypted data yet"))
+                Err(Error::new(ErrorKind::Unavailable, "not all machines can read encrypted data yet"))
             }
             _ => Ok(self.blob_writer(owner, true)),
         }
@@ -271,7 +271,7 @@ impl DataClient {
         };
         let of_key = if matches!(content, Content::Blob { .. }) { blob.without_volume() } else { blob };
         let Some(opener) = key.map(|key| BodyDecryptor::new(key, of_key, bytes, range)) else {
-            return read::failed(ErrorKind::Internal, "this node has no key for encrypted data".to_owned());
+            return read::failed(ErrorKind::Internal, "this machine has no key for encrypted data".to_owned());
         };
         let stored = read::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());
         opener.decrypt_stream(stored)

@@ -96,7 +96,7 @@ pub fn check(newest: Level, level: Level) -> Result<()> {
     }
     let context = format!(
         "the cluster writes format level {}, and this release knows levels up to {}: install the release that the other \
-         nodes run (`onggi admin node list` shows it), and start again",
+         machines run (`onggi admin node list` shows it), and start again",
         level.0, newest.0
     );
     Err(Error::new(ErrorKind::Corrupt, context))

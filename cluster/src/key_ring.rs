@@ -243,7 +243,7 @@ impl KeyRing {
             (None, _) => Ok(&*self.master),
             (Some(_), Some(service)) => Ok(&**service),
             (Some(_), None) => {
-                Err(KeyFault::Refused { name: name.to_owned(), why: "this node has no `vault.url`".to_owned() })
+                Err(KeyFault::Refused { name: name.to_owned(), why: "this machine has no `vault.url`".to_owned() })
             }
         }
     }

@@ -169,10 +169,10 @@ impl Losses {
         let placement = placement.ok_or_else(|| Error::new(ErrorKind::Unavailable, "the cluster is being founded"))?;
         for node in lost {
             if !placement.nodes.contains_key(node) {
-                return Err(Error::new(ErrorKind::Conflict, format!("there is no node {}", node.0)));
+                return Err(Error::new(ErrorKind::Conflict, format!("there is no disk {}", node.0)));
             }
             if self.data.holdings().is_up(*node) {
-                return Err(Error::new(ErrorKind::Conflict, format!("node {} is up, so it is not lost", node.0)));
+                return Err(Error::new(ErrorKind::Conflict, format!("disk {} is up, so it is not lost", node.0)));
             }
         }
         Ok(placement)
@@ -191,7 +191,7 @@ impl Losses {
         if self.metadata.has_reached_level(LEVEL).await {
             Ok(())
         } else {
-            Err(Error::new(ErrorKind::Conflict, "not all nodes have run a release that can find lost data"))
+            Err(Error::new(ErrorKind::Conflict, "not all machines have run a release that can find lost data"))
         }
     }
 }

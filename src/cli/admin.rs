@@ -144,7 +144,7 @@ fn print_ca(connection: &ConnectionArguments) -> anyhow::Result<()> {
     let path = std::path::absolute(&path).unwrap_or(path);
     anyhow::ensure!(
         path.exists(),
-        "{} does not exist: start the node once, or set --data-dir to its data directory",
+        "{} does not exist: start the server once, or set --data-dir to its data directory",
         path.display()
     );
     if connection.json {

@@ -92,10 +92,10 @@ fn print_status(status: &ClusterStatus) {
     println!("cluster   {}", status.name);
     status.problems.iter().for_each(|problem| println!("problem   {problem}"));
     if status.outdated {
-        println!("          outdated: this is the last state that the responding node knew");
+        println!("          outdated: this is the last state that the responding machine knew");
     }
-    println!("nodes     {members}, {up} up");
-    println!("groups    {}, {lacking} with a copy on a node that is down", status.groups.len());
+    println!("disks     {members}, {up} up");
+    println!("groups    {}, {lacking} with a copy on a disk that is down", status.groups.len());
     if !unavailable.is_empty() {
         println!("          unavailable, because they have no majority: {}", unavailable.join(", "));
     }
@@ -110,7 +110,10 @@ fn print_status(status: &ClusterStatus) {
     let is_wrong = |ms: &i64| ms.unsigned_abs() > CLOCK_AHEAD_MS_MAX;
     for (node, ms) in status.nodes.iter().filter_map(|node| Some((node.id, node.clock_ahead_ms.filter(is_wrong)?))) {
         let which_way = if ms > 0 { "ahead of" } else { "behind" };
-        println!("clocks    node {node} is {} s {which_way} the responding node", ms.unsigned_abs() / 1000);
+        println!(
+            "clocks    the machine of disk {node} is {} s {which_way} the responding machine",
+            ms.unsigned_abs() / 1000
+        );
     }
     print!("\n{}", node::table(&status.nodes));
 }

@@ -58,7 +58,7 @@ async fn wait(client: &AdminClient, split: &GroupSplit) -> Result<()> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     bail!(
-        "the split of group {} has started but is not complete; it continues automatically when a majority of the group's nodes is up",
+        "the split of group {} has started but is not complete; it continues automatically when a majority of the group's disks is up",
         split.id
     )
 }
@@ -68,7 +68,7 @@ fn print_groups(groups: OwnersGroups, json: bool) -> Result<()> {
         return output::print_json(&groups);
     }
     let rows: Vec<_> = groups.groups.iter().map(row).collect();
-    let heads = ["GROUP", "FROM", "TO", "NODES", "LEADER", "USERS", "OBJECTS", "BYTES", "OPS/MIN", "SPREAD BUCKETS"];
+    let heads = ["GROUP", "FROM", "TO", "DISKS", "LEADER", "USERS", "OBJECTS", "BYTES", "OPS/MIN", "SPREAD BUCKETS"];
     print!("{}", output::table(&heads, &rows));
     Ok(())
 }

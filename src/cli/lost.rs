@@ -34,7 +34,7 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
             while let Some(step) = next {
                 next = with_retries(0, async || client.post("/lost/declare", &step).await).await?;
             }
-            let done = "Done. Drain and remove these nodes. What `onggi admin lost list` shows stays unreadable until it \
+            let done = "Done. Drain and remove these disks. What `onggi admin lost list` shows stays unreadable until it \
                         is uploaded again or deleted.";
             output::done(json, done)
         }

@@ -59,7 +59,7 @@ pub async fn run(client: &AdminClient, command: MasterKeyCommand, json: bool) ->
             println!(
                 "No change is under way. Keep the earlier keys ({earlier_keys}) as long as backups from their time."
             );
-            println!("A node whose ONGGI_MASTER_KEY still has an earlier key will not start again.");
+            println!("A machine whose ONGGI_MASTER_KEY still has an earlier key will not start again.");
         }
     }
     Ok(())
@@ -90,7 +90,7 @@ async fn check_all_up(client: &AdminClient, force: bool) -> Result<()> {
         .collect();
     ensure!(
         force || down.is_empty(),
-        "node {} is down, and may not have the new key: start it, or use --force and give it the key yourself",
+        "disk {} is down, and may not have the new key: start its machine, or use --force and give it the key yourself",
         down.join(", ")
     );
     Ok(())

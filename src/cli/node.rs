@@ -74,16 +74,16 @@ pub async fn run(client: &AdminClient, command: NodeCommand, json: bool) -> Resu
                     line.end();
                     return print_nodes(nodes, json);
                 }
-                line.show(format!("node {id}  {}", left.text(&mut track)));
+                line.show(format!("disk {id}  {}", left.text(&mut track)));
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         NodeCommand::Remove { id, host } => {
             let node = set_state(client, id, "removed", host).await?;
             let removed = if host {
-                format!("host {} was removed; its data directories can be deleted", node.host)
+                format!("machine {} was removed; its data directories can be deleted", node.host)
             } else {
-                format!("node {id} was removed; its data directory can be deleted")
+                format!("disk {id} was removed; its data directory can be deleted")
             };
             output::done(json, &removed)
         }
@@ -150,7 +150,7 @@ pub fn table(nodes: &[Node]) -> String {
     };
     let rows: Vec<_> = nodes.iter().map(row).collect();
     output::table(
-        &["NODE", "HOST", "STATE", "UP", "ZONE", "WEIGHT", "GROUPS", "PEER ADDRESS", "S3 ADDRESS", "RELEASE"],
+        &["DISK", "MACHINE", "STATE", "UP", "ZONE", "WEIGHT", "GROUPS", "PEER ADDRESS", "S3 ADDRESS", "RELEASE"],
         &rows,
     )
 }

@@ -133,7 +133,7 @@ fn recover_root(data_dir: &Path) -> Result<()> {
         print!("access key  {}\nsecret key  {}\n\n", credentials.access_key, credentials.secret.expose());
     }
     println!(
-        "Start the node now. When a majority of its cluster is up, the root user gets this access key, and the secret key as the password \
+        "Start the server now. When a majority of its cluster is up, the root user gets this access key, and the secret key as the password \
          for the web page, and loses its second factors. Other access keys of root stay valid; list them with `onggi admin key list root`. The credentials are stored \
          in {} now and in {} from then on (mode 0600).",
         path.display(),
@@ -161,22 +161,22 @@ impl StoppedDisk {
     async fn apply(&self, plan: &Plan) -> Result<String> {
         ensure!(
             self.cluster == plan.cluster,
-            "the plan is for cluster {}, but this node belongs to cluster {}",
+            "the plan is for cluster {}, but this disk belongs to cluster {}",
             plan.cluster,
             self.cluster
         );
         let node = self.node.0;
         let applied = recovery::apply(plan, self.node, &self.engine).await;
         let applied =
-            applied.context("cannot apply the plan; if the node has run since its report, create both again")?;
+            applied.context("cannot apply the plan; if the server has run since its report, create both again")?;
         if applied.is_empty() {
-            return Ok(format!("node {node}: nothing to do\n"));
+            return Ok(format!("disk {node}: nothing to do\n"));
         }
         let line = |(group, is_new): &(onggi_cluster::id::GroupId, bool)| {
             if *is_new {
-                format!("node {node} now continues group {} alone\n", group.0)
+                format!("disk {node} now continues group {} alone\n", group.0)
             } else {
-                format!("node {node} continues group {} already\n", group.0)
+                format!("disk {node} continues group {} already\n", group.0)
             }
         };
         Ok(applied.iter().map(line).collect())
@@ -206,7 +206,7 @@ fn description(plan: &Plan) -> String {
     };
     for group in &plan.without_replica {
         text +=
-            &format!("group {} is lost, because all of its nodes are lost: {}\n", group.group, numbers(&group.voters));
+            &format!("group {} is lost, because all of its disks are lost: {}\n", group.group, numbers(&group.voters));
     }
     text += &format!(
         "{} not changed\n",

@@ -21,13 +21,13 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     let led = status.groups.iter().filter(|group| group.leader == Some(status.node)).count();
     let rows = [
         ("state", state),
-        ("cluster", format!("{}, node {}, version {}", status.cluster, status.node, status.version)),
+        ("cluster", format!("{}, disk {}, version {}", status.cluster, status.node, status.version)),
         ("up", format!("{} s", status.uptime_seconds)),
         ("data", data(&status)),
         ("free", free(&status)),
         ("room", format!("{} more for users, as {}", output::bytes(status.safety.room_bytes), status.safety.code)),
         ("safety", safety(&status)),
-        ("groups", format!("{}, {led} led by this node", status.groups.len())),
+        ("groups", format!("{}, {led} led by this disk", status.groups.len())),
         ("chunks", format!("{} in {}", status.chunks.chunks, counted(status.chunks.extents, "extent", "extents"))),
         (
             "bytes",
@@ -84,7 +84,7 @@ fn disks(disks: &[LocalDisk]) -> String {
         ]
     };
     let rows: Vec<_> = disks.iter().map(row).collect();
-    output::table(&["NODE", "DISK", "KIND", "FREE", "IN USE", "GROUPS", "DAMAGED", "DIRECTORY"], &rows)
+    output::table(&["DISK", "STATE", "KIND", "FREE", "IN USE", "GROUPS", "DAMAGED", "DIRECTORY"], &rows)
 }
 
 /// Formats the data directory, with the kind of its disk if there is only one disk. The kinds of several disks are
@@ -101,7 +101,7 @@ fn free(status: &Status) -> String {
     let has_failed = !status.drives.is_empty() && status.drives.iter().all(|disk| disk.failure.is_some());
     match (status.drive.takes_objects, status.drive.takes_deletes) {
         (true, _) => bytes,
-        _ if has_failed => format!("{bytes}, but the disk has failed and is not used until the node is restarted"),
+        _ if has_failed => format!("{bytes}, but the disk has failed and is not used until the server is restarted"),
         (false, true) => format!("{bytes}: the disk is full; uploads are refused, deletes work; free up space"),
         (false, false) => format!("{bytes}: the disk is full; uploads and deletes are refused; free up space"),
     }
@@ -150,7 +150,7 @@ fn repair(status: &Status) -> String {
         text.push_str(&format!("; {} attempts found no intact copy: see the log", repair.unrepairable));
     }
     if status.repair_is_held {
-        text.push_str("; paused, because too many nodes seem to be down at once");
+        text.push_str("; paused, because too many disks seem to be down at once");
     }
     text
 }

@@ -70,6 +70,6 @@ fn print_tokens(tokens: Vec<Token>, json: bool) -> Result<()> {
         ]
     };
     let rows: Vec<_> = tokens.iter().map(row).collect();
-    print!("{}", output::table(&["ID", "STATE", "NODE", "ZONE", "CREATED", "EXPIRES"], &rows));
+    print!("{}", output::table(&["ID", "STATE", "DISK", "ZONE", "CREATED", "EXPIRES"], &rows));
     Ok(())
 }

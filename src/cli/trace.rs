@@ -43,6 +43,6 @@ fn line(request: &Finished) -> String {
     let error = request.error_code.as_deref().unwrap_or("");
     let time = output::time(request.time_ms);
     let host = request.host.unwrap_or(0);
-    let line = format!("{time} host {host} {client} {user} {status} {ms:>5} ms {operation} {method} {path} {error}");
+    let line = format!("{time} machine {host} {client} {user} {status} {ms:>5} ms {operation} {method} {path} {error}");
     line.trim_end().replace(char::is_control, "\u{fffd}")
 }

@@ -96,7 +96,7 @@ impl MetadataAccess {
         } else {
             Err(Error::Cluster(onggi_cluster::Error::new(
                 onggi_cluster::ErrorKind::Unavailable,
-                "this requires the new release on all nodes of the cluster",
+                "this requires the new release on all machines of the cluster",
             )))
         }
     }
@@ -140,7 +140,7 @@ impl MetadataAccess {
         } else {
             Err(Error::Cluster(onggi_cluster::Error::new(
                 onggi_cluster::ErrorKind::Unavailable,
-                "the node does not have the master key of the cluster, which encryption needs",
+                "the machine does not have the master key of the cluster, which encryption needs",
             )))
         }
     }

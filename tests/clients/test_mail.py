@@ -361,12 +361,12 @@ def test_a_cluster_tells_its_admins_once_and_also_without_a_majority(tmp_path):
 
         # It never comes back, so no stall of the machine can end its alarm.
         first.kill()
-        wait_until("the alarm", lambda: told("on host 1"))
+        wait_until("the alarm", lambda: told("on machine 1"))
         wait_until("it has left the outbox", lambda: second.admin("mail", "status")["waiting"] == 0)
-        before = told("on host 3")
+        before = told("on machine 3")
         third.kill()
-        wait_until("an alarm that cannot be stored", lambda: told("on host 3") - before)
-        assert (len(told("on host 1")), told("over on host 1")) == (1, set())
-        before = told("over on host 3")
+        wait_until("an alarm that cannot be stored", lambda: told("on machine 3") - before)
+        assert (len(told("on machine 1")), told("over on machine 1")) == (1, set())
+        before = told("over on machine 3")
         third.start()
-        wait_until("its end", lambda: told("over on host 3") - before)
+        wait_until("its end", lambda: told("over on machine 3") - before)

@@ -2,8 +2,8 @@
 
 /// Log lines that the injected faults cause. A line is expected if it contains all words of one entry.
 const EXPECTED: [&[&str]; 32] = [
-    &["WARN", "peer::health", "a node is down"],
-    &["WARN", "peer::lane", "a node cannot be reached"],
+    &["WARN", "peer::health", "a disk is down"],
+    &["WARN", "peer::lane", "a disk cannot be reached"],
     // The other node was killed, paused or cut off during the handshake.
     &["WARN", "peer::", "a connection of a peer was refused", "timed out"],
     &["WARN", "peer::", "a connection of a peer was refused", "eof"],
@@ -32,7 +32,7 @@ const EXPECTED: [&[&str]; 32] = [
     &["WARN", "node::disks::host", "a disk is not in use", "drive.json is missing"],
     &["WARN", "node::disks::host", "a disk is not in use", "it is being added to the cluster"],
     // All nodes were killed and restart one after the other.
-    &["WARN", "node::disks::local_node", "the node waits for its place in the cluster"],
+    &["WARN", "node::disks::local_node", "the disk waits for its place in the cluster"],
     // A node was killed between writing a spare copy and its file.
     &["WARN", "node::recovery::damage_log", "/peer/"],
     // The test changed a clock.
@@ -47,7 +47,7 @@ const EXPECTED: [&[&str]; 32] = [
     &["WARN", "error=propose in group "],
     &["WARN", "sender::rows", "cannot send an outbox", " in group "],
     // This step of a start fails while other nodes are down, and is repeated later.
-    &["WARN", "node::disks::registration", "the node is not registered yet"],
+    &["WARN", "node::disks::registration", "the disk is not registered yet"],
     // A node that was down or has no majority cannot know where a group is.
     &["WARN", "placement::mover", "trying again"],
 ];
@@ -64,8 +64,8 @@ fn is_expected(line: &str) -> bool {
 
 #[test]
 fn what_is_not_on_the_list_is_an_alarm() {
-    let log = "2026-01-01T00:00:00Z  WARN onggi_cluster::peer::health: a node is down node=3\n\
-               2026-01-01T00:00:00Z ERROR onggi_cluster::data::repair: no node has an intact copy\n\
+    let log = "2026-01-01T00:00:00Z  WARN onggi_cluster::peer::health: a disk is down node=3\n\
+               2026-01-01T00:00:00Z ERROR onggi_cluster::data::repair: no disk has an intact copy\n\
                2026-01-01T00:00:00Z  INFO onggi::node: stopping\n\
                thread 'main' panicked at src/main.rs:1:1:";
     let found: Vec<&str> = alarms(log).collect();

@@ -50,7 +50,7 @@ tests:
         alertname: OnggiDown
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "only 0 of the nodes answer: no majority, so nothing is read or written" }
+            exp_annotations: { summary: "only 0 of the machines answer: no majority, so nothing is read or written" }
 
   - name: two of three are killed
     interval: 1m
@@ -64,7 +64,7 @@ tests:
         alertname: OnggiDown
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "only 1 of the nodes answer: no majority, so nothing is read or written" }
+            exp_annotations: { summary: "only 1 of the machines answer: no majority, so nothing is read or written" }
       - eval_time: 10m
         alertname: OnggiNoMajority
         exp_alerts:
@@ -79,7 +79,7 @@ tests:
         alertname: OnggiNotWatched
         exp_alerts:
           - exp_labels: { severity: page, job: onggi }
-            exp_annotations: { summary: "Prometheus asks no node: is there a scrape job `onggi`?" }
+            exp_annotations: { summary: "Prometheus scrapes no machine: is there a scrape job `onggi`?" }
 
   - name: a disk is full, and another one has failed
     interval: 1m
@@ -94,12 +94,12 @@ tests:
         alertname: OnggiDriveFull
         exp_alerts:
           - exp_labels: { severity: page, instance: n1, node: 1 }
-            exp_annotations: { summary: "the disk of node 1 is full: uploads need free space on other disks" }
+            exp_annotations: { summary: "disk 1 is full: uploads need free space on other disks" }
       - eval_time: 10m
         alertname: OnggiDriveFailed
         exp_alerts:
           - exp_labels: { severity: page, instance: n2, node: 2 }
-            exp_annotations: { summary: "the disk of node 2 has failed and takes no writes" }
+            exp_annotations: { summary: "disk 2 has failed and takes no writes" }
       - eval_time: 10m
         alertname: OnggiUploadsRefused
         exp_alerts:
@@ -133,7 +133,7 @@ tests:
         alertname: OnggiDriveSlow
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1, node: 1 }
-            exp_annotations: { summary: "the disk of node 1 is slow or hangs, and is avoided: check the disk and its cable" }
+            exp_annotations: { summary: "disk 1 is slow or hangs, and is avoided: check the disk and its cable" }
 
   - name: the mail server is down for ten minutes, and then for half an hour
     interval: 1m

@@ -59,7 +59,7 @@ fn after_it_was_removed() {
     assert!(second.join(&member).terminate().success());
     member.admin_ok(&["node", "remove", "2"]);
     let error = second.start_error();
-    assert!(error.contains("node 2 was removed from the cluster"), "{error}");
+    assert!(error.contains("disk 2 was removed from the cluster"), "{error}");
 }
 
 /// The node confirmed log entries to the others, and has lost them.
@@ -84,7 +84,7 @@ async fn from_an_old_copy_of_its_disk() {
             Ok(started) => third = started,
             Err(error) => {
                 assert!(
-                    error.contains("old copy of its data directory") && error.contains("join as a new node"),
+                    error.contains("old copy of its data directory") && error.contains("join as a new disk"),
                     "{error}"
                 );
                 assert!(first.admin_json(&["user", "list"])["users"].as_array().unwrap().len() > 20);

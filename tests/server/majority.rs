@@ -50,14 +50,14 @@ async fn a_node_without_a_majority_says_whom_it_waits_for() {
         let (status, body) = page(&first, "/readyz").await.unwrap();
         let text = String::from_utf8_lossy(&body).into_owned();
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{text}");
-        text.contains("no majority of groups 0 to 16") && text.contains(&second.peer) && text.contains("node 3 (")
+        text.contains("no majority of groups 0 to 16") && text.contains(&second.peer) && text.contains("disk 3 (")
     })
     .await;
     let (_, metrics) = page(&first, "/metrics").await.unwrap();
     assert!(String::from_utf8_lossy(&metrics).contains("\nonggi_ready 0\n"));
     let status = admin_json(&first, &["status"]);
     assert_eq!((&status["ready"], &status["node"]), (&false.into(), &1.into()), "{status}");
-    assert!(status["problems"][0].as_str().unwrap().contains("node 2 ("), "{status}");
+    assert!(status["problems"][0].as_str().unwrap().contains("disk 2 ("), "{status}");
     let cluster = admin_json(&first, &["cluster", "status"]);
     assert_eq!((&cluster["outdated"], cluster["nodes"].as_array().unwrap().len()), (&true.into(), 3), "{cluster}");
     assert!(cluster["groups"].as_array().unwrap().iter().all(|group| group["available"] == false), "{cluster}");

@@ -37,7 +37,7 @@ fn a_node_alone_is_on_record_as_a_cluster_of_one() {
     assert_eq!(status["moves"]["groups_left"], 0);
 
     let table = node.admin_ok(&["cluster", "status"]);
-    assert!(table.contains("nodes     1, 1 up") && table.contains("moving    nothing"), "{table}");
+    assert!(table.contains("disks     1, 1 up") && table.contains("moving    nothing"), "{table}");
     assert_eq!(node.admin_ok(&["cluster", "rebalance"]).trim(), "nothing");
 }
 
@@ -81,10 +81,10 @@ fn what_would_lose_data_is_refused() {
     node.admin_ok(&["node", "set-zone", "1", "rack-7"]);
     assert!(node.admin_ok(&["node", "list"]).contains("rack-7"));
     let cases: [(&[&str], &str); 6] = [
-        (&["node", "drain", "1"], "no other active node"),
+        (&["node", "drain", "1"], "no other active disk"),
         (&["node", "remove", "1"], "does not remove itself"),
-        (&["node", "remove", "2"], "no such node"),
-        (&["node", "drain", "9"], "no such node"),
+        (&["node", "remove", "2"], "no such disk"),
+        (&["node", "drain", "9"], "no such disk"),
         (&["node", "set-weight", "1", "10001"], "a weight is"),
         (&["node", "set-zone", "1", "a b"], "a zone has"),
     ];
@@ -152,7 +152,7 @@ fn a_loopback_address_does_not_go_on_record_among_other_machines() {
     let advertise = |address: &str| format!("cluster.peer_advertise={address}");
     for (of_the_first, of_the_second, expected) in [
         ("n1.example:9002", "127.0.0.1:9002", "set its `cluster.peer_advertise`"),
-        ("127.0.0.1:9002", "n2.example:9002", "restart node 1 with its `cluster.peer_advertise` set"),
+        ("127.0.0.1:9002", "n2.example:9002", "restart the machine of disk 1 with its `cluster.peer_advertise` set"),
     ] {
         let place = |name: &str, address: &str| {
             Place::new(&directory, &format!("{name} at {address}")).with_flags(&["--set", &advertise(address)])
@@ -211,7 +211,7 @@ fn a_second_node_joins_with_a_token_of_its_own() {
 
     let (_, mut third) = start("third", &token, &member);
     let output = third.output().unwrap();
-    assert!(error_of(&output).contains("node 2 has used the join token"), "{}", error_of(&output));
+    assert!(error_of(&output).contains("disk 2 has used the join token"), "{}", error_of(&output));
     // The node restarts with the same command, whose token was used long ago, and keeps its identity.
     assert!(second.terminate().success());
     let (data_dir, command) = start("second", &token, &member);

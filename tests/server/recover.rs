@@ -116,7 +116,7 @@ async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
     let plan = file("plan.json");
     report_of(&file("third"), &report);
     let unheard = refusal(&["plan", "--lost", "2"], &[&report]);
-    assert!(unheard.contains("node 1 votes in group 0, but has no report and is not named in --lost"), "{unheard}");
+    assert!(unheard.contains("disk 1 votes in group 0, but has no report and is not named in --lost"), "{unheard}");
     let said = recovered(&["plan", "--lost", "1,2"], &[&report], &plan);
     assert!(said.contains("CONTINUES ON") && said.contains("0 groups have a majority"), "{said}");
     let third_dir = file("third");
@@ -124,9 +124,9 @@ async fn the_node_that_is_left_serves_alone_and_gets_company_again() {
     assert!(refusal(&apply, &[&plan]).contains("--accept-loss"));
     let apply = [&apply[..], &["--accept-loss"]].concat();
     let said = recovered(&apply, &[&plan], &file("applied"));
-    assert!(said.contains("node 3 now continues group 0 alone"), "{said}");
+    assert!(said.contains("disk 3 now continues group 0 alone"), "{said}");
     let again = recovered(&apply, &[&plan], &file("applied"));
-    assert!(again.contains("node 3 continues group 0 already") && !again.contains("now continues"), "{again}");
+    assert!(again.contains("disk 3 continues group 0 already") && !again.contains("now continues"), "{again}");
 
     let third = places[2].start();
     verify(&third).await;

@@ -18,7 +18,7 @@ async fn ready(node: &Node) -> (StatusCode, String) {
 async fn wait_until_it_says_that_it_stops(node: &Node) {
     until("the node reports that it is stopping", async || {
         let (status, problems) = ready(node).await;
-        status == StatusCode::SERVICE_UNAVAILABLE && problems.contains("the node is stopping")
+        status == StatusCode::SERVICE_UNAVAILABLE && problems.contains("the machine is stopping")
     })
     .await;
 }

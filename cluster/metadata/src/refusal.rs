@@ -51,7 +51,7 @@ refusals! {
     ),
     27 => RequestTooOld ("the request is too old to tell whether it was executed"),
     28 => StalePartitionMap ("the groups were changed in the meantime; try again"),
-    29 => FounderKnown ("the cluster already has nodes, and this disk belongs to none of them: join with a token instead"),
+    29 => FounderKnown ("the cluster already has disks, and this disk is not one of them: join with a token instead"),
     30 => AuthorityExists ("the cluster already has a certificate authority"),
     31 => TokenExists ("there is already a token with this ID"),
     32 => NoSuchToken (
@@ -59,23 +59,23 @@ refusals! {
     ),
     33 => TokenExpired ("the join token has expired; create a new one with `onggi admin token create`"),
     34 => TokenUsed { by: NodeId } (
-        "node {} has used the join token; each node needs its own (`onggi admin token create`)", by.0
+        "disk {} has used the join token; each machine needs its own (`onggi admin token create`)", by.0
     ),
     /// `node` may have been removed.
     35 => DiskKnown { node: NodeId } (
-        "the disk belongs to node {0}; to join as a new node, remove node {0} and start with an empty data directory", node.0
+        "the disk is already a member as disk {0}; to join as a new disk, remove disk {0} and start with an empty data directory", node.0
     ),
-    36 => NoSuchNode ("there is no such node; `onggi admin node list` shows them"),
+    36 => NoSuchNode ("there is no such disk; `onggi admin node list` shows them"),
     37 => NodeRemoved (
-        "the node was removed; it can only join again as a new one, with an empty data directory and a new token"
+        "the disk was removed; it can only join again as a new one, with an empty data directory and a new token"
     ),
     38 => NodeHoldsGroups { groups: u32 } (
-        "{groups} groups are on the node or being moved to it; drain it and wait until it is empty"
+        "{groups} groups are on the disk or being moved to it; drain it and wait until it is empty"
     ),
     /// Each group has `needed` copies.
     39 => TooFewNodes { needed: u32 } ("{}", too_few_nodes(*needed)),
     40 => StaleGroup ("the group's record was changed in the meantime"),
-    41 => InvalidGroup ("a group's nodes must be members on different hosts, each named once"),
+    41 => InvalidGroup ("a group's disks must be members on different machines, each named once"),
     /// Never leaves the metadata client, which then asks the other group.
     42 => OwnerElsewhere ("another group is responsible for the owner"),
     43 => NoSuchGroup ("there is no such group; `onggi admin group list` shows them"),
@@ -159,7 +159,7 @@ refusals! {
         "this cluster does not accept users of the region; an operator can allow it with `onggi admin region accounts`"
     ),
     107 => StaleAccounts ("the region has already sent newer data about its users"),
-    108 => StaleTwins ("another node has synced the two drives in the meantime"),
+    108 => StaleTwins ("another machine has synced the two drives in the meantime"),
     110 => NoSuchNotificationTarget ("there is no such target; `onggi admin notification-target list` shows them"),
     215 => NoSuchMailLink ("the link has expired, or was used or replaced"),
     216 => TooManyMails { wait_ms: u64 } ("too many mails were asked for; try again in {wait_ms} ms"),
@@ -188,9 +188,9 @@ refusals! {
     195 => InTooManyTeams { max: u64 } ("a user cannot be in more than {max} teams"),
     /// The record was changed after the proposer read it.
     150 => StaleVolume ("the volume's record was changed in the meantime"),
-    151 => InvalidVolume ("a volume's nodes must be members, each named once, or twice for shards"),
+    151 => InvalidVolume ("a volume's disks must be members, each named once, or twice for shards"),
     152 => NodeHoldsVolumes { volumes: u32 } (
-        "{volumes} volumes are on the node or being moved to it; drain it and wait until it is empty"
+        "{volumes} volumes are on the disk or being moved to it; drain it and wait until it is empty"
     ),
     160 => NoSuchNamedKey ("there is no such encryption key; `onggi admin encryption-key list` shows them"),
     161 => NamedKeyExists ("there is already an encryption key with this name"),
@@ -213,9 +213,9 @@ refusals! {
 
 fn too_few_nodes(needed: u32) -> String {
     match needed {
-        1 => "no other active node would be left".to_owned(),
+        1 => "no other active disk would be left".to_owned(),
         _ => format!(
-            "fewer than {needed} hosts with active nodes, or disks of the only one, would be left, but the copies and \
+            "fewer than {needed} machines with active disks, or disks of the only machine, would be left, but the copies and \
              shards of data need {needed}, so that any one may fail; add one first"
         ),
     }

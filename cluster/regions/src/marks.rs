@@ -41,9 +41,9 @@ pub async fn require_level(metadata: &MetadataClient, level: Level) -> Result<()
     }
     // A node that has just started does not know the level yet. The caller must not take that for a rollback.
     if metadata.read(Route::System, membership::query::levels).await?.cluster >= level {
-        return Err(Error::new(ErrorKind::Unavailable, "the node is starting"));
+        return Err(Error::new(ErrorKind::Unavailable, "the machine is starting"));
     }
-    Err(RegionFault::UnknownMethod.into_error("until all of its nodes are upgraded, this cluster has no such call"))
+    Err(RegionFault::UnknownMethod.into_error("until all of its machines are upgraded, this cluster has no such call"))
 }
 
 /// Reads the marks of bucket pairs in another region. Returns one entry for each pair, in order, which is `None` if the

@@ -243,7 +243,7 @@ impl VersionReceiver {
             }
             SentVersion::Alias { key, version, alias } => {
                 if !self.metadata.has_reached_level(Level(3)).await {
-                    return Ok(Some("an imported version's id requires the new release on all nodes".to_owned()));
+                    return Ok(Some("an imported version's id requires the new release on all machines".to_owned()));
                 }
                 let set = OwnerChange::SetReplicaAlias { bucket: place.bucket, key, version, alias };
                 return self.commit_change(place, set).await.map(|_| None);

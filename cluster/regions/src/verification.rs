@@ -92,7 +92,7 @@ impl RegionComparison {
 
     async fn ask(&self, region: &str, candidates: &[Candidate]) -> Result<Vec<Option<TargetMarks>>> {
         if self.metadata.level() < MARKS_LEVEL {
-            return Err(Error::new(ErrorKind::Unavailable, "not all nodes of this cluster are upgraded"));
+            return Err(Error::new(ErrorKind::Unavailable, "not all machines of this cluster are upgraded"));
         }
         let pairs = candidates.iter().map(|candidate| candidate.pair.clone()).collect();
         let answer = timeout(CALL_TIME_MAX, read_marks(&*self.link, region, pairs)).await;

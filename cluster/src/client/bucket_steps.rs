@@ -243,7 +243,8 @@ impl MetadataClient {
         if self.has_reached_level(Level(2)).await {
             Ok(())
         } else {
-            let reason = "a node still runs an older release: upgrade all nodes to delete buckets that are not empty";
+            let reason =
+                "a machine still runs an older release: upgrade all machines to delete buckets that are not empty";
             Err(Error::new(ErrorKind::Conflict, reason))
         }
     }

@@ -280,7 +280,7 @@ impl RepairerParts {
                 let blob = job.repair.blob();
                 if error.kind() == ErrorKind::Corrupt {
                     self.counters.count_unrepairable();
-                    tracing::error!(?blob, %error, "no node has an intact copy of a referenced blob");
+                    tracing::error!(?blob, %error, "no disk has an intact copy of a referenced blob");
                 } else {
                     tracing::debug!(?blob, %error, "cannot repair a blob yet");
                 }

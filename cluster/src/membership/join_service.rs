@@ -45,12 +45,12 @@ impl Handler for JoinService {
         let membership = self.membership.clone();
         Box::pin(async move {
             let Caller::Join(token) = from else {
-                return Err(Error::new(ErrorKind::Conflict, "this node is already a member"));
+                return Err(Error::new(ErrorKind::Conflict, "this disk is already a member"));
             };
             let answered = membership.admit(token, JoinRequest::from_bytes(&payload)?).await;
             match &answered {
-                Ok(response) => tracing::info!(node = response.node.0, %token, "a node joined"),
-                Err(error) => tracing::warn!(%error, %token, "a node was not admitted"),
+                Ok(response) => tracing::info!(node = response.node.0, %token, "a disk joined"),
+                Err(error) => tracing::warn!(%error, %token, "a disk was not admitted"),
             }
             answered.map(|response| vec![response.to_bytes()])
         })
@@ -96,7 +96,7 @@ impl Membership {
     ) -> Result<JoinResponse> {
         let node = match self.commit(admission).await? {
             Outcome::NodeAdmitted { node } => node,
-            other => return Err(Error::new(ErrorKind::Internal, format!("cannot admit a node: {other:?}"))),
+            other => return Err(Error::new(ErrorKind::Internal, format!("cannot admit a disk: {other:?}"))),
         };
         let certificate = authority.issue_node(node, public_key, self.now_ms())?;
         let read = self

@@ -28,7 +28,7 @@ impl Membership {
         if !self.inner.metadata.has_reached_level(Level(3)).await {
             return Err(Error::new(
                 ErrorKind::Unavailable,
-                "this requires the new release on all nodes of the cluster",
+                "this requires the new release on all machines of the cluster",
             ));
         }
         let KeyState { earlier, is_changing } = self.master_key_state().await?;
@@ -66,7 +66,7 @@ impl Membership {
         if record.as_ref().is_none_or(|record| self.inner.master_keys.learn(record)) {
             Ok(record)
         } else {
-            Err(Error::new(ErrorKind::Conflict, "this node does not have the master key of the cluster"))
+            Err(Error::new(ErrorKind::Conflict, "this machine does not have the master key of the cluster"))
         }
     }
 }

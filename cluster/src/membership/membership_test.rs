@@ -63,7 +63,7 @@ async fn a_store_of_one_node_goes_on_record_once() {
     expect!["the certificate authority in the data directory is not the one on record in the cluster"]
         .assert_eq(&other);
     let other = membership.bootstrap(new_node(2), &standing).await.unwrap_err().to_string();
-    expect!["the cluster already has nodes, and this disk belongs to none of them: join with a token instead"]
+    expect!["the cluster already has disks, and this disk is not one of them: join with a token instead"]
         .assert_eq(&other);
     cluster.stop().await;
     drop((cluster, membership));
@@ -112,15 +112,15 @@ async fn what_is_refused_says_why() {
     call(&membership, Caller::Join(used), request(2).to_bytes()).await.unwrap();
     let refused = async |from, request: JoinRequest| call(&membership, from, request.to_bytes()).await.unwrap_err();
 
-    expect!["node 2 has used the join token; each node needs its own (`onggi admin token create`)"]
+    expect!["disk 2 has used the join token; each machine needs its own (`onggi admin token create`)"]
         .assert_eq(&refused(Caller::Join(used), request(3)).await);
     expect!["the join token has expired; create a new one with `onggi admin token create`"]
         .assert_eq(&refused(Caller::Join(expired), request(3)).await);
     expect!["unknown join token: it was revoked, or belongs to another cluster; create a new one with `onggi admin token create`"]
         .assert_eq(&refused(Caller::Join(TokenId([0; 16])), request(3)).await);
-    expect!["the disk belongs to node 2; to join as a new node, remove node 2 and start with an empty data directory"]
+    expect!["the disk is already a member as disk 2; to join as a new disk, remove disk 2 and start with an empty data directory"]
         .assert_eq(&refused(Caller::Join(fresh), request(2)).await);
-    expect!["this node is already a member"].assert_eq(&refused(Caller::Node(NodeId(2)), request(3)).await);
+    expect!["this disk is already a member"].assert_eq(&refused(Caller::Node(NodeId(2)), request(3)).await);
     let mut nowhere = request(3);
     nowhere.node.addresses.peer = "0.0.0.0".to_owned();
     expect!["an address is written HOST:PORT, like `node2.example:9002` or `[fd00::2]:9002`"]
@@ -144,13 +144,13 @@ async fn a_member_reports_what_changed() {
 
     let refused =
         async |node, disk| membership.report(node, disk, addresses.clone(), "0.2.0").await.unwrap_err().to_string();
-    expect!["node 1 is on record with another disk"].assert_eq(&refused(NodeId(1), [2; 16]).await);
-    expect!["node 2 is not on record in the cluster"].assert_eq(&refused(NodeId(2), [2; 16]).await);
+    expect!["disk 1 is on record with another data directory"].assert_eq(&refused(NodeId(1), [2; 16]).await);
+    expect!["disk 2 is not on record in the cluster"].assert_eq(&refused(NodeId(2), [2; 16]).await);
     let token = membership.invite(Duration::from_secs(3600), None).await.unwrap().token.token;
     call(&membership, Caller::Join(token), request(2).to_bytes()).await.unwrap();
     let update = NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() };
     membership.commit(SystemChange::UpdateNode { node: NodeId(2), update }).await.unwrap();
-    expect!["node 2 was removed from the cluster"].assert_eq(&refused(NodeId(2), [2; 16]).await);
+    expect!["disk 2 was removed from the cluster"].assert_eq(&refused(NodeId(2), [2; 16]).await);
     cluster.stop().await;
 }
 
@@ -163,7 +163,7 @@ async fn a_release_that_is_too_old_is_told_so_and_keeps_its_token() {
     membership.commit(SystemChange::ReportLevel { node: NodeId(1), newest: Level(2) }).await.unwrap();
     let old = request(2);
     let refused = call(&membership, Caller::Join(token), old.to_bytes()).await.unwrap_err();
-    expect!["the cluster writes format level 2, and this release knows levels up to 1: install the release that the other nodes run (`onggi admin node list` shows it), and start again"]
+    expect!["the cluster writes format level 2, and this release knows levels up to 1: install the release that the other machines run (`onggi admin node list` shows it), and start again"]
         .assert_eq(&refused);
     let newer = JoinRequest { newest: Level(3), ..old };
     assert_eq!(call(&membership, Caller::Join(token), newer.to_bytes()).await.unwrap().node, NodeId(2));

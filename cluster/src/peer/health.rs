@@ -68,7 +68,7 @@ impl PeerHealth {
         self.heard_us.store(self.now_us(), Ordering::Relaxed);
         self.asked_us.store(0, Ordering::Relaxed);
         if self.down.swap(false, Ordering::Relaxed) {
-            tracing::info!(node = self.node.0, "a node is back");
+            tracing::info!(node = self.node.0, "a disk is back");
         }
     }
 
@@ -79,7 +79,7 @@ impl PeerHealth {
     pub fn mark_down(&self, trouble: PeerError) {
         self.trouble.lock().clone_from(&trouble);
         if !self.down.swap(true, Ordering::Relaxed) {
-            tracing::warn!(node = self.node.0, why = trouble.why, "a node is down");
+            tracing::warn!(node = self.node.0, why = trouble.why, "a disk is down");
         }
     }
 

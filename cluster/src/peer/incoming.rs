@@ -170,7 +170,7 @@ fn admit(
         return Err(Refused::temporary(why));
     }
     if mesh.book.is_removed(node) {
-        return Err(Refused { kind: REMOVED, why: format!("node {} was removed from the cluster", node.0) });
+        return Err(Refused { kind: REMOVED, why: format!("disk {} was removed from the cluster", node.0) });
     }
     let Some(entry) = mesh.book.get(node) else {
         return Err(Refused::temporary(format!("node {} is not a member, as far as this node knows", node.0)));

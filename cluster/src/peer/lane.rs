@@ -212,7 +212,7 @@ impl<C: Connect> LaneTask<C> {
             let is_already_running = DialFault::find(error) == Some(DialFault::AlreadyRunning);
             self.shared.health.mark_down(PeerError { why: why.clone(), is_already_running });
         }
-        self.log.log(|skipped| tracing::warn!(%error, skipped, "a node cannot be reached"));
+        self.log.log(|skipped| tracing::warn!(%error, skipped, "a disk cannot be reached"));
         let jitter = rand::random_range(0.0..0.5);
         self.shared.refuse_until(Instant::now() + self.backoff.mul_f64(1.0 + jitter), &why);
         self.backoff = (self.backoff * 2).min(self.limits.backoff_max);

@@ -494,5 +494,5 @@ async fn a_removed_node_is_told_so_and_an_unknown_one_may_try_again() {
         }
     });
     let why = why.await.expect("is told");
-    assert!(why.contains("node 1 was removed from the cluster"), "{why}");
+    assert!(why.contains("disk 1 was removed from the cluster"), "{why}");
 }

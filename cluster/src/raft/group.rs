@@ -283,7 +283,7 @@ impl Group {
     pub fn status(&self) -> GroupStatus {
         let metrics = self.metrics.borrow_watched().clone();
         let failure = if self.is_core_dead.load(Ordering::Relaxed) {
-            Some("its Raft core panicked; restart the node if this lasts".to_owned())
+            Some("its Raft core panicked; restart the server if this lasts".to_owned())
         } else {
             metrics.running_state.err().map(|fatal| fatal.to_string())
         };

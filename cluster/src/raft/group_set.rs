@@ -270,7 +270,7 @@ impl GroupSet {
     async fn reopen(&self, panicked: &Group) {
         let id = panicked.id();
         if id == GroupId::SYSTEM {
-            tracing::error!("the Raft core of the system group panicked: restart this node");
+            tracing::error!("the Raft core of the system group panicked: restart this server");
             return;
         }
         tracing::error!(group = id.0, "the Raft core of a group panicked; the group is reopened");

@@ -26,13 +26,13 @@ const CALL_LIMIT: Duration = Duration::from_secs(20);
 /// Why a database cannot be replaced now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplacementBlocker {
-    #[error("no other node answers")]
+    #[error("no other disk answers")]
     Alone,
-    #[error("no other node that answers has a complete copy of group {}", .0.0)]
+    #[error("no other disk that answers has a complete copy of group {}", .0.0)]
     OnlyCopy(GroupId),
-    #[error("node {}, a voter of group {}, does not answer", .0.0, .1.0)]
+    #[error("disk {}, a voter of group {}, does not answer", .0.0, .1.0)]
     Silent(NodeId, GroupId),
-    #[error("node {}, a voter of group {}, has not caught up", .0.0, .1.0)]
+    #[error("disk {}, a voter of group {}, has not caught up", .0.0, .1.0)]
     Behind(NodeId, GroupId),
     #[error("the other voters of group {} are damaged, too", .0.0)]
     AllDamaged(GroupId),

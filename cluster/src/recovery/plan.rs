@@ -40,17 +40,17 @@ pub struct Takeover {
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PlanRefusal {
-    #[error("there are no reports: run `onggi recover report` on each remaining node")]
+    #[error("there are no reports: run `onggi recover report` on each remaining machine")]
     NoReports,
-    #[error("there are two reports of node {0}: use one report for each disk")]
+    #[error("there are two reports of disk {0}: use one report for each disk")]
     Twice(u64),
     #[error("the reports are from two clusters, {0} and {1}")]
     TwoClusters(String, String),
-    #[error("node {0} has a report and is named in --lost: a node that can start is not lost")]
+    #[error("disk {0} has a report and is named in --lost: a disk that can be read is not lost")]
     LostAndReported(u64),
     #[error(
-        "node {node} votes in group {group}, but has no report and is not named in --lost. It may have the newest \
-         data: add its report, or name it in --lost if its disk is lost for ever"
+        "disk {node} votes in group {group}, but has no report and is not named in --lost. It may have the newest \
+         data: add its report, or name it in --lost if it is permanently lost"
     )]
     Unheard { node: u64, group: u32 },
 }

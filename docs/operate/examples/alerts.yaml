@@ -1,6 +1,6 @@
 # Prometheus rules for Onggi; docs/operate/monitor.md explains them. `severity: page` wakes somebody,
 # `severity: ticket` waits for the morning. Copy this file to where `rule_files` of prometheus.yml looks. The scrape job
-# must be called `onggi`, because a node that is down reports no metrics of its own.
+# must be called `onggi`, because a machine that is down reports no metrics of its own.
 groups:
   - name: onggi-page
     rules:
@@ -8,16 +8,16 @@ groups:
         expr: sum(up{job="onggi"}) <= count(up{job="onggi"}) / 2
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "only {{ $value }} of the nodes answer: no majority, so nothing is read or written" }
+        annotations: { summary: "only {{ $value }} of the machines answer: no majority, so nothing is read or written" }
       - alert: OnggiNotWatched
         expr: absent(up{job="onggi"})
         for: 5m
         labels: { severity: page }
-        annotations: { summary: "Prometheus asks no node: is there a scrape job `onggi`?" }
+        annotations: { summary: "Prometheus scrapes no machine: is there a scrape job `onggi`?" }
       - alert: OnggiDriveFailed
         expr: onggi_drive_failed == 1
         labels: { severity: page }
-        annotations: { summary: "the disk of node {{ $labels.node }} has failed and takes no writes" }
+        annotations: { summary: "disk {{ $labels.node }} has failed and takes no writes" }
       - alert: OnggiDatabaseDamaged
         expr: onggi_databases_damaged > 0
         for: 1m
@@ -27,7 +27,7 @@ groups:
         expr: onggi_drive_takes_objects == 0 unless onggi_drive_failed == 1
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "the disk of node {{ $labels.node }} is full: uploads need free space on other disks" }
+        annotations: { summary: "disk {{ $labels.node }} is full: uploads need free space on other disks" }
       - alert: OnggiUploadsRefused
         expr: sum by (instance) (rate(onggi_requests_total{status="507"}[5m])) > 0
         labels: { severity: page }
@@ -44,7 +44,7 @@ groups:
       - alert: OnggiBytesLost
         expr: increase(onggi_chunks_unrepairable_total[10m]) > 0
         labels: { severity: page }
-        annotations: { summary: "no node has a good copy of data that an object references; the log of {{ $labels.instance }} names the objects" }
+        annotations: { summary: "no disk has a good copy of data that an object references; the log of {{ $labels.instance }} names the objects" }
       - alert: OnggiDataUnreadable
         expr: onggi_volumes_away > 0
         for: 1m
@@ -59,7 +59,7 @@ groups:
         expr: max(onggi_repair_held) == 1
         for: 15m
         labels: { severity: page }
-        annotations: { summary: "so many nodes look gone that nothing is repaired" }
+        annotations: { summary: "so many disks seem to be down that repairs are paused" }
       - alert: OnggiRequestsFail
         expr: sum by (instance) (rate(onggi_requests_total{status="500"}[5m])) > 0
         labels: { severity: page }
@@ -86,7 +86,7 @@ groups:
         expr: avg_over_time(onggi_drive_slow[30m]) > 0.2 unless onggi_drive_failed == 1
         for: 5m
         labels: { severity: ticket }
-        annotations: { summary: "the disk of node {{ $labels.node }} is slow or hangs, and is avoided: check the disk and its cable" }
+        annotations: { summary: "disk {{ $labels.node }} is slow or hangs, and is avoided: check the disk and its cable" }
       - alert: OnggiSlow
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(onggi_request_seconds_bucket{operation=~"HeadObject|DeleteObject"}[10m]))) > 1
         for: 10m
@@ -127,7 +127,7 @@ groups:
         expr: max(onggi_groups_moving) > 0
         for: 1d
         labels: { severity: ticket }
-        annotations: { summary: "groups have been on their way to other nodes for a day" }
+        annotations: { summary: "groups have been on their way to other disks for a day" }
       - alert: OnggiAuditLost
         expr: increase(onggi_export_dropped_total{destination=~"audit.*"}[1h]) > 0
         labels: { severity: ticket }

@@ -9,9 +9,9 @@ const KOREAN: &[(&str, &str)] = &[
     ("OnggiDriveFull", "디스크가 가득 찼습니다. 디스크를 추가하거나 데이터를 삭제하세요."),
     (
         "OnggiNoMajority",
-        "노드의 과반수가 응답하지 않아 읽거나 쓸 수 없는 데이터가 있습니다. 멈춘 노드를 다시 시작하세요.",
+        "디스크의 과반수가 응답하지 않아 읽거나 쓸 수 없는 데이터가 있습니다. 멈춘 장비를 다시 시작하세요.",
     ),
-    ("OnggiRepairHeld", "응답하지 않는 노드가 너무 많아 자동 복구를 멈췄습니다. 멈춘 노드를 다시 시작하세요."),
+    ("OnggiRepairHeld", "응답하지 않는 디스크가 너무 많아 자동 복구를 멈췄습니다. 멈춘 장비를 다시 시작하세요."),
     (
         "OnggiBytesLost",
         "온전한 사본이 없는 데이터가 있습니다. `onggi admin lost list`에 나오는 객체를 백업에서 복원하세요.",
@@ -34,7 +34,7 @@ const KOREAN: &[(&str, &str)] = &[
     ),
     (
         "OnggiClockDrifts",
-        "이 장비의 시각이 다른 노드와 어긋납니다. 시각을 맞추고 chrony나 systemd-timesyncd로 동기화하세요.",
+        "이 장비의 시각이 다른 장비와 어긋납니다. 시각을 맞추고 chrony나 systemd-timesyncd로 동기화하세요.",
     ),
     (
         "OnggiClockWrong",
@@ -49,7 +49,7 @@ const KOREAN: &[(&str, &str)] = &[
     ),
     (
         "OnggiDatabaseDamaged",
-        "데이터베이스가 손상되었고 지금은 온전한 사본으로 바꿀 수 없습니다. 멈춘 노드를 다시 시작하거나 백업을 복원하세요.",
+        "데이터베이스가 손상되었고 지금은 온전한 사본으로 바꿀 수 없습니다. 멈춘 장비를 다시 시작하거나 백업을 복원하세요.",
     ),
     ("OnggiFilesReplaced", "손상된 파일을 온전한 사본으로 바꿨습니다. 로그에 나오는 디스크를 점검하세요."),
     ("OnggiMailStuck", "15분 넘게 보내지 못한 메일이 있습니다. `onggi admin mail status`로 원인을 확인하세요."),

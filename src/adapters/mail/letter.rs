@@ -177,7 +177,7 @@ impl MailComposer<'_> {
                 format!("{origin}{link}"),
             ],
             Note::AlarmRaised { host, name, text, time } => {
-                let heading = self.localized(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}"));
+                let heading = self.localized(format!("Alarm on machine {host}: {name}"), format!("장비 {host} 경보: {name}"));
 let advice = if self.language == MailLanguage::Korean { alarm_advice::korean(name) } else { None };
                 let mut lines = vec![heading];
                 lines.extend(advice.map(str::to_owned));
@@ -185,7 +185,7 @@ let advice = if self.language == MailLanguage::Korean { alarm_advice::korean(nam
                 lines
             }
             Note::AlarmOver { host, name, time } => vec![
-                self.localized(format!("Alarm over on host {host}: {name}"), format!("장비 {host} 경보 해제: {name}")),
+                self.localized(format!("Alarm over on machine {host}: {name}"), format!("장비 {host} 경보 해제: {name}")),
                 time.clone(),
             ],
             Note::Test => vec![
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_korean_alarm_has_advice_before_its_details() {
-        let name = "OnggiDriveFull, the disk of node 2".to_owned();
+        let name = "OnggiDriveFull, disk 2".to_owned();
         let notes = [Note::AlarmRaised { host: 1, name, text: "it is full".into(), time: "noon".into() }];
         let korean = MailComposer { language: MailLanguage::Korean, ..ANN }.compose(&notes, None);
         let lines: Vec<&str> = korean.body.lines().skip(1).take(2).collect();

@@ -261,7 +261,7 @@ impl Takeover {
         let directories = self.directories.clone();
         let state = self.state.clone();
         let run = Arc::new(Run { directories, state, before, link, report });
-        tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
+        tracing::info!("the server is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
             run.on_message("unfinished multipart uploads are left out", false);
         }
@@ -373,7 +373,7 @@ impl Observer for Run {
         state.done = self.before.plus(counts);
         if report.progress_logged.elapsed() >= LOG_INTERVAL {
             report.progress_logged = Instant::now();
-            tracing::info!("the node is not ready: {}", state.progress().unwrap_or_default());
+            tracing::info!("the server is not ready: {}", state.progress().unwrap_or_default());
         }
     }
 

@@ -324,6 +324,6 @@ impl Job<'_> {
 }
 
 async fn with_timeout<T>(answer: impl Future<Output = T>) -> Result<T> {
-    let silent = |_| Broken(format!("the node sent nothing for {} s", SILENCE_MAX.as_secs())).into();
+    let silent = |_| Broken(format!("the server sent nothing for {} s", SILENCE_MAX.as_secs())).into();
     tokio::time::timeout(SILENCE_MAX, answer).await.map_err(silent)
 }

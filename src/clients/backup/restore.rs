@@ -35,7 +35,11 @@ pub struct Options {
 impl Job<'_> {
     pub async fn restore(&self, snapshot: &Snapshot, options: Options) -> Result<()> {
         let here: BackupSource = self.admin.get("/backup").await?;
-        ensure!(snapshot.level <= here.level, "the backup is of release {}: upgrade all nodes first", snapshot.release);
+        ensure!(
+            snapshot.level <= here.level,
+            "the backup is of release {}: upgrade all machines first",
+            snapshot.release
+        );
         let lacks_key = here.master_key_check != snapshot.master_key_check;
         ensure!(
             !lacks_key || options.without_master_key,

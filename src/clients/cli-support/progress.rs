@@ -71,7 +71,7 @@ pub fn copy(group: u32, copy: &Copy) -> String {
         }
         _ => "waiting".into(),
     };
-    format!("group {group} to node {}  {size}", copy.node)
+    format!("group {group} to disk {}  {size}", copy.node)
 }
 
 /// Measures progress against the largest amount of remaining work seen so far, so that a bar does not move back when

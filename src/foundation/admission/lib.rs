@@ -42,11 +42,11 @@ const CONNECTIONS_SHARED_MIN: usize = 320;
 /// Why a request is refused. Nothing was done, and the client should retry after a pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Overload {
-    #[error("too many of your requests are in progress on this node: send fewer at once")]
+    #[error("too many of your requests are in progress on this machine: send fewer at once")]
     Slots,
-    #[error("you have too many connections to this node: close some of them")]
+    #[error("you have too many connections to this machine: close some of them")]
     Connections,
-    #[error("the node has no memory for more of your requests: send fewer at once")]
+    #[error("the machine has no memory for more of your requests: send fewer at once")]
     Memory,
     #[error("the limit on requests or bytes per second is reached: slow down")]
     Rate,
@@ -255,9 +255,9 @@ pub struct WaitingSlot {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum WaitLimitExceeded {
-    #[error("too many requests are waiting for changes on this node: try again later")]
+    #[error("too many requests are waiting for changes on this machine: try again later")]
     OfAll,
-    #[error("you already have {0} requests waiting for changes on this node: end one of them first")]
+    #[error("you already have {0} requests waiting for changes on this machine: end one of them first")]
     OfUser(NonZeroUsize),
 }
 

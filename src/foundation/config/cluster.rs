@@ -67,15 +67,15 @@ section! {
             problems.push(format!("`cluster.zone`: {fix}"));
         }
         if cluster.repair_after < REPAIR_AFTER_MIN {
-            problems.push("`cluster.repair_after` must be at least 10s, because otherwise each restart of a node moves its data".into());
+            problems.push("`cluster.repair_after` must be at least 10s, because otherwise each restart of a machine moves its data".into());
         }
         if cluster.split_after < Duration::from_secs(1) {
             problems.push("`cluster.split_after` must be at least 1s".into());
         }
         if cluster.peer_listen.ip().is_unspecified() && cluster.peer_advertise.is_none() {
             problems.push(format!(
-                "`cluster.peer_listen` is {}, which other nodes cannot connect to: set `cluster.peer_advertise` to the \
-                 HOST:PORT at which they reach this node",
+                "`cluster.peer_listen` is {}, which other machines cannot connect to: set `cluster.peer_advertise` to the \
+                 HOST:PORT at which they reach this machine",
                 cluster.peer_listen
             ));
         }

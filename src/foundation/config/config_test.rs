@@ -168,7 +168,7 @@ fn a_node_is_reached_by_others() {
             the configuration has 3 problem(s):
               - `cluster.weight` must be at most 10000
               - `cluster.zone`: a zone has at most 64 letters, digits or - _ . / :
-              - `cluster.peer_listen` is 0.0.0.0:9002, which other nodes cannot connect to: set `cluster.peer_advertise` to the HOST:PORT at which they reach this node"#]],
+              - `cluster.peer_listen` is 0.0.0.0:9002, which other machines cannot connect to: set `cluster.peer_advertise` to the HOST:PORT at which they reach this machine"#]],
     );
     check_error(
         "",

@@ -368,7 +368,7 @@ impl Node {
             };
             let prepared = tokio::select! {
                 prepared = prepare => prepared,
-                () = first.wait_for_stop() => Err(anyhow!("the node was stopped. {}", first.damage().unwrap_or_default())),
+                () = first.wait_for_stop() => Err(anyhow!("the server was stopped. {}", first.damage().unwrap_or_default())),
             };
             match prepared {
                 // The first node's database has turned out to be damaged, and another disk now serves the requests.

@@ -220,7 +220,7 @@ impl Health {
     pub fn check_mounted(&self) {
         if self.poison.cause().is_none() && self.fs.is_read_only(&self.directory).unwrap_or(false) {
             let context = format!(
-                "the file system of {} is read-only: the kernel's log says why; repair it, and restart the node",
+                "the file system of {} is read-only: the kernel's log says why; repair it, and restart the server",
                 self.directory.display()
             );
             self.poison.set(Error::new(ErrorKind::DiskFailed, context));

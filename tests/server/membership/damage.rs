@@ -143,7 +143,7 @@ async fn the_only_disk_of_a_machine_gets_a_new_database_once_all_others_are_up()
     third.kill();
     second.admin_ok(&["scrub", "start"]);
     wait("it waits for the third", || {
-        alarm(&second, "OnggiDatabaseDamaged").is_some_and(|text| text.contains("node 3, a"))
+        alarm(&second, "OnggiDatabaseDamaged").is_some_and(|text| text.contains("disk 3, a"))
     });
     verify(&first).await;
     let third = places[2].start();

@@ -117,7 +117,7 @@ async fn what_is_lost_is_named_left_out_of_a_backup_and_given_up() {
     assert_eq!(node.admin_json(&["backup", "list", backups.to_str().unwrap()])["backups"][0]["users"], 2);
 
     assert!(error_of(&node.admin(&["lost", "declare", "3,4"])).contains("--accept-loss"));
-    assert!(error_of(&node.admin(&["lost", "declare", "2,3", "--accept-loss"])).contains("node 2 is up"));
+    assert!(error_of(&node.admin(&["lost", "declare", "2,3", "--accept-loss"])).contains("disk 2 is up"));
     node.admin_ok(&["lost", "declare", "3,4", "--accept-loss"]);
     node.wait_until("the lost nodes are removed", &["node", "list"], |list| {
         let is_lost = |node: &&serde_json::Value| node["id"] == 3 || node["id"] == 4;

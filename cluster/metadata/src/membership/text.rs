@@ -51,13 +51,13 @@ pub fn check_reachability(new: &str, members: &[NodeRecord]) -> Result<(), Strin
     let advice = "to HOST:PORT as the other machines reach it. The token is still valid";
     Err(if is_loopback(new) {
         format!(
-            "this node announces the address {new}, which other machines cannot reach: \
+            "this machine announces the address {new}, which other machines cannot reach: \
              set its `cluster.peer_advertise` {advice}"
         )
     } else {
         format!(
-            "node {} is on record at {}, which the new node cannot reach: \
-             restart node {} with its `cluster.peer_advertise` set {advice}",
+            "the machine of disk {} is on record at {}, which the new machine cannot reach: \
+             restart the machine of disk {} with its `cluster.peer_advertise` set {advice}",
             other.node.0, other.peer_address, other.node.0
         )
     })

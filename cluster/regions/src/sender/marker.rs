@@ -226,7 +226,7 @@ impl Marker {
     /// Returns for each row whether its version has arrived.
     async fn leave_mark(&self, rows: &[DeliveredRow]) -> Result<Vec<bool>> {
         if !self.sender.metadata.has_reached_level(MARKS_LEVEL).await {
-            return Err(Error::new(ErrorKind::Unavailable, "the node is starting"));
+            return Err(Error::new(ErrorKind::Unavailable, "the machine is starting"));
         }
         let mut failure = Error::new(ErrorKind::Unavailable, "the mark of the destination keeps changing");
         for _ in 0..ATTEMPTS_MAX {

@@ -74,7 +74,7 @@ pub fn suspension_reason(nodes: &[NodeView], groups: &[GroupView]) -> Option<Str
     let gone: Vec<&NodeView> = active.iter().copied().filter(|node| is_gone(node)).collect();
     // A host fails as a whole, however many disks it has.
     if gone.len() * GONE_ONE_IN > active.len() && hosts(&gone) > 1 {
-        return Some(format!("{} of {} active nodes look gone", gone.len(), active.len()));
+        return Some(format!("{} of {} active disks look gone", gone.len(), active.len()));
     }
     let mut zones: BTreeMap<&str, (Vec<&NodeView>, usize)> = BTreeMap::new();
     for node in active {
@@ -84,7 +84,7 @@ pub fn suspension_reason(nodes: &[NodeView], groups: &[GroupView]) -> Option<Str
     }
     // A zone with one host fails like a host.
     let zone = zones.iter().find(|(_, (all, lost))| all.len() == *lost && hosts(all) > 1);
-    zone.map(|(zone, (all, _))| format!("all {} nodes of zone {zone:?} look gone", all.len()))
+    zone.map(|(zone, (all, _))| format!("all {} disks of zone {zone:?} look gone", all.len()))
 }
 
 fn hosts(nodes: &[&NodeView]) -> usize {
@@ -152,21 +152,21 @@ mod tests {
         check("a b c d", None);
         check("a b c D", None);
         check("a b C", None);
-        check("a b C D", Some("2 of 4 active nodes look gone"));
+        check("a b C D", Some("2 of 4 active disks look gone"));
         check("a b c d e F G", None);
-        check("a b c d E F G", Some("3 of 7 active nodes look gone"));
+        check("a b c d E F G", Some("3 of 7 active disks look gone"));
     }
 
     #[test]
     fn a_zone_that_goes_as_a_whole_comes_back_as_a_whole() {
-        check("a a b b c c D D", Some("all 2 nodes of zone \"d\" look gone"));
+        check("a a b b c c D D", Some("all 2 disks of zone \"d\" look gone"));
         check("a a b b c c d D", None);
     }
 
     #[test]
     fn a_machine_with_many_disks_is_one_machine() {
         check("a b C +C +C", None);
-        check("a b C +C D", Some("3 of 5 active nodes look gone"));
+        check("a b C +C D", Some("3 of 5 active disks look gone"));
     }
 
     #[test]

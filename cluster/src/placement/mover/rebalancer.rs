@@ -172,8 +172,8 @@ impl Rebalancer {
         if self.next_hold_warning.is_none_or(|next| next <= now) {
             tracing::warn!(
                 why,
-                "groups are neither copied nor moved: the failure of many nodes is probably temporary; drain \
-                 the nodes that will not come back"
+                "groups are neither copied nor moved: the failure of many disks is probably temporary; drain \
+                 the disks that will not come back"
             );
             self.next_hold_warning = Some(now + HOLD_WARNING_INTERVAL);
         }

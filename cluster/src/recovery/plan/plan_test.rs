@@ -137,7 +137,7 @@ fn learners_do_not_take_over_and_what_nobody_has_is_named() {
     "#]]
     .assert_eq(&plan_text(std::slice::from_ref(&one), &[2, 3, 4]));
     expect![[r#"
-        node 4 votes in group 3, but has no report and is not named in --lost. It may have the newest data: add its report, or name it in --lost if its disk is lost for ever
+        disk 4 votes in group 3, but has no report and is not named in --lost. It may have the newest data: add its report, or name it in --lost if it is permanently lost
     "#]]
     .assert_eq(&plan_text(&[one], &[2, 3]));
 }
@@ -155,10 +155,10 @@ fn what_does_not_belong_together_is_refused() {
         plan_text(&[report("1: 3=1,2,3@2.5"), other], &[3]),
     ];
     expect![[r#"
-        there are no reports: run `onggi recover report` on each remaining node
-        there are two reports of node 2: use one report for each disk
-        node 2 has a report and is named in --lost: a node that can start is not lost
-        node 1 votes in group 3, but has no report and is not named in --lost. It may have the newest data: add its report, or name it in --lost if its disk is lost for ever
+        there are no reports: run `onggi recover report` on each remaining machine
+        there are two reports of disk 2: use one report for each disk
+        disk 2 has a report and is named in --lost: a disk that can be read is not lost
+        disk 1 votes in group 3, but has no report and is not named in --lost. It may have the newest data: add its report, or name it in --lost if it is permanently lost
         the reports are from two clusters, c and d
     "#]]
     .assert_eq(&texts.concat());

@@ -79,7 +79,7 @@ pub async fn declare(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Op
     let lost: Vec<NodeId> = nodes.iter().copied().map(NodeId).collect();
     let next = api.services.losses.declare(&lost, Some((NodeId(at_node), after))).await?;
     if next.is_none() {
-        tracing::warn!(?nodes, "what only these nodes had was declared lost");
+        tracing::warn!(?nodes, "what only these disks had was declared lost");
     }
     Ok(Json(next.map(|(node, after)| NextDeclareLost { nodes, at_node: node.0, after_blob: after.map(blob_text) })))
 }

@@ -50,7 +50,7 @@ pub fn subject() -> Subject {
     params(("id" = u64, Path, description = "The ID of the disk.")), responses((status = 200, body = Node)),
 )]
 pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, body: Bytes) -> Result<Json<Node>> {
-    let id: u64 = id.parse().map_err(|_| AdminError::invalid("a node ID must be a number".into()))?;
+    let id: u64 = id.parse().map_err(|_| AdminError::invalid("a disk ID must be a number".into()))?;
     let UpdateNode { zone, weight, state, whole_host } = wire::parse(&body)?;
     if let Some(zone) = &zone {
         check_zone(zone).map_err(AdminError::invalid)?;
@@ -66,7 +66,7 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
     let removes_itself = node == here || (whole_host && service.node(here).await?.host == host);
     if state == Some(NodeState::Removed) && removes_itself {
         return Err(AdminError::invalid(
-            "a node does not remove itself: send the request to another node (--endpoint)".into(),
+            "a disk does not remove itself: send the request to another machine (--endpoint)".into(),
         ));
     }
     if state == Some(NodeState::Removed) {
@@ -80,7 +80,7 @@ pub async fn update_node(State(api): State<AdminApi>, Path(id): Path<String>, bo
     }
     let progress = api.progress().await?;
     let nodes = nodes(&service.layout().await?, &progress, |node| api.system.is_up(node));
-    nodes.into_iter().find(|shown| shown.id == id).map(Json).ok_or_else(|| AdminError::not_found("such node"))
+    nodes.into_iter().find(|shown| shown.id == id).map(Json).ok_or_else(|| AdminError::not_found("such disk"))
 }
 
 /// Waits until no volume lists the nodes that are being removed, so that they can be removed right after the drain.

@@ -127,7 +127,7 @@ impl Takeover {
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
                 let why = obstacles.join("; ");
-                tracing::info!(why, "the node is not ready: {}", self.progress().unwrap_or_default());
+                tracing::info!(why, "the server is not ready: {}", self.progress().unwrap_or_default());
             }
             tokio::time::sleep(POLL).await;
         };

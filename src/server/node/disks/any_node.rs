@@ -73,7 +73,7 @@ impl Api for S3Port {
             || (self.is_private && is_import_request(&self.system, &request))
             || self.system.wait_for_startup().await;
         if !may_serve && self.system.is_importing() {
-            let message = format!("The node is starting: {}", self.system.waits_for().unwrap_or_default());
+            let message = format!("The machine is starting: {}", self.system.waits_for().unwrap_or_default());
             let error = S3Error::with_message(ErrorCode::ServiceUnavailable, message);
             return refusal(error, &request, &info(id, connection).id);
         }
@@ -187,7 +187,7 @@ impl Api for WebPort {
 impl WebPort {
     fn starting_response(&self, id: RequestId) -> Response<Body> {
         let what = self.system.waits_for().unwrap_or_else(|| "try again".to_owned());
-        unavailable(&format!("the node is starting: {what}"), id)
+        unavailable(&format!("the machine is starting: {what}"), id)
     }
 }
 

@@ -357,7 +357,7 @@ impl Host {
                     Some(Ok(true)) => drop(left.remove(&node)),
                     Some(Ok(false)) => {}
                     Some(Err(error)) => {
-                        tracing::debug!(node = node.0, error = format!("{error:#}"), "a node cannot leave yet");
+                        tracing::debug!(node = node.0, error = format!("{error:#}"), "a disk cannot leave yet");
                     }
                     None => return,
                 }
@@ -367,7 +367,7 @@ impl Host {
 
     /// Takes the next step of a removal. Returns whether the node has left.
     async fn remove(&self, node: NodeId) -> Result<bool> {
-        let serving = self.parts.roster.serving().context("no node of this process is running")?;
+        let serving = self.parts.roster.serving().context("no disk of this machine is in use")?;
         let placement = serving.cluster.placement();
         let Some(record) = placement.nodes.get(&node) else { return Ok(false) };
         let is_needed = placement.groups.values().any(|group| group.nodes().contains(&node))
@@ -381,14 +381,14 @@ impl Host {
             NodeState::Draining => NodeState::Removed,
         };
         serving.services.cluster.update_node(node, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await?;
-        tracing::info!(node = node.0, ?state, "the disk of this node was replaced");
+        tracing::info!(node = node.0, ?state, "this disk was replaced");
         Ok(state == NodeState::Removed)
     }
 
     async fn add_disk(&self, data_dir: &Path) -> Result<()> {
         if !join::is_member(data_dir)? {
-            let beside = self.parts.roster.serving().context("no node of this process is running")?;
-            let membership = beside.cluster.membership().context("the node is not a member of a cluster")?;
+            let beside = self.parts.roster.serving().context("no disk of this machine is in use")?;
+            let membership = beside.cluster.membership().context("the disk is not a member of a cluster")?;
             let config = &self.parts.config;
             let bound = self.parts.bound;
             if let Some(file) = self.host_file() {
@@ -575,7 +575,7 @@ fn save_on_all_disks(file: Option<HostFile>, authority: Option<AuthorityFiles>, 
         let kept = [
             ("the local certificate authority", authority.as_ref().map_or(Ok(()), |files| files.ensure_on(data_dir))),
             ("the root credentials", root_credentials::copy_if_missing(data_dirs, data_dir)),
-            ("the list of this host's disks", file.save(data_dir)),
+            ("the list of this machine's disks", file.save(data_dir)),
         ];
         for (what, error) in kept.into_iter().filter_map(|(what, kept)| Some((what, kept.err()?))) {
             tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot save {what}");

@@ -138,7 +138,7 @@ impl StartingNode {
     pub async fn become_ready(self, nodes: &LocalNodes) -> Result<()> {
         let Self { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower } = self;
         let poison = node.cluster.engine().disk().poison().clone();
-        let stopped = || anyhow!("the node was stopped. {}", node.damage().unwrap_or_default());
+        let stopped = || anyhow!("the disk was stopped. {}", node.damage().unwrap_or_default());
         let placed = tokio::select! {
             placed = member.finish_start() => placed.map(drop).map_err(|error| start_error(error, &poison)),
             why = mesh.wait_until_removed() => Err(anyhow!(member::removal_message(&why))),
@@ -194,7 +194,7 @@ async fn log_waiting(node: &LocalNode) -> std::convert::Infallible {
     loop {
         let what = waiting::describe_missing_quorum(&node.cluster)
             .unwrap_or_else(|| waiting::describe_progress(&node.cluster));
-        tracing::warn!(node = node.number().0, what, "the node waits for its place in the cluster");
+        tracing::warn!(node = node.number().0, what, "the disk waits for its place in the cluster");
         tokio::time::sleep(LOG_WAIT_INTERVAL).await;
     }
 }
@@ -243,7 +243,7 @@ impl LocalNode {
             }
         };
         let cluster = member.cluster().clone();
-        let membership = cluster.membership().context("the node is not a member of a cluster")?.clone();
+        let membership = cluster.membership().context("the disk is not a member of a cluster")?.clone();
         let services = Services::new(cluster.metadata(), cluster.data(), master_key, membership.clone(), of_services);
         let keys = services.encryption.key_ring();
         let s3 = S3Api::new(services.clone(), options::s3(&parts.config));
@@ -384,7 +384,7 @@ impl LocalNode {
     pub fn damage(&self) -> Option<String> {
         let damage = self.cluster.engine().disk().poison().damage()?;
         let why = self.unreplaced.lock().as_ref().map(|why| format!("; it cannot be replaced now: {why}"));
-        Some(format!("{} (node {}): {damage}{}", self.data_dir.display(), self.number().0, why.unwrap_or_default()))
+        Some(format!("{} (disk {}): {damage}{}", self.data_dir.display(), self.number().0, why.unwrap_or_default()))
     }
 
     pub async fn wait_for_stop(&self) {

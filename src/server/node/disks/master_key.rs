@@ -211,7 +211,7 @@ impl MasterKeyFollower {
             match self.save(&record).await {
                 Err(error) => tracing::error!(error = format!("{error:#}"), "cannot keep the changed master key"),
                 Ok(()) if !is_opened && record.has_replaced(&self.keys.newest().0) => {
-                    tracing::error!("the master key was replaced while this node was away, so it cannot go on");
+                    tracing::error!("the master key was replaced while this disk was away, so it cannot go on");
                     self.system.request_restart();
                 }
                 Ok(()) => {}

@@ -43,9 +43,9 @@ impl Registration {
     /// start.
     pub async fn first_attempt(&self) -> Result<()> {
         match timeout(FIRST_ATTEMPT_MAX, self.register()).await {
-            Ok(Err(error)) if error.kind() == ErrorKind::Conflict => bail!("the cluster refuses this node: {error}"),
-            Ok(Err(error)) => tracing::warn!(%error, "the node is not registered yet"),
-            Err(_) => tracing::warn!("the node is not registered yet: the system group does not answer"),
+            Ok(Err(error)) if error.kind() == ErrorKind::Conflict => bail!("the cluster refuses this disk: {error}"),
+            Ok(Err(error)) => tracing::warn!(%error, "the disk is not registered yet"),
+            Err(_) => tracing::warn!("the disk is not registered yet: the system group does not answer"),
             Ok(Ok(())) => {}
         }
         Ok(())
@@ -79,8 +79,8 @@ impl Registration {
 
 fn log(error: &Error) {
     match error.kind() {
-        ErrorKind::Conflict => tracing::error!(%error, "the cluster refuses this node"),
-        _ => tracing::warn!(%error, "the node is not registered yet"),
+        ErrorKind::Conflict => tracing::error!(%error, "the cluster refuses this disk"),
+        _ => tracing::warn!(%error, "the disk is not registered yet"),
     }
 }
 
@@ -102,8 +102,8 @@ impl Renewal {
     pub async fn renew_if_due(&self) {
         match self.renew().await {
             Ok(false) => {}
-            Ok(true) => tracing::info!("the node's certificate was renewed"),
-            Err(error) => tracing::error!(error = format!("{error:#}"), "the node's certificate could not be renewed"),
+            Ok(true) => tracing::info!("the disk's certificate was renewed"),
+            Err(error) => tracing::error!(error = format!("{error:#}"), "the disk's certificate could not be renewed"),
         }
     }
 

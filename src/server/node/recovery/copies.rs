@@ -35,14 +35,14 @@ pub async fn wait_until_detected(cluster: &Cluster, data_dir: &Path) -> Error {
     }
     match private_file::replace(&marker_path(data_dir), "") {
         Ok(()) => anyhow!(refusal(data_dir)),
-        Err(error) => anyhow!(error).context("this node is already running elsewhere, and this copy cannot be marked"),
+        Err(error) => anyhow!(error).context("this disk is already running elsewhere, and this copy cannot be marked"),
     }
 }
 
 fn refusal(data_dir: &Path) -> String {
     format!(
-        "{} is a copy: its node was already running elsewhere. Empty it, which loses any write that only it has, and \
-         join as a new node. If it is the original, stop the other one for good, and remove {}",
+        "{} is a copy: the same disk was already running elsewhere. Empty it, which loses any write that only it has, and \
+         join as a new disk. If it is the original, stop the other one for good, and remove {}",
         data_dir.display(),
         marker_path(data_dir).display()
     )

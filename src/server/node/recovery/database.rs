@@ -98,7 +98,7 @@ pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> R
     if !is_damaged || !has_others || check_not_only_voter(data_dir).is_err() || !wait_until_released(data_dir).await {
         return Err(error);
     }
-    tracing::error!(error = format!("{error:#}"), "the database is damaged; the other nodes are asked for a new one");
+    tracing::error!(error = format!("{error:#}"), "the database is damaged; the other disks are asked for a new one");
     let end = Instant::now() + START_WAIT_MAX;
     loop {
         match replace(options.clone(), &LocalNodes::default()).await {

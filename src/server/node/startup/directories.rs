@@ -85,7 +85,7 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
         match known.get(path) {
             Some(disk) => drop(found.declared_lost.insert(NodeId(disk.node))),
             None => {
-                tracing::warn!(disk = %path.display(), "`--replace-drive` names no disk of this host, and has no effect")
+                tracing::warn!(disk = %path.display(), "`--replace-drive` names no disk of this machine, and has no effect")
             }
         }
     }
@@ -107,7 +107,7 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
                 bail!("a join to another cluster was begun in {}: use an empty directory", path.display())
             }
             Kind::Store if !is_first => bail!(
-                "{} holds the data of another store, which cannot be added to this host: use an empty directory",
+                "{} holds the data of another store, which cannot be added to this machine: use an empty directory",
                 path.display()
             ),
             _ => found.new.push(path),
@@ -207,7 +207,7 @@ fn locate(
     let replaced_count = vacant.iter().filter(|path| replaced.contains(path)).count();
     if (1..displaced.len()).contains(&replaced_count) {
         let missing: Vec<String> =
-            displaced.iter().map(|(_, disk)| format!("node {} at {}", disk.node, disk.path)).collect();
+            displaced.iter().map(|(_, disk)| format!("disk {} at {}", disk.node, disk.path)).collect();
         bail!(
             "several disks are missing, so it is unclear which one `--replace-drive` means: {}. Mount those that still \
              work, or name the lost one by its last directory",
@@ -286,14 +286,14 @@ fn refuse_mixed_clusters(members: &[(PathBuf, Member)]) -> Result<()> {
         let twice = members[..number].iter().find(|(_, other)| other.node == member.node || other.disk == member.disk);
         if let Some((other, _)) = twice {
             bail!(
-                "{path} and {} are both the disk of node {}: one is a copy. Unmount the copy, or leave it out",
+                "{path} and {} are both disk {}: one is a copy. Unmount the copy, or leave it out",
                 other.display(),
                 member.node.0
             );
         }
         ensure!(
             member.host == first.host,
-            "{path} is a disk of host {} and {first_path} of host {}: a disk cannot move to another host",
+            "{path} is a disk of machine {} and {first_path} of machine {}: a disk cannot move to another machine",
             member.host.0,
             first.host.0
         );
@@ -322,7 +322,7 @@ fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
 /// disk.
 fn missing_disk_message(path: &Path, disk: &KnownDisk) -> String {
     format!(
-        "it was the disk of node {} and is empty: is the disk mounted? If it is lost for good, start with \
+        "it was disk {} and is empty: is the disk mounted? If it is lost for good, start with \
          `--replace-drive {}` to use what is there as a new disk. That LOSES any write that only the old disk has",
         disk.node,
         path.display()

@@ -194,7 +194,7 @@ pub fn load_or_create<'a>(data_dirs: impl Iterator<Item = &'a Path> + Clone, has
     if has_secrets {
         let path = path(data_dir);
         bail!(
-            "the master key is missing, which opens the secrets on this disk: copy `master-key` from another node or a \
+            "the master key is missing, which opens the secrets on this disk: copy `master-key` from another machine or a \
              backup to {}, or set {VARIABLE}. If there is no copy, write a new key there (`openssl rand -hex 32`); it opens \
              no old access key",
             path.display()
@@ -250,7 +250,7 @@ mod tests {
     fn a_member_without_its_key_does_not_get_a_new_one() {
         let directory = tempfile::tempdir().unwrap();
         let refused = load_or_create([directory.path()].into_iter(), true).unwrap_err();
-        assert!(refused.to_string().contains("copy `master-key` from another node"), "{refused}");
+        assert!(refused.to_string().contains("copy `master-key` from another machine"), "{refused}");
         assert!(!directory.path().join("master-key").exists());
     }
 

@@ -76,7 +76,7 @@ pub fn establish(data_dir: &Path, disk: &OpenDisk<'_>) -> Result<EstablishedIden
     }
     match (&disk.recorded.node, &disk.recorded.authority) {
         (Some(node), Some(authority)) => {
-            tracing::warn!(node = node.node.0, "the identity files of the node are lost and will be created again");
+            tracing::warn!(node = node.node.0, "the identity files of the disk are lost and will be created again");
             let identity = issue(&files, node.node, authority, disk)?;
             let founding = (node.node == NodeId::FOUNDER).then(|| authority.clone());
             Ok(EstablishedIdentity {
@@ -143,7 +143,7 @@ fn renew_if_due(files: &PeerFiles, identity: NodeIdentity, issued_ms: u64, disk:
         Some(authority) if is_due => match issue(files, identity.node, authority, disk) {
             Ok(renewed) => renewed,
             Err(error) => {
-                tracing::error!(error = format!("{error:#}"), "the node's certificate could not be renewed");
+                tracing::error!(error = format!("{error:#}"), "the disk's certificate could not be renewed");
                 identity
             }
         },
@@ -168,7 +168,7 @@ pub fn peer_entries(nodes: &[NodeRecord]) -> impl Iterator<Item = (NodeId, PeerE
 fn check_not_removed(node: Option<&NodeRecord>) -> Result<()> {
     match node {
         Some(node) if node.state == NodeState::Removed => bail!(
-            "node {} was removed from the cluster; to join as a new node, start with an empty data directory, --join \
+            "disk {} was removed from the cluster; to join as a new disk, start with an empty data directory, --join \
              and a token",
             node.node.0
         ),
@@ -182,7 +182,7 @@ fn check_disk(node: &NodeIdentity, disk: &OpenDisk<'_>, data_dir: &Path) -> Resu
     let is_empty = disk.recorded.nodes.is_empty();
     if !is_of_cluster && !is_empty {
         bail!(
-            "{data_dir} mixes two clusters: the node in peer/ belongs to {}, the disk to {}",
+            "{data_dir} mixes two clusters: the identity in peer/ belongs to {}, the disk to {}",
             hex::encode(node.cluster),
             hex::encode(disk.identity.cluster)
         );
@@ -191,9 +191,9 @@ fn check_disk(node: &NodeIdentity, disk: &OpenDisk<'_>, data_dir: &Path) -> Resu
         let number = node.node.0;
         let what = if is_empty { "this disk is empty" } else { "this is another disk" };
         bail!(
-            "{data_dir} has the identity of node {number} but not its disk: {what}, and the node's data is not on it. \
-             If the node's own disk still works, put it back. If it is lost, empty the directory, join as a new node, \
-             and then drain and remove node {number} (`onggi admin node drain {number}`, `onggi admin node remove \
+            "{data_dir} has the identity of disk {number} but not its data: {what}. \
+             If the original disk still works, put it back. If it is lost, empty the directory, join as a new disk, \
+             and then drain and remove disk {number} (`onggi admin node drain {number}`, `onggi admin node remove \
              {number}`)"
         );
     }

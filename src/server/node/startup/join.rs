@@ -96,7 +96,7 @@ fn check_unused(data_dir: &Path, files: &PeerFiles, cluster: &ClusterId) -> Resu
         Some(_) => Ok(()),
         None => {
             let in_use = ["drive.json", "rocks", "extents"].iter().any(|name| data_dir.join(name).exists());
-            ensure!(!in_use, "{} is in use: a node that joins needs an empty data directory", data_dir.display());
+            ensure!(!in_use, "{} is in use: a machine that joins needs an empty data directory", data_dir.display());
             Ok(())
         }
     }
@@ -106,7 +106,7 @@ fn adopt_master_key(data_dir: &Path, cluster: &MasterKey) -> Result<()> {
     match first_start::find_master_key(data_dir)? {
         Some(ours) => ensure!(
             ours == *cluster,
-            "the master key of this node (ONGGI_MASTER_KEY, or the file master-key) is not the cluster's: remove it, \
+            "the master key of this machine (ONGGI_MASTER_KEY, or the file master-key) is not the cluster's: remove it, \
              or set the key of the cluster"
         ),
         None => first_start::save_master_key(data_dir, cluster)?,

@@ -40,7 +40,7 @@ pub async fn join_if_asked(config: &Config, data_dir: &Path, bound: Bound, token
         );
         return Ok(());
     }
-    let token = token.context("--join requires ONGGI_JOIN_TOKEN or --join-token at the first start of a node")?;
+    let token = token.context("--join requires ONGGI_JOIN_TOKEN or --join-token at the first start of a machine")?;
     let token = JoinToken::parse(token.expose())?;
     check_advertised_address(config, &bound.advertised_addresses(&config.cluster).peer).await?;
     let call = async |disk: DiskId, request: Bytes| {
@@ -77,8 +77,8 @@ async fn check_advertised_address(config: &Config, own_address: &str) -> Result<
         let is_elsewhere = addresses.into_iter().all(|address| !address.ip().to_canonical().is_loopback());
         ensure!(
             !is_elsewhere,
-            "this node tells others to connect to {own_address}, a loopback address, but {} is on another machine: set \
-             `cluster.peer_listen`, and set `cluster.peer_advertise` to the HOST:PORT at which others reach this node. \
+            "this machine tells others to connect to {own_address}, a loopback address, but {} is on another machine: set \
+             `cluster.peer_listen`, and set `cluster.peer_advertise` to the HOST:PORT at which others reach this machine. \
              The token is still valid",
             member.0
         );
@@ -152,5 +152,5 @@ pub fn check_invited_by_own_cluster(config: &Config, data_dir: &Path, token: &Se
 
 /// Returns the message for the operator of a node that was refused permanently.
 pub fn removal_message(why: &str) -> String {
-    format!("{why}; to join as a new node, start with an empty data directory, --join and a token")
+    format!("{why}; to join as a new disk, start with an empty data directory, --join and a token")
 }

@@ -40,16 +40,16 @@ pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
     };
     status.failures.iter().for_each(|failure| fire(true, Page, "OnggiDriveFailed", failure));
     for disk in status.drives.iter().filter(|disk| disk.failure.is_none() && !disk.drive.takes_objects) {
-        fire(true, Page, "OnggiDriveFull", &format!("the disk of node {} ({}) is full", disk.node, disk.data_dir));
+        fire(true, Page, "OnggiDriveFull", &format!("disk {} ({}) is full", disk.node, disk.data_dir));
     }
     let groups = signs.groups_without_majority;
     fire(
         groups > 0,
         Page,
         "OnggiNoMajority",
-        &format!("{} no majority: bring the nodes back", counted(groups, "group has", "groups have")),
+        &format!("{} no majority: bring the disks back", counted(groups, "group has", "groups have")),
     );
-    fire(status.repair_is_held, Page, "OnggiRepairHeld", "so many nodes look gone that nothing is repaired");
+    fire(status.repair_is_held, Page, "OnggiRepairHeld", "so many disks seem to be down that repairs are paused");
     let lost = "no good copy of some bytes was found; the log of this machine names the objects";
     fire(status.repair.unrepairable > 0, Page, "OnggiBytesLost", lost);
     let away = "too many disks are down to read some data: bring them back, or run `onggi admin lost list`";

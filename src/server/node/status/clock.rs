@@ -42,14 +42,14 @@ pub fn warning(status: ClockStatus) -> Option<String> {
     const SET_IT: &str = "set it, and keep it synchronized (chrony, systemd-timesyncd)";
     let (ms, rest) = match status {
         ClockStatus::Known { ahead_ms } if status.is_far_off() => {
-            (ahead_ms, format!("that of the other nodes, so it serves no clients: {SET_IT}"))
+            (ahead_ms, format!("that of the other machines, so it serves no clients: {SET_IT}"))
         }
         ClockStatus::Known { ahead_ms } if ahead_ms.unsigned_abs() > AHEAD_MS_MAX => {
-            (ahead_ms, format!("that of the other nodes: {SET_IT}; at 15 minutes it stops serving clients"))
+            (ahead_ms, format!("that of the other machines: {SET_IT}; at 15 minutes it stops serving clients"))
         }
         ClockStatus::Disputed { ahead_ms } => {
             let effect = "Deletions and the end of locks go by the earlier one";
-            (ahead_ms, format!("that of another node, and no majority says which is wrong. {effect}: {SET_IT}"))
+            (ahead_ms, format!("that of another machine, and no majority says which is wrong. {effect}: {SET_IT}"))
         }
         ClockStatus::Jumped { ahead_ms, wait_ms } if ahead_ms.unsigned_abs() > FAR_OFF_MS => {
             let effect = if ahead_ms > 0 {
@@ -105,7 +105,7 @@ mod tests {
     fn words() {
         let known = |ahead_ms| warning(ClockStatus::Known { ahead_ms });
         assert_eq!(known(9_000), None);
-        assert!(known(-7_500_000).unwrap().contains("is 2 h 5 min behind that of the other nodes, so it serves no"));
+        assert!(known(-7_500_000).unwrap().contains("is 2 h 5 min behind that of the other machines, so it serves no"));
         assert!(known(61_000).unwrap().contains("is 1 min 1 s ahead of that"));
         let jumped = |ahead_ms| warning(ClockStatus::Jumped { ahead_ms, wait_ms: 40_000 });
         assert_eq!(jumped(600_000), None);

@@ -106,15 +106,15 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             cluster.lifecycle.aborted_uploads,
         ),
         ("replicas_dropped", "Replicas that missed a write and need repair", replication.dropped_replicas),
-        ("received_chunks", "Chunks that other nodes wrote to this one", replication.received_chunks),
-        ("received_chunk_bytes", "Bytes of chunks that other nodes wrote to this one", replication.received_bytes),
-        ("remote_chunk_reads", "Reads that another node answered", replication.remote_reads),
+        ("received_chunks", "Chunks that other disks wrote to this one", replication.received_chunks),
+        ("received_chunk_bytes", "Bytes of chunks that other disks wrote to this one", replication.received_bytes),
+        ("remote_chunk_reads", "Reads that another disk answered", replication.remote_reads),
         ("bad_local_reads", "Reads that found the local copy damaged or missing", replication.bad_local_reads),
-        ("repaired_chunks", "Chunks copied from other nodes", replication.repair.repaired_chunks),
-        ("repaired_chunk_bytes", "Bytes of chunks copied from other nodes", replication.repair.repaired_bytes),
+        ("repaired_chunks", "Chunks copied from other disks", replication.repair.repaired_chunks),
+        ("repaired_chunk_bytes", "Bytes of chunks copied from other disks", replication.repair.repaired_bytes),
         ("repair_passes", "Comparisons of a group's records with the local chunks", replication.repair.passes),
         ("repairs_given_up", "Repairs postponed to the next pass after many attempts", replication.repair.given_up),
-        ("chunks_unrepairable", "Repair attempts that found no good copy on any node", replication.repair.unrepairable),
+        ("chunks_unrepairable", "Repair attempts that found no good copy on any disk", replication.repair.unrepairable),
     ];
     let operations: Vec<u64> = node.cluster.group_loads().iter().map(|work| work.operations).collect();
     let led = cluster.groups.iter().filter(|group| group.leader == Some(cluster.node)).count();
@@ -125,11 +125,11 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("chunk_dead_bytes", "Bytes of extents that wait for garbage collection", chunks.dead_bytes),
         ("chunks_damaged", "Chunks that failed verification and were not replaced", chunks.damaged.len() as u64),
         ("repair_queue", "Blobs and chunks to be checked", replication.repair.queued),
-        ("repair_blobs_left", "Blobs known to lack chunks on this node", replication.repair.blobs_left),
-        ("repair_bytes_left", "Bytes known to be missing on this node", replication.repair.bytes_left),
+        ("repair_blobs_left", "Blobs known to lack chunks on this disk", replication.repair.blobs_left),
+        ("repair_bytes_left", "Bytes known to be missing on this disk", replication.repair.bytes_left),
         (
             "repair_bytes_per_second",
-            "Bytes per second of chunks copied from other nodes, averaged over the last seconds",
+            "Bytes per second of chunks copied from other disks, averaged over the last seconds",
             replication.repair.repaired_bytes_per_second,
         ),
         (
@@ -144,7 +144,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ),
         (
             "repair_held",
-            "1 while no data is moved because too many nodes appear lost; reported by the system group's leader",
+            "1 while no data is moved because too many disks appear lost; reported by the system group's leader",
             u64::from(cluster.repair_is_held),
         ),
         (
@@ -154,12 +154,12 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ),
         (
             "hosts_may_fail",
-            "How many hosts may fail at once, whichever they are, with nothing lost and everything working",
+            "How many machines may fail at once, whichever they are, with nothing lost and everything working",
             safety.hosts_may_fail,
         ),
         (
             "failures_to_tolerate",
-            "How many hosts, or disks of the only one, the cluster is built to lose at once",
+            "How many machines, or disks of the only machine, the cluster is built to lose at once",
             safety.failures_to_tolerate,
         ),
         ("volumes_moving", "Volumes that are being copied to other disks", safety.volumes_moving),
@@ -167,7 +167,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("volumes_away", "Volumes that cannot be read, because all of their disks are down", safety.volumes_away),
         ("room_bytes", "Bytes that users can still store in large objects", safety.room_bytes),
         ("sweep_waiting_blobs", "Unreferenced blobs in their grace period", cluster.sweep.waiting),
-        ("receiving_blobs", "Bodies that other nodes are writing to this one", replication.receiving_blobs),
+        ("receiving_blobs", "Bodies that other disks are writing to this one", replication.receiving_blobs),
         ("scrub_running", "1 while a scrub runs", u64::from(chunks.scrub.running)),
         ("scrub_errors", "Damaged chunks that the running or last scrub found", chunks.scrub.errors),
         ("drive_free_bytes", "Free space on the disk", disk.free_bytes),
@@ -179,22 +179,22 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("rocks_file_bytes", "RocksDB's table and blob files", rocks.file_bytes),
         ("rocks_compaction_pending_bytes", "Bytes that compaction has to rewrite", rocks.compaction_pending_bytes),
         ("rocks_background_errors", "Flushes and compactions that failed", rocks.background_errors),
-        ("groups", "Raft groups of this node", cluster.groups.len() as u64),
-        ("groups_led", "Raft groups that this node leads", led as u64),
+        ("groups", "Raft groups of this disk", cluster.groups.len() as u64),
+        ("groups_led", "Raft groups that this disk leads", led as u64),
         (
             "groups_led_operations",
-            "Operations of the groups that this node leads, in the last minute",
+            "Operations of the groups that this disk leads, in the last minute",
             operations.iter().sum(),
         ),
         (
             "busiest_group_operations",
-            "Operations of the busiest group that this node leads, in the last minute",
+            "Operations of the busiest group that this disk leads, in the last minute",
             operations.iter().copied().max().unwrap_or_default(),
         ),
-        ("groups_moving", "Raft groups of the cluster that are moving to other nodes", around.groups_moving),
+        ("groups_moving", "Raft groups of the cluster that are moving to other disks", around.groups_moving),
         (
             "groups_without_majority",
-            "Raft groups of the cluster with half or more of their replicas on nodes that do not answer this one",
+            "Raft groups of the cluster with half or more of their replicas on disks that do not answer this one",
             around.groups_without_majority,
         ),
         ("notifications_waiting", "Events that were not delivered to their targets yet", notifications.waiting),
@@ -203,9 +203,13 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("mail_waiting", "Mails in the outbox; reported by the system group's leader, like the next two", mail.waiting),
         ("mail_late_seconds", "How long ago the oldest mail should have been sent", mail.late_seconds),
         ("mail_refused", "Mails that the mail server has refused for good", mail.refused),
-        ("format_level", "Level of the formats that this node writes for other nodes", u64::from(cluster.level.0)),
+        (
+            "format_level",
+            "Level of the formats that this machine writes for other machines",
+            u64::from(cluster.level.0),
+        ),
         ("nodes", "Members of the cluster", around.nodes),
-        ("nodes_up", "Members that are up as seen from this node, including itself", around.nodes_up),
+        ("nodes_up", "Members that are up as seen from this disk, including itself", around.nodes_up),
     ];
     (counters.to_vec(), gauges.to_vec())
 }
@@ -254,7 +258,11 @@ impl fmt::Debug for ProcessMetrics {
 impl Collector for ProcessMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let gauges = [
-            ("ready", "1 while the node accepts requests, like /readyz", i64::from(self.system.problems().is_empty())),
+            (
+                "ready",
+                "1 while the machine accepts requests, like /readyz",
+                i64::from(self.system.problems().is_empty()),
+            ),
             (
                 "clock_ahead_seconds",
                 "How far the machine's clock is ahead of that of most machines; negative if it is behind",

@@ -196,19 +196,19 @@ impl System for HostSystem {
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.stopping.load(Ordering::Relaxed) {
-            problems.push("the node is stopping".to_string());
+            problems.push("the machine is stopping".to_string());
         }
         if let Some(what) = self.waits_for() {
-            problems.push(format!("the node is starting: {what}"));
+            problems.push(format!("the machine is starting: {what}"));
         }
         problems.extend(Some(self.clock()).filter(|clock| clock.is_far_off()).and_then(clock::warning));
         let in_use = self.roster.in_use();
         if !in_use.is_empty() && in_use.iter().all(|node| node.is_draining()) {
-            problems.push("the node is being drained: send requests to other nodes".to_string());
+            problems.push("the machine is being drained: send requests to other machines".to_string());
         }
         let working: Vec<_> = in_use.iter().filter(|node| node.failure().is_none()).collect();
         if !self.is_starting() && !in_use.iter().any(|node| node.is_ready() && !node.is_catching_up()) {
-            problems.push("the node is opening its disks again, or fetching their records".to_string());
+            problems.push("the machine is opening its disks again, or fetching their records".to_string());
         }
         if working.is_empty() {
             let failed = |node: &LocalNode| {
@@ -231,7 +231,7 @@ impl System for HostSystem {
                 .map(|lacking| format!(": {lacking}"))
                 .unwrap_or_default();
             problems.push(format!(
-                "the node is cut off: it does not reach a majority of the system group's voters{silent}"
+                "the machine is cut off: it does not reach a majority of the system group's voters{silent}"
             ));
         }
         // The replicas of a completely full machine fall behind, so it cannot even serve reads, while other machines
@@ -383,7 +383,7 @@ impl System for HostSystem {
     }
 
     fn confirm_clock(&self) -> Result<u64, String> {
-        let node = self.roster.serving().filter(|node| node.is_ready()).ok_or("the node is starting")?;
+        let node = self.roster.serving().filter(|node| node.is_ready()).ok_or("the machine is starting")?;
         if let status @ ClockStatus::Known { .. } = self.clock() {
             // There is nothing to confirm: the clock is trusted, or the other machines overrule it.
             clock::warning(status).map_or(Ok(()), Err)?;

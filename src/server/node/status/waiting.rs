@@ -38,15 +38,15 @@ fn sentence(lacks: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -
 fn describe(cluster: &Cluster, node: NodeId) -> String {
     let address = cluster.peer_addresses().into_iter().find(|(other, _)| *other == node).map(|(_, address)| address);
     match (address, cluster.last_peer_error(node).map(|trouble| trouble.why)) {
-        (Some(address), Some(why)) if !why.contains(&address) => format!("node {} ({address}: {why})", node.0),
-        (_, Some(why)) => format!("node {} ({why})", node.0),
-        (Some(address), None) => format!("node {} ({address})", node.0),
-        (None, None) => format!("node {}", node.0),
+        (Some(address), Some(why)) if !why.contains(&address) => format!("disk {} ({address}: {why})", node.0),
+        (_, Some(why)) => format!("disk {} ({why})", node.0),
+        (Some(address), None) => format!("disk {} ({address})", node.0),
+        (None, None) => format!("disk {}", node.0),
     }
 }
 
 fn name_and_address((node, address): &(NodeId, String)) -> String {
-    format!("node {} ({address})", node.0)
+    format!("disk {} ({address})", node.0)
 }
 
 /// Formats a list like `a, b and c`.
@@ -82,18 +82,18 @@ mod tests {
             silent: silent.iter().copied().map(NodeId).collect(),
         };
         let lacks: Vec<GroupWithoutQuorum> = lacks.iter().map(lack).collect();
-        sentence(&lacks, |node| format!("node {} (n{}:9002)", node.0, node.0))
+        sentence(&lacks, |node| format!("disk {} (n{}:9002)", node.0, node.0))
     }
 
     #[test]
     fn groups_and_nodes_are_named() {
         assert_eq!(said(&[]), None);
-        assert_eq!(said(&[(0, &[2])]).unwrap(), "no majority of group 0 answers: node 2 (n2:9002) does not");
+        assert_eq!(said(&[(0, &[2])]).unwrap(), "no majority of group 0 answers: disk 2 (n2:9002) does not");
         let everywhere: [(u32, &[u64]); 5] = [(0, &[2, 3]), (1, &[2, 3]), (2, &[2, 3]), (7, &[2, 3]), (5, &[2, 4, 5])];
         assert_eq!(
             said(&everywhere).unwrap(),
-            "no majority of groups 0 to 2, 7 answers: node 2 (n2:9002) and node 3 (n3:9002) do not; \
-             no majority of group 5 answers: node 2 (n2:9002), node 4 (n4:9002) and node 5 (n5:9002) do not"
+            "no majority of groups 0 to 2, 7 answers: disk 2 (n2:9002) and disk 3 (n3:9002) do not; \
+             no majority of group 5 answers: disk 2 (n2:9002), disk 4 (n4:9002) and disk 5 (n5:9002) do not"
         );
     }
 }

@@ -77,8 +77,8 @@ pub(super) fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<St
     let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
     let sentence = |slow: &NodeId| {
         let disk = match here.iter().find(|node| node.number() == *slow) {
-            Some(node) => format!("{} (node {})", node.data_dir.display(), slow.0),
-            None => format!("of node {}", slow.0),
+            Some(node) => format!("{} (number {})", node.data_dir.display(), slow.0),
+            None => format!("with number {}", slow.0),
         };
         format!("the disk {disk} is slow or hangs, and is avoided until it recovers: check the disk and its cable")
     };
@@ -94,7 +94,7 @@ pub(super) fn stuck_disk(node: &LocalNode) -> Option<String> {
     let seconds = waited.as_secs();
     (waited >= STUCK_AFTER && !node.is_slow() && node.failure().is_none()).then(|| {
         format!(
-            "the disk {disk} (node {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
+            "the disk {disk} (number {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
         )
     })
 }

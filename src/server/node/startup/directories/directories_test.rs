@@ -88,17 +88,17 @@ fn a_disk_that_is_not_mounted_is_not_taken_for_a_new_one() {
     let fixture = Fixture::new();
     let disks: &[(u64, &str)] = &[(1, "a"), (2, "b")];
     fixture.member("a", 1, 1, Some((1, disks)));
-    fixture.left_alone(&["a", "b"], "was the disk of node 2 and is empty: is the disk mounted?");
+    fixture.left_alone(&["a", "b"], "was disk 2 and is empty: is the disk mounted?");
     std::fs::create_dir(fixture.path("b")).unwrap();
     fixture.left_alone(&["a", "b"], "is the disk mounted?");
     assert_eq!(fixture.classify_replacing(&["a", "b"], &["b"]), Ok((fixture.paths(&["a"]), fixture.paths(&["b"]))));
     // The first directory is checked, too, with the host files of the others.
     std::fs::remove_dir_all(fixture.path("a")).unwrap();
     fixture.member("b", 2, 1, Some((1, disks)));
-    fixture.left_alone(&["a", "b"], "was the disk of node 1");
+    fixture.left_alone(&["a", "b"], "was disk 1");
     // A join that was begun after a permitted replacement only continues if the replacement is permitted again.
     PeerFiles::new(&fixture.path("a")).begin_join(&[1; 16]).unwrap();
-    fixture.left_alone(&["a", "b"], "was the disk of node 1");
+    fixture.left_alone(&["a", "b"], "was disk 1");
     assert_eq!(fixture.classify_replacing(&["a", "b"], &["a"]), Ok((fixture.paths(&["b"]), fixture.paths(&["a"]))));
 }
 
@@ -124,13 +124,13 @@ fn disks_of_others_and_copies_are_refused() {
     let fixture = Fixture::new();
     fixture.member("a", 1, 1, None);
     fixture.member("copy", 1, 1, None);
-    fixture.refused(&["a", "copy"], "are both the disk of node 1: one is a copy");
+    fixture.refused(&["a", "copy"], "are both disk 1: one is a copy");
     fixture.member("foreign", 2, 9, None);
     fixture.refused(&["a", "foreign"], "belongs to another cluster");
     fixture.member("b", 2, 1, Some((1, &[(1, "a"), (2, "b")])));
     fixture.refused(&["foreign", "a", "b"], "foreign belongs to another cluster");
     fixture.member("other", 4, 1, Some((3, &[(3, "x"), (4, "other")])));
-    fixture.refused(&["a", "other"], "of host 3 and");
+    fixture.refused(&["a", "other"], "of machine 3 and");
     std::fs::create_dir_all(fixture.path("store/rocks")).unwrap();
     fixture.refused(&["a", "store"], "the data of another store");
     assert!(fixture.sort(&["store"]).is_ok(), "alone, it is the first disk of a host");
@@ -167,7 +167,7 @@ fn after_paths_have_shifted_the_disk_that_is_missing_is_named() {
     let disks: &[(u64, &str)] = &[(1, "a"), (2, "b"), (3, "c")];
     fixture.member("a", 1, 1, Some((1, disks)));
     fixture.member("b", 3, 1, Some((1, disks)));
-    fixture.left_alone(&["a", "b", "c"], "was the disk of node 2");
+    fixture.left_alone(&["a", "b", "c"], "was disk 2");
     let found = classify(&fixture.paths(&["a", "b", "c"]), &fixture.paths(&["c"])).unwrap();
     assert_eq!(found.declared_lost.into_iter().collect::<Vec<_>>(), [NodeId(2)]);
     assert_eq!(found.disks.iter().map(|disk| disk.node).collect::<Vec<_>>(), [1, 3, 2]);
@@ -183,7 +183,7 @@ fn after_a_move_to_other_directories_the_lost_disk_can_be_declared_lost() {
         let found = classify(&fixture.paths(names), &fixture.paths(&[replaced])).unwrap();
         (found.declared_lost.into_iter().collect::<Vec<_>>(), found.new)
     };
-    fixture.left_alone(&["x", "y", "z"], "was the disk of node 1");
+    fixture.left_alone(&["x", "y", "z"], "was disk 1");
     assert_eq!(replace(&["x", "y", "z"], "z"), (vec![NodeId(1)], fixture.paths(&["z"])));
     assert_eq!(replace(&["x", "y", "more", "z"], "z"), (vec![NodeId(1)], fixture.paths(&["more", "z"])));
     assert_eq!(replace(&["x", "y", "z"], "a"), (vec![NodeId(1)], fixture.paths(&["z"])), "by its last directory");

@@ -197,7 +197,7 @@ impl PeerFiles {
     }
 
     fn required(&self, name: &str) -> Result<String> {
-        self.read(name)?.with_context(|| format!("{} is missing, but the node is a member", self.path(name).display()))
+        self.read(name)?.with_context(|| format!("{} is missing, but the disk is a member", self.path(name).display()))
     }
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {

@@ -122,13 +122,13 @@ fn what_must_not_start_says_why() {
     let refused = |disk, recorded| run(data_dir, disk, recorded, NOW_MS).err().unwrap();
     let gone = node(1, [1; 16], NodeState::Removed);
     let removed = refused([1; 16], MembershipRecords { node: Some(gone.clone()), nodes: vec![gone], ..nothing() });
-    assert!(removed.contains("node 1 was removed"), "{removed}");
+    assert!(removed.contains("disk 1 was removed"), "{removed}");
     let wiped = refused([2; 16], nothing());
-    assert!(wiped.contains("has the identity of node 1 but not its disk"), "{wiped}");
+    assert!(wiped.contains("has the identity of disk 1 but not its data"), "{wiped}");
     // A new disk gets a new cluster id at its first start, which no node belongs to yet.
     let of_another = |recorded| run_in([0xC2; 16], data_dir, [2; 16], recorded, NOW_MS).err().unwrap();
     let new_disk = of_another(nothing());
-    assert!(new_disk.contains("this disk is empty") && new_disk.contains("drain and remove node 1"), "{new_disk}");
+    assert!(new_disk.contains("this disk is empty") && new_disk.contains("drain and remove disk 1"), "{new_disk}");
     let mixed = of_another(MembershipRecords { nodes: vec![node(1, [2; 16], NodeState::Active)], ..nothing() });
     assert!(mixed.contains("mixes two clusters"), "{mixed}");
     std::fs::set_permissions(data_dir.join("peer/node-key.pem"), PermissionsExt::from_mode(0o644)).unwrap();

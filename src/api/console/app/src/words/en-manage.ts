@@ -104,7 +104,7 @@ export const manage = {
   copy_progress: '{done} of {all} items',
 
   cluster_outdated: 'Too many machines are down to change anything. This is the last known state.',
-  cluster_names: 'In logs and commands, a disk is called a node and a machine a host, with the same numbers.',
+  cluster_names: 'In log fields, metrics and some commands, a disk is called a node and a machine a host, with the same numbers.',
   alarms: 'Alarms',
   alarms_none: 'No alarm is firing.',
   alarms_unknown: 'No alarm was firing at the last answer.',

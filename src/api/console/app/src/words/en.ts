@@ -522,7 +522,7 @@ export const en = {
   server_room: 'Users can store {size} more.',
   server_away: 'Some data cannot be read: all of its disks are down.',
   server_full: 'The disk is full: uploads are refused.',
-  server_cut: 'Too many nodes are down: some users cannot access their data.',
+  server_cut: 'Too many disks are down: some users cannot access their data.',
   server_filter: 'Find users and buckets',
   server_users: 'Users',
   server_admin: 'admin',

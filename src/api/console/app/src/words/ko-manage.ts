@@ -103,7 +103,7 @@ export const manage = {
   copy_progress: '항목 {all}개 중 {done}개',
 
   cluster_outdated: '중단된 장비가 너무 많아 아무것도 바꿀 수 없습니다. 마지막으로 알려진 상태입니다.',
-  cluster_names: '로그와 명령에서는 디스크를 node, 장비를 host라고 부르며 번호는 같습니다.',
+  cluster_names: '로그 필드, 메트릭과 일부 명령에서는 디스크를 node, 장비를 host라고 부르며 번호는 같습니다.',
   alarms: '경보',
   alarms_none: '울리는 경보가 없습니다.',
   alarms_unknown: '마지막 응답 때에는 경보가 없었습니다.',

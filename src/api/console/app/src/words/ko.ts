@@ -499,7 +499,7 @@ export const ko: Table = {
   server_room: '사용자가 {size} 더 저장할 수 있습니다.',
   server_away: '일부 데이터를 읽을 수 없습니다. 그 데이터가 있는 디스크가 모두 중단되었습니다.',
   server_full: '디스크가 가득 차서 업로드가 거부됩니다.',
-  server_cut: '중단된 노드가 너무 많아 일부 사용자가 데이터에 접근할 수 없습니다.',
+  server_cut: '중단된 디스크가 너무 많아 일부 사용자가 데이터에 접근할 수 없습니다.',
   server_filter: '사용자와 버킷 찾기',
   server_users: '사용자',
   server_admin: '관리자',
