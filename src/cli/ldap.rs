@@ -48,7 +48,8 @@ async fn check(client: &AdminClient, user: Option<String>, json: bool) -> Result
         output::print_json(&checked)?;
     } else {
         for server in &checked.servers {
-            let problem = server.problem.as_deref().map(|problem| language::current().diagnosis(problem));
+            let problem =
+                server.problem.as_deref().map(|problem| language::diagnosis(problem, server.problem_detail.as_ref()));
             println!("{}: {}", server.url, problem.as_deref().unwrap_or(pick("works", "정상")));
         }
         if let Some(person) = &checked.person {
@@ -56,7 +57,7 @@ async fn check(client: &AdminClient, user: Option<String>, json: bool) -> Result
         }
     }
     if let Some(problem) = checked.problem {
-        bail!(language::current().diagnosis(&problem));
+        bail!(language::diagnosis(&problem, checked.problem_detail.as_ref()));
     }
     match (user, checked.person.map(|person| person.access)) {
         (Some(user), None) => bail!(say!(

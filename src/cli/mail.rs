@@ -123,11 +123,13 @@ fn print_status(status: &MailStatus, json: bool) -> Result<()> {
         ),
     }
     if let Some(problem) = &status.problem {
-        println!("{}", say!("problem   {}", "문제      {}", language::current().diagnosis(problem)));
+        let problem = language::diagnosis(problem, status.problem_detail.as_ref());
+        println!("{}", say!("problem   {problem}", "문제      {problem}"));
     }
     println!("{}", say!("refused   {}", "거부      {}", status.refused));
     for refusal in &status.refusals {
-        println!("          {} {}", output::time(refusal.time_ms), language::current().diagnosis(&refusal.problem));
+        let problem = language::diagnosis(&refusal.problem, refusal.problem_detail.as_ref());
+        println!("          {} {problem}", output::time(refusal.time_ms));
     }
     Ok(())
 }

@@ -141,7 +141,7 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
     loop {
         let now: Handover = client.post(&path, &request).await?;
         if let Some(problem) = now.problem {
-            let problem = language::current().refusal("", &problem);
+            let problem = language::current().refusal("", &now.problem_detail.unwrap_or_else(|| problem.into()));
             bail!(say!(
                 "{problem}; user {name} is disabled, but nothing was deleted. Run the same command again to continue, or \
                  `onggi admin user enable` to cancel",

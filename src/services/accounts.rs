@@ -33,6 +33,7 @@ use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_formats::reason::{Message, Reason};
 use tokio::sync::Semaphore;
 
 use crate::accounts::factors::{FactorOffer, Seals};
@@ -166,9 +167,9 @@ fn map_refusal(error: Error) -> AccountError {
         Error::Refused(Refusal::TooManyCodes { wait_ms }) => {
             AccountError::TooManyAttempts { retry_after: Duration::from_millis(wait_ms) }
         }
-        Error::Refused(Refusal::LastFactor) => {
-            AccountError::Denied("you must have a second factor: add another one first")
-        }
+        Error::Refused(Refusal::LastFactor) => AccountError::Denied(
+            Reason::LastSecondFactor.message("you must have a second factor: add another one first"),
+        ),
         error => AccountError::Service(error),
     }
 }
@@ -212,11 +213,11 @@ pub enum AccountError {
     #[error("too many sign-ins at once; try again in a second")]
     Busy,
     #[error("{0}")]
-    PasswordRule(String),
+    PasswordRule(Message),
     #[error("{0}")]
-    Invalid(&'static str),
+    Invalid(Message),
     #[error("{0}")]
-    Denied(&'static str),
+    Denied(Message),
     #[error("there is no app password, sign-in or access key with this id")]
     NotFound,
     #[error("there are {max} already; revoke one first")]

@@ -10,6 +10,7 @@ use onggi_cluster::metadata::limits::TooLong;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, VersionRecord};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::peer::LogThrottle;
+use onggi_formats::reason::Message;
 
 use super::drive::name::NameRule;
 use crate::access::policy::PolicyFault;
@@ -123,7 +124,9 @@ pub enum Error {
     #[error("no user has exactly this name: if you mean `{0}`, type it that way to delete the user or hand over files")]
     InexactUserName(String),
     #[error("{0}")]
-    Busy(&'static str),
+    Busy(Message),
+    #[error("the search index is busy, or its disk hangs")]
+    SearchIndexBusy,
     #[error(transparent)]
     Overload(#[from] Overload),
     #[error("the secret of this key is your password, too: choose another password first")]
@@ -205,7 +208,7 @@ impl Error {
             | Self::Body(_) => ErrorKind::Invalid,
             Self::CursorReset | Self::BucketInTheWay(_) | Self::NoHeir | Self::SecretIsPassword => ErrorKind::Conflict,
             Self::NamedKey(_) | Self::KeyNeeded(_) => ErrorKind::Conflict,
-            Self::Vanished => ErrorKind::Unavailable,
+            Self::Vanished | Self::SearchIndexBusy => ErrorKind::Unavailable,
             Self::HashPending | Self::TooManyArchives { .. } | Self::Busy(_) | Self::Overload(_) => {
                 ErrorKind::Overloaded
             }

@@ -18,6 +18,7 @@ pub mod replication;
 pub mod request_scope;
 
 mod fresh;
+mod messages;
 mod metadata_access;
 mod name;
 mod short_cache;

@@ -32,6 +32,7 @@ use crate::{Error, Result};
 
 pub use links::{Invitation, OpenedMailLink};
 pub use onggi_mail::MailAddress;
+pub use onggi_mail::problem::diagnose;
 pub use sender::{MailGauges, MailStatus};
 
 /// The name under which notes are sealed.

@@ -16,31 +16,35 @@ const RESERVED_PREFIXES: [&str; 2] = ["xn--", "sthree-"];
 
 const RESERVED_SUFFIXES: [&str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
 
-/// Returns what is wrong with a user name, as a sentence. A valid name is safe in paths, log lines and tables.
-pub fn check_user_name(name: &str) -> Result<(), String> {
+/// A name that breaks the rules. A long name is cut, so that the message does not repeat it in full.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidName {
+    #[error("`{}` is not a valid user name: use 1 to {USER_NAME_CHARS_MAX} letters, digits or - _ . @ +", .0.escape_debug())]
+    User(String),
+    #[error(
+        "`{}` is not a valid team name: use 1 to {TEAM_NAME_CHARACTERS} letters and digits, with spaces or - _ . @ + / & ( ) :",
+        .0.escape_debug()
+    )]
+    Team(String),
+}
+
+/// Checks a user name. A valid name is safe in paths, log lines and tables.
+pub fn check_user_name(name: &str) -> Result<(), InvalidName> {
     let well_formed = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
     if (1..=USER_NAME_CHARS_MAX).contains(&name.chars().count()) && name.chars().all(well_formed) {
         return Ok(());
     }
-    let shown: String = name.chars().take(USER_NAME_CHARS_MAX + 1).collect();
-    Err(format!(
-        "`{}` is not a valid user name: use 1 to {USER_NAME_CHARS_MAX} letters, digits or - _ . @ +",
-        shown.escape_debug()
-    ))
+    Err(InvalidName::User(name.chars().take(USER_NAME_CHARS_MAX + 1).collect()))
 }
 
-/// Returns what is wrong with a team name, as a sentence. Groups of directories often have spaces, or are paths.
-pub fn check_team_name(name: &str) -> Result<(), String> {
+/// Checks a team name. Groups of directories often have spaces, or are paths.
+pub fn check_team_name(name: &str) -> Result<(), InvalidName> {
     let well_formed = |c: char| c.is_alphanumeric() || " -_.@+/&():".contains(c);
     let is_word = name.trim() == name && name.chars().any(char::is_alphanumeric);
     if is_word && name.chars().count() <= TEAM_NAME_CHARACTERS && name.chars().all(well_formed) {
         return Ok(());
     }
-    let shown: String = name.chars().take(TEAM_NAME_CHARACTERS + 1).collect();
-    Err(format!(
-        "`{}` is not a valid team name: use 1 to {TEAM_NAME_CHARACTERS} letters and digits, with spaces or - _ . @ + / & ( ) :",
-        shown.escape_debug()
-    ))
+    Err(InvalidName::Team(name.chars().take(TEAM_NAME_CHARACTERS + 1).collect()))
 }
 
 /// Returns what is wrong with a bucket name.
@@ -111,7 +115,10 @@ mod tests {
         for bad in ["", "a b", "a/b", "a\n", &"x".repeat(65)] {
             assert!(check_user_name(bad).is_err(), "{bad}");
         }
-        assert!(check_user_name(&"x".repeat(1 << 20)).unwrap_err().len() < 200, "it is not repeated in full");
+        assert!(
+            check_user_name(&"x".repeat(1 << 20)).unwrap_err().to_string().len() < 200,
+            "it is not repeated in full"
+        );
     }
 
     #[test]

@@ -26,7 +26,7 @@ impl Connection {
             // A base has an id too, so a base without people passes this check.
             for base in config.user_bases() {
                 if !self.has_match(vec![base.clone()], format!("({attribute}=*)")).await? {
-                    return Err(Error::Unusable(format!("no entry in {base} shows its {attribute}")));
+                    return Err(Error::Unusable(format!("no entry in {base} shows its {attribute}").into()));
                 }
             }
             let wanted = filter::equal(attribute, &value);

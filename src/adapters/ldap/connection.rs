@@ -13,6 +13,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ldap3::{Ldap, LdapError, Scope, SearchOptions, SearchResult, parse_filter};
 use onggi_config::ldap::LdapConfig;
+use onggi_formats::reason::{Message, Reason};
 use onggi_outbound::{client_tls, quoted, read_secret};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
@@ -76,7 +77,7 @@ impl Directory {
         Box::pin(async move {
             let first = self.preferred.load(Ordering::Relaxed);
             let count = self.config.servers.len();
-            let mut problems = Vec::new();
+            let mut causes = Vec::new();
             for tried in 0..count {
                 let server = (first + tried) % count;
                 match self.connect_to(server).await {
@@ -84,10 +85,15 @@ impl Directory {
                         self.preferred.store(server, Ordering::Relaxed);
                         return Ok(connection);
                     }
-                    Err(error) => problems.push(format!("{}: {error}", self.config.servers[server].0)),
+                    Err(error) => {
+                        let address = self.config.servers[server].0.clone();
+                        let text = format!("{address}: {error}");
+                        causes.push(Reason::FailedAt { address, cause: error.into() }.message(text));
+                    }
                 }
             }
-            Err(Error::Unreachable(problems.join("; ")))
+            let text = causes.iter().map(Message::to_string).collect::<Vec<_>>().join("; ");
+            Err(Error::Unreachable(Reason::AllServersFailed { causes }.message(text)))
         })
     }
 
@@ -126,7 +132,10 @@ impl Connection {
         {
             return Ok(());
         }
-        Err(Error::Unreachable("`ldap.bind_dn` or the password in `ldap.bind_password_file` is wrong".into()))
+        Err(Error::Unreachable(
+            Reason::LdapWrongBindPassword
+                .message("`ldap.bind_dn` or the password in `ldap.bind_password_file` is wrong"),
+        ))
     }
 
     async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
@@ -135,7 +144,11 @@ impl Connection {
         match result.rc {
             SUCCESS => Ok(true),
             INVALID_CREDENTIALS => Ok(false),
-            _ => Err(Error::Unusable(format!("the bind was refused: {}", quoted(&result.to_string())))),
+            _ => {
+                let cause = quoted(&result.to_string());
+                let text = format!("the bind was refused: {cause}");
+                Err(Error::Unusable(Reason::LdapBindRefused { cause }.message(text)))
+            }
         }
     }
 
@@ -155,7 +168,11 @@ impl Connection {
             let searching = self.ldap.search(&base, Scope::Subtree, &filter, attributes.clone());
             let answered = guarded_call(time_max, searching).await;
             let SearchResult(found, result) = answered.map_err(|error| self.fail_over(error))?;
-            let why = || format!("the search in {base} failed: {}", quoted(&result.to_string()));
+            let why = || {
+                let cause = quoted(&result.to_string());
+                let text = format!("the search in {base} failed: {cause}");
+                Reason::LdapSearchFailed { base: base.clone(), cause }.message(text)
+            };
             match result.rc {
                 SUCCESS => {}
                 SIZE_LIMIT_EXCEEDED if found.len() >= enough => {}
@@ -163,7 +180,8 @@ impl Connection {
                 _ => return Err(Error::Unusable(why())),
             }
             for entry in found.into_iter().take(enough) {
-                let entry = Entry::parse(entry).ok_or_else(|| Error::Unusable("an entry is malformed".into()))?;
+                let entry = Entry::parse(entry)
+                    .ok_or_else(|| Error::Unusable(Reason::LdapMalformedEntry.message("an entry is malformed")))?;
                 // One base may lie in another.
                 if seen.insert(dn::key(&entry.dn)) {
                     entries.push(entry);
@@ -181,7 +199,7 @@ impl Connection {
         let SearchResult(found, result) = answered.map_err(|error| self.fail_over(error))?;
         if matches!(result.rc, BUSY | UNAVAILABLE) {
             let why = format!("the search of {} failed: {}", quoted(dn), quoted(&result.to_string()));
-            return Err(self.fail_over(Error::Unreachable(why)));
+            return Err(self.fail_over(Error::Unreachable(why.into())));
         }
         Ok(Lookup { entry: found.into_iter().find_map(Entry::parse), code: result.rc, matched_dn: result.matched })
     }
@@ -211,11 +229,18 @@ async fn guarded_call<T>(time_max: Duration, request: impl Future<Output = ldap3
     let why = match timeout(time_max, AssertUnwindSafe(request).catch_unwind()).await {
         Ok(Ok(Ok(answer))) => return Ok(answer),
         Ok(Ok(Err(LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream))) => {
-            "the server has closed the connection, or its answer is not valid LDAP".to_owned()
+            Reason::LdapConnectionClosed
+                .message("the server has closed the connection, or its answer is not valid LDAP")
         }
-        Ok(Ok(Err(error))) => quoted(&error.to_string()),
-        Ok(Err(_panic)) => "the server's answer is not valid LDAP".to_owned(),
-        Err(_) => "no answer within `ldap.timeout`".to_owned(),
+        Ok(Ok(Err(error))) => {
+            let reason = match &error {
+                LdapError::Io { source } => Some(Reason::NetworkError { cause: quoted(&source.to_string()) }),
+                _ => None,
+            };
+            Message::new(quoted(&error.to_string()), reason)
+        }
+        Ok(Err(_panic)) => Reason::LdapInvalidResponse.message("the server's answer is not valid LDAP"),
+        Err(_) => Reason::LdapTimeout.message("no answer within `ldap.timeout`"),
     };
     Err(Error::Unreachable(why))
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ldap3::ResultEntry;
 use onggi_config::ldap::LdapConfig;
+use onggi_formats::reason::Reason;
 use onggi_outbound::quoted;
 
 use crate::validity::{self, Validity};
@@ -108,7 +109,9 @@ impl Entry {
 
     pub fn into_person(self, config: &LdapConfig) -> Result<Person> {
         let lacks = |setting: &str| {
-            Error::Unusable(format!("`ldap.bind_dn` can read no attribute in {setting} of {}", quoted(&self.dn)))
+            let dn = quoted(&self.dn);
+            let text = format!("`ldap.bind_dn` can read no attribute in {setting} of {dn}");
+            Error::Unusable(Reason::LdapAttributeUnreadable { setting: setting.to_owned(), dn }.message(text))
         };
         let ids = self.ids(config);
         let id = ids.first().cloned().ok_or_else(|| lacks("`ldap.id_attributes`"))?;
@@ -118,7 +121,8 @@ impl Entry {
         let is_of_domain = ["objectGUID", "objectSid", "sAMAccountName"].iter().all(|name| self.has(name));
         if is_of_domain && self.numbers("userAccountControl").next().is_none() {
             let dn = quoted(&self.dn);
-            return Err(Error::Unusable(format!("`ldap.bind_dn` can read no userAccountControl of {dn}")));
+            let text = format!("`ldap.bind_dn` can read no userAccountControl of {dn}");
+            return Err(Error::Unusable(Reason::LdapAccountControlUnreadable { dn }.message(text)));
         }
         let mail_addresses = self.texts(&config.mail_attribute).map(String::from).collect();
         let validity = Validity::from_entry(&self);

@@ -13,6 +13,8 @@ mod searches;
 mod transport;
 mod validity;
 
+use onggi_formats::reason::Message;
+
 pub use connection::{Connection, Directory};
 pub use entry::Person;
 pub use hidden_groups::Memberships;
@@ -25,8 +27,15 @@ pub type Result<T> = std::result::Result<T, Error>;
 pub enum Error {
     /// The connection failed and cannot be used any more.
     #[error("{0}")]
-    Unreachable(String),
+    Unreachable(Message),
     /// The server has refused one request, or its answer cannot be used.
     #[error("{0}")]
-    Unusable(String),
+    Unusable(Message),
+}
+
+impl From<Error> for Message {
+    fn from(error: Error) -> Self {
+        let (Error::Unreachable(message) | Error::Unusable(message)) = error;
+        message
+    }
 }

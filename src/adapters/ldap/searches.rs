@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_map};
 use futures::future::BoxFuture;
 use ldap3::parse_filter;
 use onggi_config::ldap::LdapConfig;
+use onggi_formats::reason::Reason;
 use onggi_outbound::quoted;
 
 use crate::entry::{Person, person_attributes};
@@ -82,7 +83,8 @@ impl Connection {
         if let [one, other, ..] = found.as_slice() {
             let one = quoted(&one.dn);
             let other = quoted(&other.dn);
-            return Err(Error::Unusable(format!("`ldap.user_filter` finds both {one} and {other}")));
+            let text = format!("`ldap.user_filter` finds both {one} and {other}");
+            return Err(Error::Unusable(Reason::LdapAmbiguousUser { one, other }.message(text)));
         }
         found.pop().map(|entry| entry.into_person(config)).transpose()
     }
@@ -120,9 +122,8 @@ impl Connection {
                 }
                 if groups.len() > GROUPS_MAX {
                     let dn = quoted(&person.dn);
-                    return Err(Error::Unusable(format!(
-                        "{dn} is in over {GROUPS_MAX} groups: narrow `ldap.group_base`"
-                    )));
+                    let text = format!("{dn} is in over {GROUPS_MAX} groups: narrow `ldap.group_base`");
+                    return Err(Error::Unusable(Reason::LdapTooManyGroups { dn, max: GROUPS_MAX }.message(text)));
                 }
             }
             Ok(groups)
@@ -152,7 +153,7 @@ impl Connection {
             let found = self.search(config.user_bases(), anybody, vec![NO_ATTRIBUTES.into()], 1).await?;
             let Some(somebody) = found.first() else {
                 let why = "nobody is found: check `ldap.base`, `ldap.user_filter` and what `ldap.bind_dn` may read";
-                return Err(Error::Unusable(why.into()));
+                return Err(Error::Unusable(Reason::LdapFindsNobody.message(why)));
             };
             if let Some(template) = config.filter_of_groups() {
                 let wanted = filter::fill_template(template, &somebody.dn, &somebody.dn);
@@ -196,6 +197,6 @@ pub fn group_name_filter(name: &str) -> String {
 /// Returns the attribute and the value of a person's id.
 pub fn split_id(id: &str) -> Result<(&str, Vec<u8>)> {
     let (attribute, digits) = id.split_once(':').unwrap_or_default();
-    let value = hex::decode(digits).map_err(|_| Error::Unusable(format!("`{id}` is not an id")))?;
+    let value = hex::decode(digits).map_err(|_| Error::Unusable(format!("`{id}` is not an id").into()))?;
     Ok((attribute, value))
 }

@@ -2,12 +2,14 @@
 //! SMTP client. `services::mail` decides who gets mail, and when.
 
 pub mod letter;
+pub mod problem;
 mod refusal;
 pub mod smtp;
 
 mod alarm_advice;
 
 use lettre::Address;
+use onggi_formats::reason::{Message, Reason};
 
 /// The longest address by RFC 5321 §4.5.3.1.3, without the angle brackets.
 const ADDRESS_BYTES_MAX: usize = 254;
@@ -17,11 +19,13 @@ const ADDRESS_BYTES_MAX: usize = 254;
 pub struct MailAddress(Address);
 
 impl MailAddress {
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
+    pub fn parse(text: &str) -> Result<Self, Message> {
         let text = text.trim();
         let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\[]<>:,".contains(&byte));
         let address = if is_plain && text.len() <= ADDRESS_BYTES_MAX { text.parse::<Address>().ok() } else { None };
-        address.map(Self).ok_or("this is not a mail address: write it like ann@example.com")
+        address.map(Self).ok_or_else(|| {
+            Reason::InvalidMailAddress.message("this is not a mail address: write it like ann@example.com")
+        })
     }
 
     pub fn text(&self) -> String {

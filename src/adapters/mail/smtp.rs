@@ -17,12 +17,13 @@ use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::ClientId;
 use onggi_config::mail::{MailConfig, Security};
 use onggi_formats::text::read_pem_file;
-use onggi_outbound::{quoted, read_secret};
+use onggi_outbound::read_secret;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::MailAddress;
-use crate::letter::{LINK_PAGE, MailContent};
+use crate::letter::MailContent;
+use crate::problem;
 use crate::refusal::{Cause, Refusal, Stage};
 
 // The library has a time limit only for connecting.
@@ -95,19 +96,21 @@ impl Smtp {
     pub async fn send(&self, to: &MailAddress, letter: MailContent, id: &str) -> Result<(), Failure> {
         let message = self.message(to, letter, id).map_err(Failure::Refused)?;
         let mut connection =
-            self.open_with_timeout().await.map_err(|why| Failure::Server(describe_failure(&self.server, &why)))?;
+            self.open_with_timeout().await.map_err(|why| Failure::Server(problem::describe(&self.server, &why)))?;
         let sent = timeout(TRANSFER_TIME_MAX, transfer(&mut connection, to, &message)).await;
         let _closed = timeout(QUIT_TIME_MAX, connection.abort()).await;
         let (stage, error) = match sent {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(failed)) => failed,
-            Err(_) => return Err(Failure::Deferred(describe_failure(&to.text(), &timeout_message(TRANSFER_TIME_MAX)))),
+            Err(_) => {
+                return Err(Failure::Deferred(problem::describe(&to.text(), &problem::no_response(TRANSFER_TIME_MAX))));
+            }
         };
         // Any reply from here on may concern only this mail, which must not hold up the others.
         let text = error.to_string();
         let refusal = error.status().map(|code| Refusal { stage, code: u16::from(code), text: &text });
         let cause = refusal.map(|refusal| refusal.cause(self.from.email.as_ref(), &to.text()));
-        let why = describe_failure(&to.text(), &text);
+        let why = problem::describe(&to.text(), &text);
         Err(match cause {
             Some(Cause::Permanent) => Failure::Refused(why),
             Some(Cause::Settings) => Failure::Held(why),
@@ -126,14 +129,14 @@ impl Smtp {
             .raw_header(automatic)
             .header(ContentType::TEXT_PLAIN)
             .body(letter.body);
-        message.map(|message| message.formatted()).map_err(|error| describe_failure(&to.text(), &error.to_string()))
+        message.map(|message| message.formatted()).map_err(|error| problem::describe(&to.text(), &error.to_string()))
     }
 
     async fn open_with_timeout(&self) -> Result<AsyncSmtpConnection, String> {
         let time_max = *self.open_time.lock().await;
         let Ok(opened) = timeout(time_max, self.open()).await else {
             *self.open_time.lock().await = OPEN_TIME_MAX;
-            return Err(timeout_message(time_max));
+            return Err(problem::no_response(time_max));
         };
         opened
     }
@@ -155,7 +158,8 @@ impl Smtp {
             connection.starttls(tls, &self.hello).await.map_err(reason)?;
         }
         if let Some((user, file)) = &self.login {
-            let credentials = Credentials::new(user.clone(), read_secret(file).await?);
+            let password = read_secret(file).await.map_err(|why| why.text)?;
+            let credentials = Credentials::new(user.clone(), password);
             connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await.map_err(reason)?;
         }
         connection.command(Mail::new(Some(self.from.email.clone()), Vec::new())).await.map_err(reason)?;
@@ -204,17 +208,6 @@ fn reason(error: Error) -> String {
     error.to_string()
 }
 
-fn timeout_message(time: Duration) -> String {
-    format!("no response within {} s", time.as_secs())
-}
-
-/// Formats an error about a server or a recipient. It removes mailed links, which are secrets and which a spam filter
-/// may quote in its reply.
-fn describe_failure(whom: &str, why: &str) -> String {
-    let words: Vec<&str> = why.split_whitespace().filter(|word| !word.contains(LINK_PAGE)).collect();
-    format!("{whom}: {}", quoted(&words.join(" ")))
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
@@ -224,7 +217,7 @@ mod tests {
     use lettre::transport::smtp::extension::ClientId;
     use onggi_formats::language::Language;
 
-    use super::{Mutex, OPEN_TIME_FIRST, Smtp};
+    use super::{Mutex, OPEN_TIME_FIRST, Smtp, problem};
 
     fn client(listener: &TcpListener, open_time: Duration) -> Smtp {
         Smtp {
@@ -238,7 +231,7 @@ mod tests {
         }
     }
 
-    /// The list of Korean texts knows these by the words of the library.
+    /// `problem::diagnose` knows these by the words of the library.
     #[tokio::test]
     async fn a_refusal_of_the_server_is_said_in_korean() {
         let greetings = [
@@ -251,7 +244,8 @@ mod tests {
             let smtp = client(&listener, OPEN_TIME_FIRST);
             let greeter = std::thread::spawn(move || listener.accept().unwrap().0.write_all(greeting.as_bytes()));
             let Err(why) = smtp.open().await else { panic!("{greeting} was taken for a welcome") };
-            assert!(Language::Korean.diagnosis(&why).starts_with(korean), "{why}");
+            let said = Language::Korean.diagnosis(&problem::diagnose(&problem::describe("a:25", &why)));
+            assert!(said.starts_with(&format!("a:25: {korean}")), "{why}");
             greeter.join().unwrap().unwrap();
         }
     }

@@ -35,7 +35,7 @@ impl Vault {
             tracing::warn!(action, key, why, "a call to Vault failed");
             Error::new(kind, format!("Vault: {why}"))
         };
-        let token = read_secret(&self.token_file).await.map_err(|why| failed(ErrorKind::Unavailable, why))?;
+        let token = read_secret(&self.token_file).await.map_err(|why| failed(ErrorKind::Unavailable, why.text))?;
         let head = Request::post(format!("{}/{action}/{key}", self.url)).header("x-vault-token", token);
         let (status, answer) =
             self.http.call(head, body.to_string()).await.map_err(|why| failed(ErrorKind::Unavailable, why))?;

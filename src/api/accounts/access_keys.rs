@@ -4,6 +4,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_formats::http::timestamp::{iso_8601, parse_iso_8601};
+use onggi_formats::reason::Reason;
 use onggi_services::access::key_limits::AccessKeyScope;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::identity::{KeyEntry, KeyTerms};
@@ -117,13 +118,16 @@ pub async fn create(
     request: Request,
 ) -> Result<Response> {
     let Create { name, buckets, prefix, read_only, expires } = request_body::json(request).await?;
-    let invalid = AccountError::Invalid("`expires` must be a time like 2030-01-31T00:00:00Z");
+    let invalid = AccountError::Invalid(
+        Reason::InvalidExpiry { example: "2030-01-31T00:00:00Z" }
+            .message("`expires` must be a time like 2030-01-31T00:00:00Z"),
+    );
     let expires_ms = match expires.as_deref().map(parse_iso_8601) {
         None => None,
         Some(expires) => Some(expires.ok_or(invalid)?.saturating_mul(1000)),
     };
     let reach = AccessKeyScope::new(&buckets, prefix, read_only).map_err(AccountError::Service)?;
-    let terms = KeyTerms::choose(&reach, None, expires_ms).map_err(AccountError::Invalid)?;
+    let terms = KeyTerms::choose(&reach, None, expires_ms).map_err(|problem| AccountError::Invalid(problem.into()))?;
     let made = accounts.identity.create_own_access_key(&caller, &name, terms).await?;
     Ok(crate::json(&Created { access_key: &made.access_key, secret_key: made.secret.expose() }))
 }

@@ -11,6 +11,7 @@ use http::header::{CACHE_CONTROL, LOCATION};
 use http::{HeaderValue, StatusCode};
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_formats::language::Language;
+use onggi_formats::reason::{Message, Reason};
 use onggi_services::Secret;
 use onggi_services::accounts::factors::SecondStep;
 use onggi_services::accounts::{AccountError, Challenge, CodeRequest, SignIn};
@@ -196,22 +197,24 @@ async fn sign_in(
 }
 
 impl AuthorizeRequest {
-    fn parse(form: &Form, registered: &[String], language: Language) -> Result<Self, &'static str> {
+    fn parse(form: &Form, registered: &[String], language: Language) -> Result<Self, Message> {
         let get = |name| form.get(name).map_err(|_| "A parameter occurs twice.");
         let client = get("client_id")?.ok_or("The application did not send its name (client_id).")?;
         let is_shown = client.chars().count() <= CLIENT_CHARS_MAX && !client.chars().any(char::is_control);
         if !is_shown {
-            return Err("The name of the application (client_id) is too long or has control characters.");
+            return Err("The name of the application (client_id) is too long or has control characters.".into());
         }
         let redirect = match get("redirect_uri")? {
-            Some(uri) => Some(RedirectUri::parse(uri, registered).ok_or(
-                "The application's redirect_uri is not allowed. An operator can add it to web.redirect_uris.",
-            )?),
+            Some(uri) => Some(RedirectUri::parse(uri, registered).ok_or_else(|| {
+                Reason::RedirectUriNotAllowed.message(
+                    "The application's redirect_uri is not allowed. An operator can add it to web.redirect_uris.",
+                )
+            })?),
             None => None,
         };
         let state = get("state")?.map(str::to_owned);
         if state.as_ref().is_some_and(|state| state.len() > STATE_BYTES_MAX) {
-            return Err("The state that the application sent is too long.");
+            return Err("The state that the application sent is too long.".into());
         }
         let challenge = get("code_challenge")?.unwrap_or("").to_owned();
         Ok(Self {
@@ -278,7 +281,7 @@ impl AuthorizeRequest {
         let mut parameters = parameters.to_vec();
         parameters.extend(self.state.as_deref().map(|state| ("state", state)));
         let Ok(location) = HeaderValue::try_from(uri.with_query(&parameters)) else {
-            return AuthError(AccountError::Invalid("the redirect URI is not valid")).into_response();
+            return AuthError(AccountError::Invalid("the redirect URI is not valid".into())).into_response();
         };
         let mut response = (StatusCode::SEE_OTHER, [(LOCATION, location)]).into_response();
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -81,7 +81,7 @@ pub async fn show(
     headers: HeaderMap,
 ) -> Result<Response> {
     let cookie = session_cookie(&headers)?
-        .ok_or(AccountError::Invalid("this request requires the session cookie of the web page"))?;
+        .ok_or_else(|| AccountError::Invalid("this request requires the session cookie of the web page".into()))?;
     let csrf = accounts.service.csrf_token(&cookie)?;
     let principal = &caller.principal;
     mail::sync_mail_language(&accounts, principal.user, mail::language_of_page(&headers)).await;

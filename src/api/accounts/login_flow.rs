@@ -14,6 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::USER_AGENT;
 use http::{HeaderMap, StatusCode};
+use onggi_formats::reason::Reason;
 use onggi_services::accounts::{Proof, RedeemCode};
 use onggi_web_middleware::auth::{PeerAddress, Result};
 use onggi_web_middleware::headers::{Origin, origin};
@@ -73,7 +74,7 @@ async fn done(State(accounts): State<Accounts>, request: Request) -> Response {
     let text = |name| form.get(name).ok().flatten();
     let (Some(code), Some((challenge, client))) = (text("code"), text("state").and_then(|state| state.split_once(' ')))
     else {
-        return page::problem(language, "The app has not got access.");
+        return page::problem(language, Reason::AppNotAuthorized.message("The app has not got access."));
     };
     accounts.waiting_codes.0.insert(challenge.to_owned(), (code.to_owned(), client.to_owned()));
     page::back_to_the_app(language)

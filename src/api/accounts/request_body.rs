@@ -43,13 +43,13 @@ impl Form {
         let mut values = self.0.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str());
         let value = values.next();
         if values.next().is_some() {
-            return Err(AccountError::Invalid("a parameter occurs twice").into());
+            return Err(AccountError::Invalid("a parameter occurs twice".into()).into());
         }
         Ok(value.filter(|value| !value.is_empty()))
     }
 
     pub fn require(&self, name: &str, missing: &'static str) -> Result<&str> {
-        Ok(self.get(name)?.ok_or(AccountError::Invalid(missing))?)
+        Ok(self.get(name)?.ok_or_else(|| AccountError::Invalid(missing.into()))?)
     }
 }
 
@@ -58,10 +58,10 @@ impl Form {
 pub async fn json<T: DeserializeOwned>(request: Request) -> Result<T> {
     let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     if !content_type.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
-        return Err(AccountError::Invalid("the body must be application/json").into());
+        return Err(AccountError::Invalid("the body must be application/json".into()).into());
     }
     let bytes = read(request.into_body()).await?;
-    serde_json::from_slice(&bytes).map_err(|_| AccountError::Invalid("the body is not the expected JSON").into())
+    serde_json::from_slice(&bytes).map_err(|_| AccountError::Invalid("the body is not the expected JSON".into()).into())
 }
 
 /// Refuses requests from pages of other sites, as reported by the browser (W3C Fetch Metadata). Such a page could
@@ -71,17 +71,17 @@ pub fn refuse_other_sites(headers: &HeaderMap) -> Result<()> {
     if matches!(site, None | Some(b"same-origin" | b"none")) {
         return Ok(());
     }
-    Err(AccountError::Denied("the request comes from a page of another site").into())
+    Err(AccountError::Denied("the request comes from a page of another site".into()).into())
 }
 
 async fn read(body: Body) -> Result<Bytes> {
     ticket::await_body()?;
     match timeout(TIME_MAX, to_bytes(body, BYTES_MAX)).await {
         Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(_)) | Err(_) => {
-            Err(AccountError::Invalid("the body could not be read, arrived too slowly, or is larger than 16 KiB")
-                .into())
-        }
+        Ok(Err(_)) | Err(_) => Err(AccountError::Invalid(
+            "the body could not be read, arrived too slowly, or is larger than 16 KiB".into(),
+        )
+        .into()),
     }
 }
 

@@ -186,16 +186,18 @@ pub async fn change(State(accounts): State<Accounts>, address: PeerAddress, requ
     let browser = is_browser.then(|| console_session::browser_name(text(request.headers(), USER_AGENT.as_str())));
     let ChangeFactors { ticket, action, otp, passkey, name, id, new_password } = request_body::json(request).await?;
     let action = match action {
-        Action::AddAuthenticator => {
-            FactorAction::AddAuthenticator { otp: Secret::new(otp.ok_or(AccountError::Invalid("otp is missing"))?) }
-        }
+        Action::AddAuthenticator => FactorAction::AddAuthenticator {
+            otp: Secret::new(otp.ok_or_else(|| AccountError::Invalid("otp is missing".into()))?),
+        },
         Action::RemoveAuthenticator => FactorAction::RemoveAuthenticator,
         Action::AddPasskey => FactorAction::AddPasskey {
             name: name.unwrap_or_default(),
-            answer: passkey.ok_or(AccountError::Invalid("passkey is missing"))?,
+            answer: passkey.ok_or_else(|| AccountError::Invalid("passkey is missing".into()))?,
         },
         Action::RemovePasskey => FactorAction::RemovePasskey {
-            id: id.and_then(|id| hex::decode(id).ok()).ok_or(AccountError::Invalid("id is missing or not valid"))?,
+            id: id
+                .and_then(|id| hex::decode(id).ok())
+                .ok_or_else(|| AccountError::Invalid("id is missing or not valid".into()))?,
         },
         Action::NewRecoveryCodes => FactorAction::NewRecoveryCodes,
     };

@@ -10,6 +10,7 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use onggi_formats::http::host_of;
 use onggi_formats::language::Language;
+use onggi_formats::reason::Reason;
 use onggi_outbound::quoted;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::single_sign_on::{SIGN_IN_TIME_MAX, SignOnError};
@@ -109,7 +110,9 @@ async fn complete_sign_in(accounts: &Accounts, head: &Parts, address: PeerAddres
     let get = |name| form.get(name).ok().flatten().unwrap_or("");
     let cookie = auth::cookie(&head.headers, COOKIE_NAME).ok().flatten().ok_or(SignOnError::Ended)?;
     if !get("error").is_empty() {
-        return Err(SignOnError::NotAdmitted(format!("the identity provider answered `{}`", quoted(get("error")))));
+        let error = quoted(get("error"));
+        let text = format!("the identity provider answered `{error}`");
+        return Err(SignOnError::NotAdmitted(Reason::ProviderRefused { error }.message(text)));
     }
     let (user, next) = accounts.single_sign_on.finish(&cookie, get("state"), get("code")).await?;
     let language = page::language_of(&head.headers);
@@ -151,7 +154,7 @@ fn error_page(language: Language, refused: SignOnError) -> Response {
         SignOnError::NotAdmitted(_) => (StatusCode::FORBIDDEN, "denied"),
         SignOnError::Invalid(_) | SignOnError::Expired | SignOnError::Ended => (StatusCode::BAD_REQUEST, "invalid"),
     };
-    page::cannot_sign_in(language, status, code, &refused.to_string())
+    page::cannot_sign_in(language, status, code, &refused.message())
 }
 
 #[cfg(test)]

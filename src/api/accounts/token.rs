@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use onggi_formats::reason::Message;
 use onggi_observability::access;
 use onggi_services::Secret;
 use onggi_services::accounts::factors::SecondStep;
@@ -11,6 +12,7 @@ use onggi_services::accounts::{ACCESS_TOKEN_LIFE, AccountError, RedeemCode, Sign
 use onggi_web_middleware::auth::account_id;
 use onggi_web_middleware::auth::{AuthError, PeerAddress};
 use serde::Serialize;
+use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use crate::Accounts;
@@ -128,6 +130,9 @@ pub enum OauthError {
 pub struct OauthErrorJson {
     error: &'static str,
     error_description: String,
+    /// The fields `reason` and `arguments`, as in the other errors.
+    #[serde(flatten)]
+    fields: Map<String, Value>,
 }
 
 impl<E: Into<AuthError>> From<E> for OauthError {
@@ -152,7 +157,7 @@ impl OauthError {
         }
     }
 
-    fn description(&self) -> String {
+    fn description(&self) -> Message {
         match self {
             Self::UnsupportedGrantType => "grant_type must be password, authorization_code or refresh_token".into(),
             Self::Account(error) => error.message(),
@@ -164,7 +169,9 @@ impl IntoResponse for OauthError {
     fn into_response(self) -> Response {
         let (status, code) = self.status_and_code();
         access::note_error_code(code);
-        let body = OauthErrorJson { error: code, error_description: self.description() };
+        let description = self.description();
+        let fields = description.fields();
+        let body = OauthErrorJson { error: code, error_description: description.text, fields };
         let mut response = crate::private((status, Json(body)).into_response());
         if let Self::Account(error) = &self {
             error.log();
@@ -214,7 +221,7 @@ mod tests {
         let answer = |error: AccountError| OauthError::from(error).status_and_code();
         assert_eq!(answer(AccountError::WrongPassword), (StatusCode::BAD_REQUEST, "invalid_grant"));
         assert_eq!(answer(AccountError::Disabled), (StatusCode::BAD_REQUEST, "invalid_grant"));
-        assert_eq!(answer(AccountError::Invalid("x")), (StatusCode::BAD_REQUEST, "invalid_request"));
+        assert_eq!(answer(AccountError::Invalid("x".into())), (StatusCode::BAD_REQUEST, "invalid_request"));
         let too_many = AccountError::TooManyAttempts { retry_after: Duration::from_secs(1) };
         assert_eq!(answer(too_many), (StatusCode::TOO_MANY_REQUESTS, "temporarily_unavailable"));
         let gone = AccountError::Service(Error::Vanished);

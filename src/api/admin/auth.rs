@@ -18,6 +18,7 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
 use onggi_admission::ticket;
+use onggi_formats::reason::Reason;
 use onggi_observability::access;
 use onggi_s3::auth::body::{BodyDecoder, BodyIntegrity};
 use onggi_s3::auth::{SignedRequest, extract_secret};
@@ -97,9 +98,15 @@ async fn admit(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Pri
         authenticate_session(api, head).await?
     };
     if principal.limits.is_some() {
-        return Err(AdminError::denied("a limited access key cannot use the admin API".to_owned()));
+        return Err(
+            AdminError::denied("a limited access key cannot use the admin API".to_owned()).because(Reason::LimitedKey)
+        );
     }
-    if principal.admin { Ok(principal) } else { Err(AdminError::denied(format!("{} is not an admin", principal.name))) }
+    if principal.admin {
+        return Ok(principal);
+    }
+    let name = principal.name.clone();
+    Err(AdminError::denied(format!("{name} is not an admin")).because(Reason::NotAnAdmin { name }))
 }
 
 /// Authenticates the session of the web console, whose cookie is the only proof of identity without an `Authorization`

@@ -4,7 +4,9 @@
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use onggi_cluster::metadata::names::InvalidName;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::reason::{Message, Reason};
 use onggi_observability::access;
 use onggi_s3::error::S3Error;
 use onggi_services::accounts::AccountError;
@@ -19,11 +21,11 @@ pub type Result<T> = std::result::Result<T, AdminError>;
 pub struct AdminError {
     status: StatusCode,
     code: String,
-    message: String,
+    message: Message,
 }
 
 impl AdminError {
-    fn new(status: StatusCode, code: impl Into<String>, message: impl Into<String>) -> Self {
+    fn new(status: StatusCode, code: impl Into<String>, message: impl Into<Message>) -> Self {
         Self { status, code: code.into(), message: message.into() }
     }
 
@@ -55,6 +57,11 @@ impl AdminError {
         Self::new(StatusCode::NOT_FOUND, "NotFound", format!("there is no {what}"))
     }
 
+    /// Adds the reason by which clients translate the message.
+    pub fn because(self, reason: Reason) -> Self {
+        Self { message: reason.message(self.message.text), ..self }
+    }
+
     /// Converts an error of the signature check, and keeps its code and message.
     pub fn from_s3(error: S3Error) -> Self {
         Self::new(error.code.status(), error.code.as_str(), onggi_s3::error::bounded(error.message.to_string()))
@@ -84,6 +91,19 @@ impl AdminError {
     }
 }
 
+/// A message alone is about a value in the request that breaks a rule.
+impl From<Message> for AdminError {
+    fn from(rule: Message) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "Invalid", rule)
+    }
+}
+
+impl From<InvalidName> for AdminError {
+    fn from(error: InvalidName) -> Self {
+        Message::from(error).into()
+    }
+}
+
 impl From<Error> for AdminError {
     fn from(error: Error) -> Self {
         let (status, code) = match error.kind() {
@@ -105,10 +125,10 @@ impl From<Error> for AdminError {
             _ if status == StatusCode::INTERNAL_SERVER_ERROR => tracing::error!(%error, "admin request failed"),
             _ => error.log_if_unavailable(),
         }
-        let message = match error {
-            Error::Refused(Refusal::NoSuchUser) => format!("{error}: run `onggi admin user list` to see all users"),
-            _ => error.to_string(),
-        };
+        let mut message = error.message();
+        if matches!(error, Error::Refused(Refusal::NoSuchUser)) {
+            message.text.push_str(": run `onggi admin user list` to see all users");
+        }
         Self::new(status, code, message)
     }
 }
@@ -123,12 +143,11 @@ impl From<AccountError> for AdminError {
     fn from(error: AccountError) -> Self {
         match error {
             AccountError::Service(error) => error.into(),
-            AccountError::PasswordRule(rule) => Self::invalid(rule),
-            AccountError::Invalid(problem) => Self::invalid(problem.to_owned()),
+            AccountError::PasswordRule(rule) | AccountError::Invalid(rule) => rule.into(),
             AccountError::Busy => Self::unavailable("too many password checks at once: try again in a second"),
             error => {
                 tracing::error!(%error, "admin request failed");
-                Self::new(StatusCode::INTERNAL_SERVER_ERROR, "Internal", error.to_string())
+                Self::new(StatusCode::INTERNAL_SERVER_ERROR, "Internal", error.message())
             }
         }
     }
@@ -137,7 +156,8 @@ impl From<AccountError> for AdminError {
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
         access::note_error_code(self.code.clone());
-        let detail = FailureDetail { code: self.code, message: self.message };
+        let Message { text, reason, arguments } = self.message;
+        let detail = FailureDetail { code: self.code, message: text, reason, arguments };
         (self.status, Json(Failure { error: detail })).into_response()
     }
 }

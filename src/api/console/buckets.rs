@@ -106,13 +106,15 @@ impl FromRequestParts<BucketApi> for PageUser {
     async fn from_request_parts(head: &mut Parts, api: &BucketApi) -> std::result::Result<Self, AuthError> {
         let caller = auth::authenticate(&api.services().accounts, head).await?;
         if !caller.is_on_the_web_page() {
-            return Err(AccountError::Denied("buckets are only served to the web page here: programs use S3").into());
+            return Err(
+                AccountError::Denied("buckets are only served to the web page here: programs use S3".into()).into()
+            );
         }
         let info = head.extensions.get::<RequestInfo>().cloned();
         let compared = [USER_AGENT, REFERER].into_iter();
         Ok(Self {
             principal: caller.principal,
-            info: info.ok_or(AccountError::Invalid("the client's address is unknown"))?,
+            info: info.ok_or_else(|| AccountError::Invalid("the client's address is unknown".into()))?,
             headers: compared.filter_map(|name| Some((name.clone(), head.headers.get(&name)?.clone()))).collect(),
         })
     }

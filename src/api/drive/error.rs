@@ -9,13 +9,14 @@ use http::StatusCode;
 use http::header::RETRY_AFTER;
 use onggi_admission::{Overload, WaitLimitExceeded};
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::reason::Message;
 use onggi_observability::access;
 use onggi_services::accounts::AccountError;
 use onggi_services::drive::name::NameRule;
 use onggi_services::drive::shares::ShareError;
 use onggi_services::{Error, ErrorKind};
 use onggi_web_middleware::auth::{AuthError, RATE_LIMITED_FOR, whole_seconds};
-use onggi_web_middleware::error_json::ErrorJson;
+use onggi_web_middleware::error_json::{ErrorJson, internal_error};
 use serde_json::{Map, Value};
 
 use crate::text_form;
@@ -32,7 +33,7 @@ pub struct DriveError {
     pub status: StatusCode,
     pub code: &'static str,
     pub message: String,
-    /// Further fields for programs, such as `head_rev`, `expected_offset` and `rule`.
+    /// Further fields for programs, such as `reason`, `head_rev`, `expected_offset` and `rule`.
     pub fields: Map<String, Value>,
     /// When to retry, if that is known.
     pub retry_after: Option<Duration>,
@@ -41,25 +42,32 @@ pub struct DriveError {
 }
 
 impl DriveError {
-    pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, code: &'static str, message: impl Into<Message>) -> Self {
         let retry_after = match status {
             StatusCode::SERVICE_UNAVAILABLE => Some(UNAVAILABLE_FOR),
             StatusCode::TOO_MANY_REQUESTS => Some(IN_PROGRESS_RETRY_AFTER),
             _ => None,
         };
-        Self { status, code, message: message.into(), fields: Map::new(), retry_after, is_expired_token: false }
+        let message = message.into();
+        let fields = message.fields();
+        Self { status, code, message: message.text, fields, retry_after, is_expired_token: false }
     }
 
-    pub fn invalid(message: impl Into<String>) -> Self {
+    pub fn invalid(message: impl Into<Message>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "invalid", message)
     }
 
-    pub fn not_found(message: impl Into<String>) -> Self {
+    pub fn not_found(message: impl Into<Message>) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not_found", message)
     }
 
-    pub fn conflict(code: &'static str, message: impl Into<String>) -> Self {
+    pub fn conflict(code: &'static str, message: impl Into<Message>) -> Self {
         Self::new(StatusCode::CONFLICT, code, message)
+    }
+
+    /// Returns the error for a failure whose details are only logged.
+    pub fn internal() -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", internal_error())
     }
 
     pub fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
@@ -92,7 +100,7 @@ impl From<Overload> for DriveError {
         match overload {
             Overload::Rate => Self {
                 retry_after: Some(RATE_LIMITED_FOR),
-                ..Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", overload.to_string())
+                ..Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", Error::Overload(overload).message())
             },
             Overload::Slots | Overload::Connections | Overload::Memory => {
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", overload.to_string())
@@ -103,7 +111,7 @@ impl From<Overload> for DriveError {
 
 impl From<NameRule> for DriveError {
     fn from(rule: NameRule) -> Self {
-        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "name_invalid", rule.to_string()).with("rule", rule.code())
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "name_invalid", rule.message()).with("rule", rule.code())
     }
 }
 
@@ -117,7 +125,7 @@ impl From<ShareError> for DriveError {
             ShareError::Account(error) => return AuthError(error).into(),
             ShareError::Service(error) => return error.into(),
         };
-        Self::new(status, code, error.to_string())
+        Self::new(status, code, error.message())
     }
 }
 
@@ -134,7 +142,6 @@ impl From<Error> for DriveError {
             Error::TooManyArchives { of_user: true } => {
                 Self::new(StatusCode::TOO_MANY_REQUESTS, "too_many_requests", error.to_string())
             }
-            Error::DigestMismatch(_) => Self::invalid(error.to_string()).with("reason", "digest_mismatch"),
             error => map_by_kind(&error),
         }
     }
@@ -142,7 +149,7 @@ impl From<Error> for DriveError {
 
 /// Maps refusals that have a code of their own. For the others, their kind is sufficient.
 fn map_refusal(refusal: Refusal) -> DriveError {
-    let conflict = |code| DriveError::conflict(code, refusal.to_string());
+    let conflict = |code| DriveError::conflict(code, Error::Refused(refusal.clone()).message());
     match refusal {
         Refusal::EntryExists { is_folder, .. } => {
             conflict("exists").with("what", if is_folder { "folder" } else { "file" })
@@ -185,14 +192,10 @@ fn map_by_kind(error: &Error) -> DriveError {
         ErrorKind::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
         ErrorKind::Corrupt | ErrorKind::Internal => {
             tracing::error!(%error, "drive request failed");
-            return DriveError::new(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "internal",
-                "an internal error occurred: see the server's log",
-            );
+            return DriveError::internal();
         }
     };
-    DriveError::new(status, code, error.to_string())
+    DriveError::new(status, code, error.message())
 }
 
 impl IntoResponse for DriveError {
@@ -222,14 +225,21 @@ mod tests {
     #[test]
     fn what_a_program_switches_on() {
         let refused = |refusal| shown(Error::Refused(refusal));
-        assert_eq!(refused(Refusal::NoSuchEntry), "404 not_found {}");
+        assert_eq!(refused(Refusal::NoSuchEntry), r#"404 not_found {"reason":"no_such_entry"}"#);
         assert_eq!(
             refused(Refusal::StaleRevision { head: 31 }),
             r#"409 stale_revision {"head_rev":"00000000000001f"}"#
         );
         assert_eq!(refused(Refusal::IncorrectOffset { expected: 5 }), r#"409 incorrect_offset {"expected_offset":5}"#);
-        assert_eq!(refused(Refusal::QuotaExceeded), "507 quota_exceeded {}");
-        assert_eq!(shown(Error::Name(NameRule::Ending)), r#"422 name_invalid {"rule":"ending"}"#);
+        assert_eq!(refused(Refusal::QuotaExceeded), r#"507 quota_exceeded {"reason":"quota_exceeded"}"#);
+        let mismatch = shown(Error::DigestMismatch(onggi_services::error::Digest::ContentHash));
+        assert_eq!(mismatch, r#"400 invalid {"reason":"digest_mismatch"}"#);
+        let too_many = DriveError::from(Error::Refused(Refusal::TooManyEntries { limit: 20 }));
+        assert_eq!(too_many.fields["arguments"], serde_json::json!({"max": 20}));
+        assert_eq!(
+            shown(Error::Name(NameRule::Ending)),
+            r#"422 name_invalid {"reason":"name_ends_badly","rule":"ending"}"#
+        );
         assert_eq!(shown(Error::CursorReset), "410 cursor_reset {}");
         assert_eq!(shown(Error::Vanished), "503 unavailable {}");
         assert_eq!(shown(Error::TooManyArchives { of_user: false }), "503 overloaded {}");

@@ -56,7 +56,7 @@ impl FromRequestParts<DriveApi> for OwnDrive {
 fn refuse_root(uri: &Uri) -> std::result::Result<(), AuthError> {
     match Query::<Root>::try_from_uri(uri) {
         Ok(Query(Root { root: None })) => Ok(()),
-        _ => Err(AccountError::Invalid("this is only possible in your own drive: leave out `root`").into()),
+        _ => Err(AccountError::Invalid("this is only possible in your own drive: leave out `root`".into()).into()),
     }
 }
 
@@ -107,7 +107,7 @@ impl FromRequestParts<DriveApi> for OwnDriveNoAppPassword {
         let caller = auth::authenticate(api.accounts(), parts).await?;
         refuse_root(&parts.uri)?;
         if !caller.may_manage_account() {
-            return Err(AccountError::Denied(NO_APP_PASSWORD).into());
+            return Err(AccountError::Denied(NO_APP_PASSWORD.into()).into());
         }
         Ok(Self(Actor::new(caller.principal, caller.device)))
     }
@@ -153,7 +153,7 @@ impl FromRequestParts<DriveApi> for ManagedDriveNoAppPassword {
     async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> std::result::Result<Self, Response> {
         let caller = auth::authenticate(api.accounts(), parts).await.map_err(AuthError::into_response)?;
         if !caller.may_manage_account() {
-            return Err(AuthError(AccountError::Denied(NO_APP_PASSWORD)).into_response());
+            return Err(AuthError(AccountError::Denied(NO_APP_PASSWORD.into())).into_response());
         }
         let who = caller.principal.clone();
         Ok(Self(manage(api, caller, &parts.uri).await.map_err(DriveError::into_response)?, who))

@@ -55,6 +55,9 @@ pub struct S3Error {
 }
 
 impl S3Error {
+    /// The element with the code of a `Reason`, by which the web page translates the error.
+    pub const REASON_FIELD: &'static str = "Reason";
+
     pub fn new(code: ErrorCode) -> Self {
         Self::with_message(code, code.default_message())
     }

@@ -8,6 +8,7 @@ use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::object::VersionRecord;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_formats::http::timestamp;
+use onggi_formats::reason::Reason;
 use onggi_services::access::AclFault;
 use onggi_services::access::policy::PolicyFault;
 use onggi_services::error::Digest;
@@ -69,6 +70,10 @@ impl From<Error> for S3Error {
             Error::KeyEmpty => S3Error::invalid_argument("The key is empty.", "key", ""),
             Error::Name(rule) => S3Error::invalid_argument(rule.to_string(), "key", ""),
             Error::Policy(PolicyFault::Malformed(what)) => S3Error::with_message(ErrorCode::MalformedPolicy, what),
+            Error::Policy(fault @ PolicyFault::NoSuchTeam) => {
+                S3Error::with_message(ErrorCode::MalformedPolicy, fault.to_string())
+                    .field(S3Error::REASON_FIELD, Reason::NoSuchTeamInPolicy.code())
+            }
             Error::Policy(PolicyFault::NotEnforced(what)) => S3Error::not_implemented(&what),
             Error::Policy(fault @ PolicyFault::Public) => S3Error::access_denied(fault.to_string()),
             Error::CustomerKey(fault) => fault.into(),
@@ -109,6 +114,7 @@ impl From<Error> for S3Error {
             | Error::NoHeir
             | Error::InexactUserName(_)
             | Error::Busy(_)
+            | Error::SearchIndexBusy
             | Error::Overload(_)
             | Error::Secret(_)
             | Error::SecretIsPassword

@@ -18,12 +18,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use onggi_admission::Overload;
 use onggi_admission::ticket::{self, Sender};
 use onggi_cluster::id::UserId;
+use onggi_formats::reason::{Message, Reason};
 use onggi_observability::access;
 use onggi_services::accounts::{AccountError, AccountService, Caller, Proof};
 use onggi_services::{Error, ErrorKind};
-use serde_json::Map;
 
-use crate::error_json::ErrorJson;
+use crate::error_json::{ErrorJson, internal_error};
 
 pub type Result<T> = std::result::Result<T, AuthError>;
 
@@ -55,7 +55,7 @@ pub async fn authenticate(accounts: &AccountService, head: &Parts) -> Result<Cal
                 basic = decode_basic(encoded).ok_or(AccountError::InvalidToken)?;
                 Proof::Basic { user: &basic.0, password: &basic.1 }
             }
-            _ => return Err(AccountError::Invalid("Authorization must be `Bearer TOKEN` or `Basic …`").into()),
+            _ => return Err(AccountError::Invalid("Authorization must be `Bearer TOKEN` or `Basic …`".into()).into()),
         },
         None => {
             cookie = session_cookie(&head.headers)?.ok_or(AccountError::NoProof)?;
@@ -78,7 +78,7 @@ fn refuse_other_pages(headers: &HeaderMap) -> Result<()> {
     let said = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
     let is_of_other_page = matches!(said("sec-fetch-site"), Some(b"same-site" | b"cross-site"));
     if is_of_other_page && said("sec-fetch-dest") != Some(b"document") {
-        Err(AccountError::Denied("only the web page itself can use its session").into())
+        Err(AccountError::Denied("only the web page itself can use its session".into()).into())
     } else {
         Ok(())
     }
@@ -94,7 +94,7 @@ pub fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 impl PeerAddress {
     pub fn from_parts(head: &Parts) -> Result<Self> {
-        Ok(*head.extensions.get().ok_or(AccountError::Invalid("the client's address is unknown"))?)
+        Ok(*head.extensions.get().ok_or_else(|| AccountError::Invalid("the client's address is unknown".into()))?)
     }
 
     pub fn ip(self) -> IpAddr {
@@ -122,7 +122,7 @@ pub fn cookie(headers: &HeaderMap, name: &str) -> Result<Option<String>> {
         for pair in header.to_str().unwrap_or("").split(';') {
             let Some((_, value)) = pair.trim().split_once('=').filter(|(of, _)| *of == name) else { continue };
             if found.replace(value.to_owned()).is_some() {
-                return Err(AccountError::Invalid("the request has the same cookie twice").into());
+                return Err(AccountError::Invalid("the request has the same cookie twice".into()).into());
             }
         }
     }
@@ -133,7 +133,9 @@ fn single_header(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>> 
     let mut values = headers.get_all(name).iter();
     let value = values.next();
     if values.next().is_some() {
-        return Err(AccountError::Invalid("the request has more than one Authorization or X-Onggi-CSRF header").into());
+        return Err(
+            AccountError::Invalid("the request has more than one Authorization or X-Onggi-CSRF header".into()).into()
+        );
     }
     Ok(value.map(|value| value.to_str().unwrap_or("")))
 }
@@ -209,14 +211,14 @@ impl AuthError {
     }
 
     /// The message for people. Details of internal errors are only logged.
-    pub fn message(&self) -> String {
+    pub fn message(&self) -> Message {
         let (status, _) = self.status_and_code();
         match status {
-            StatusCode::INTERNAL_SERVER_ERROR => "an internal error occurred: see the server's log".into(),
+            StatusCode::INTERNAL_SERVER_ERROR => internal_error(),
             StatusCode::SERVICE_UNAVAILABLE if matches!(self.0, AccountError::Service(_)) => {
-                "the server is temporarily unavailable: try again".into()
+                Reason::ServerUnavailable.message("the server is temporarily unavailable: try again")
             }
-            _ => self.0.to_string(),
+            _ => self.0.message(),
         }
     }
 
@@ -259,12 +261,13 @@ impl IntoResponse for AuthError {
         self.log();
         let (status, code) = self.status_and_code();
         access::note_error_code(code);
-        let mut fields = Map::new();
+        let message = self.message();
+        let mut fields = message.fields();
         if let Some(offer) = self.0.offer() {
             fields.insert("authenticator".to_owned(), offer.has_authenticator.into());
             fields.insert("passkey_options".to_owned(), offer.passkey_options.clone().into());
         }
-        let mut response = (status, Json(ErrorJson::new(code, self.message(), fields))).into_response();
+        let mut response = (status, Json(ErrorJson::new(code, message.text, fields))).into_response();
         if status == StatusCode::UNAUTHORIZED {
             // Not Basic, for which browsers would open their own password dialog.
             let challenge = HeaderValue::from_static("Bearer realm=\"onggi\"");

@@ -1,5 +1,6 @@
 //! The body of error responses.
 
+use onggi_formats::reason::{Message, Reason};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -13,7 +14,8 @@ pub struct ErrorJson {
 
 /// Some codes have further fields for programs: `stale_revision` has `head_rev`, `incorrect_offset` has
 /// `expected_offset`, `name_invalid` has `rule`, `exists` has `what`, `incomplete` has `missing_at`, `too_many_entries`
-/// has `limit`, `too_far_back` has `earliest`, and `invalid` has `reason` if the bytes do not match the `content_hash`.
+/// has `limit`, and `too_far_back` has `earliest`. An error may also have a `reason`, which is a more specific code, with
+/// its values in `arguments`. For example, the reason is `digest_mismatch` if the bytes do not match the `content_hash`.
 #[derive(Serialize, ToSchema)]
 struct ErrorBody {
     /// The kind of error, for programs.
@@ -29,4 +31,9 @@ impl ErrorJson {
     pub fn new(code: &'static str, message: String, fields: Map<String, Value>) -> Self {
         Self { error: ErrorBody { code, message, fields } }
     }
+}
+
+/// Returns the message for a failure whose details are only logged.
+pub fn internal_error() -> Message {
+    Reason::InternalError.message("an internal error occurred: see the server's log")
 }

@@ -28,6 +28,7 @@ use onggi_admin_wire::{PATH_PREFIX, SIGNING_SERVICE};
 use onggi_config::tls::authority_path;
 use onggi_config::{Config, Inputs};
 use onggi_formats::key_pair::KeyPair;
+use onggi_formats::reason::Message;
 use onggi_outbound::client_tls;
 use rustix::io::Errno;
 use rustls::CertificateError;
@@ -63,8 +64,8 @@ impl Refused {
 
 impl std::fmt::Display for Refused {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let rule_or_code = self.fields["rule"].as_str().unwrap_or(&self.code);
-        write!(formatter, "{} ({})", language::current().refusal(rule_or_code, &self.message), self.code)
+        let message = Message::from_fields(&self.message, &self.fields);
+        write!(formatter, "{} ({})", language::current().refusal(&self.code, &message), self.code)
     }
 }
 

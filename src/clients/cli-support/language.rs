@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 
 use onggi_formats::language::Language;
+use onggi_formats::reason::Message;
 
 use crate::output;
 
@@ -39,6 +40,11 @@ pub fn kind(english: &str) -> String {
         other => other,
     };
     pick(english, korean).to_owned()
+}
+
+/// Translates the `problem` of an admin response by its `problem_detail`, which servers up to format level 3 do not send.
+pub fn diagnosis(problem: &str, detail: Option<&Message>) -> String {
+    detail.map_or_else(|| problem.to_owned(), |detail| current().diagnosis(detail))
 }
 
 pub fn current() -> Language {

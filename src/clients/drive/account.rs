@@ -9,6 +9,7 @@ use http::{HeaderMap, Method};
 use onggi_cli_support::https::{authority, working_data_dir};
 use onggi_cli_support::language::{self, pick};
 use onggi_cli_support::{output, password};
+use onggi_formats::reason::Message;
 use serde_json::Value;
 
 use super::client::{DriveClient, SignIn, Tokens, read_whole_body};
@@ -100,7 +101,8 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
         let message = answer["error_description"]
             .as_str()
             .unwrap_or(pick("the server refused the sign-in", "서버가 로그인을 거부했습니다"));
-        bail!(language::current().refusal(answer["error"].as_str().unwrap_or_default(), message));
+        let message = Message::from_fields(message, &answer);
+        bail!(language::current().refusal(answer["error"].as_str().unwrap_or_default(), &message));
     }
     let tokens = || {
         serde_json::from_slice::<Tokens>(&body)

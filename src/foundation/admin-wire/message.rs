@@ -20,6 +20,9 @@ pub mod space;
 mod status;
 mod team;
 
+use std::collections::BTreeMap;
+
+use onggi_formats::reason::Message;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -137,6 +140,9 @@ pub struct Handover {
     /// Why the handover failed, or null. After a failure, the user is disabled and still has all files.
     #[schema(required)]
     pub problem: Option<String>,
+    /// The `problem` with its reason, by which clients translate it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_detail: Option<Message>,
 }
 
 /// A new access key. Without limits, the key has all rights of its user.
@@ -333,6 +339,12 @@ pub struct FailureDetail {
     pub code: String,
     /// An explanation for people.
     pub message: String,
+    /// A more specific code, such as `team_full`, by which clients translate the message. Not every error has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The values that the message names, such as `max`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub arguments: BTreeMap<String, serde_json::Value>,
 }
 
 /// A new encryption key.

@@ -11,6 +11,8 @@ use icu_normalizer::{ComposingNormalizer, DecomposingNormalizer};
 use onggi_metadata::limits;
 use onggi_metadata::tree::{EntryName, TreePath};
 
+use crate::reason::{Message, Reason};
+
 const NAME_BYTES_MAX: usize = NAME.max;
 
 const PATH_BYTES_MAX: usize = PATH.max;
@@ -72,6 +74,23 @@ impl NameRule {
             Self::TooDeep => "too_deep",
             Self::NotAbsolute => "not_absolute",
         }
+    }
+
+    pub fn message(&self) -> Message {
+        let reason = match self {
+            Self::Empty => Reason::NameEmpty,
+            Self::Dots => Reason::NameIsDots,
+            Self::TooLong(_) => Reason::NameTooLong { max: NAME_BYTES_MAX },
+            Self::Control(_) => Reason::NameHasControlCharacter,
+            Self::Slash => Reason::NameHasSlash,
+            Self::Character(_) | Self::Disk => Reason::NameInvalidOnWindows,
+            Self::Ending => Reason::NameEndsBadly,
+            Self::Device(_) => Reason::NameIsDevice,
+            Self::PathTooLong => Reason::PathTooLong,
+            Self::TooDeep => Reason::PathTooDeep,
+            Self::NotAbsolute => Reason::PathNotAbsolute,
+        };
+        reason.message(self.to_string())
     }
 }
 
@@ -257,6 +276,17 @@ impl TextLimit {
             Unit::Words => text.split_whitespace().count(),
         };
         if length > self.max { Err(TextTooLong(self)) } else { Ok(()) }
+    }
+}
+
+impl TextTooLong {
+    /// Returns the reason, if the text is of a kind that people type.
+    pub fn reason(self) -> Option<Reason> {
+        match self.0 {
+            COMMENT => Some(Reason::CommentTooLong { max: COMMENT.max }),
+            QUERY | QUERY_WORDS => Some(Reason::QueryTooLong),
+            _ => None,
+        }
     }
 }
 

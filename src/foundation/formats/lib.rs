@@ -1,5 +1,5 @@
 //! Formats that clients and people write: the dates, ranges, ETags and XML of HTTP, access keys and ids, the names of
-//! files and users, text files as editors save them, and the Korean translations of refusals.
+//! files and users, text files as editors save them, and the reasons of refusals with their Korean translations.
 
 pub mod aws_id;
 pub mod content_hash;
@@ -8,5 +8,6 @@ pub mod http;
 pub mod key_pair;
 pub mod language;
 pub mod percent;
+pub mod reason;
 pub mod text;
 pub mod user_name;

@@ -6,6 +6,8 @@ use std::fmt::Display;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
 
+use crate::reason::{Message, Reason};
+
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const PEM_BEGIN: &str = "-----BEGIN ";
 
@@ -22,6 +24,19 @@ pub enum Unreadable {
     RichText,
     #[error("no line begins with `-----BEGIN`: restore the five hyphens, or convert DER or PKCS #12 to PEM")]
     NotPem,
+}
+
+impl From<Unreadable> for Message {
+    fn from(fault: Unreadable) -> Self {
+        let reason = match fault {
+            Unreadable::NotUtf8 { line } => Some(Reason::TextNotUtf8 { line }),
+            Unreadable::BrokenUtf16 => Some(Reason::TextBrokenUtf16),
+            Unreadable::Binary => Some(Reason::TextIsBinary),
+            Unreadable::RichText => Some(Reason::TextIsRtf),
+            Unreadable::NotPem => None,
+        };
+        Self::new(fault.to_string(), reason)
+    }
 }
 
 impl From<Unreadable> for io::Error {

@@ -16,6 +16,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use onggi_formats::reason::{Message, Reason};
 use onggi_formats::text;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -107,8 +108,12 @@ pub fn quoted(text: &str) -> String {
 }
 
 /// Reads a secret that is alone in its file, however an editor has saved it. Each use reads it again, so it can change.
-pub async fn read_secret(path: &Path) -> Result<String, String> {
-    let bytes = tokio::fs::read(path).await.map_err(|error| format!("read {}: {error}", path.display()))?;
-    let secret = text::read(&bytes).map_err(|why| format!("read {}: {why}", path.display()))?;
+pub async fn read_secret(path: &Path) -> Result<String, Message> {
+    let unreadable = |cause: Message| {
+        let text = format!("read {}: {cause}", path.display());
+        Reason::CannotReadFile { path: path.display().to_string(), cause }.message(text)
+    };
+    let bytes = tokio::fs::read(path).await.map_err(|error| unreadable(error.to_string().into()))?;
+    let secret = text::read(&bytes).map_err(|fault| unreadable(fault.into()))?;
     Ok(secret.trim().to_owned())
 }

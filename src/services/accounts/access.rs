@@ -8,6 +8,7 @@ use onggi_cluster::id::{GrantId, UserId};
 use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TouchGrant};
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_formats::reason::Reason;
 use onggi_storage_engine::env::spawn;
 
 use crate::accounts::token::{Token, TokenKind, hashes_equal};
@@ -168,7 +169,11 @@ fn check_token(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<Pr
 fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
     use subtle::ConstantTimeEq;
     let is_ours = sent.is_none_or(|sent| sent.as_bytes().ct_eq(token.csrf().as_bytes()).into());
-    if is_ours { Ok(()) } else { Err(AccountError::Denied("the X-Onggi-CSRF header does not match the session")) }
+    if is_ours {
+        Ok(())
+    } else {
+        Err(AccountError::Denied(Reason::CsrfMismatch.message("the X-Onggi-CSRF header does not match the session")))
+    }
 }
 
 impl Account {

@@ -18,6 +18,7 @@ use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_factors::passkey::{Assertion, Passkey, Site};
 use onggi_factors::totp;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 use sha2::{Digest, Sha256};
 
@@ -174,7 +175,9 @@ impl AccountService {
     /// interrupted in between.
     async fn require_accounts_restored(&self) -> Result<()> {
         if self.metadata.read_system(backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
-            Err(AccountError::Denied("nobody can sign in until the restore of the backup is finished"))
+            Err(AccountError::Denied(
+                Reason::RestoreInProgress.message("nobody can sign in until the restore of the backup is finished"),
+            ))
         } else {
             Ok(())
         }
@@ -220,7 +223,8 @@ impl AccountService {
         }
         let secret = self.seals.open_secret(&secret_name(user), &app.sealed_secret).map_err(|_| {
             AccountError::Denied(
-                "the secret of your app was lost with the master key: use a recovery code or a passkey",
+                Reason::AuthenticatorSecretLost
+                    .message("the secret of your app was lost with the master key: use a recovery code or a passkey"),
             )
         })?;
         let step = totp::matching_step(&secret, &code, now_ms);

@@ -3,6 +3,7 @@
 use onggi_cluster::id::GrantId;
 use onggi_cluster::metadata::account::{self, GrantKind, GrantRecord};
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_formats::reason::Reason;
 
 use super::AccountService;
 use super::sign_in::sanitize_name;
@@ -56,7 +57,10 @@ impl AccountService {
     pub async fn create_app_password(&self, caller: &Caller, name: &str) -> Result<NewAppPassword> {
         let name = sanitize_name(name);
         if name.is_empty() {
-            return Err(AccountError::Invalid("an app password needs a name, by which you can find it to revoke it"));
+            return Err(AccountError::Invalid(
+                Reason::AppPasswordNeedsName
+                    .message("an app password needs a name, by which you can find it to revoke it"),
+            ));
         }
         let user = require_account_manager(caller)?.principal.user;
         let account = self.account(user).await?.ok_or(AccountError::InvalidToken)?;
@@ -164,7 +168,10 @@ pub(super) fn require_account_manager(caller: &Caller) -> Result<&Caller> {
     if caller.may_manage_account() {
         return Ok(caller);
     }
-    Err(AccountError::Denied("an app password cannot manage the account: sign in with your password"))
+    Err(AccountError::Denied(
+        Reason::AppPasswordCannotManage
+            .message("an app password cannot manage the account: sign in with your password"),
+    ))
 }
 
 fn is_app_password(grant: &GrantRecord) -> bool {

@@ -13,6 +13,7 @@ use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_formats::reason::{Message, Reason};
 use onggi_storage_engine::env::spawn;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -72,7 +73,7 @@ pub enum HandoverEnd {
     /// The user was deleted.
     Done,
     /// The user is disabled, but still has all files.
-    Failed { why: String },
+    Failed { why: Message },
 }
 
 /// Source and destination of a handover.
@@ -139,7 +140,10 @@ impl HandoverService {
             let mut running = self.running.lock();
             let is_running = |running: &Running| running.progress.borrow().end.is_none();
             if running.values().filter(|running| is_running(running)).count() >= CONCURRENT_HANDOVERS_MAX {
-                return Err(Error::Busy("other handovers are running on this node: try again when one is done"));
+                return Err(Error::Busy(
+                    Reason::TooManyHandovers
+                        .message("other handovers are running on this node: try again when one is done"),
+                ));
             }
             if running.len() >= KNOWN_MAX {
                 running.retain(|_, running| is_running(running));
@@ -152,7 +156,7 @@ impl HandoverService {
                 Ok(()) => HandoverEnd::Done,
                 Err(error) => {
                     tracing::warn!(%error, user = user.name, "cannot hand over the files of a user");
-                    HandoverEnd::Failed { why: error.to_string() }
+                    HandoverEnd::Failed { why: error.message() }
                 }
             };
             sender.send_modify(|progress| progress.end = Some(end));

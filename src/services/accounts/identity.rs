@@ -370,7 +370,7 @@ const NAME_BYTES_MAX: usize = limits::DESCRIPTION_BYTES;
 impl IdentityService {
     pub async fn own_access_keys(&self, caller: &Caller) -> accounts::Result<Vec<KeyEntry>> {
         if !caller.is_on_the_web_page() {
-            return Err(AccountError::Denied("access keys can only be managed on the web page"));
+            return Err(AccountError::Denied("access keys can only be managed on the web page".into()));
         }
         Ok(self.access_keys(caller.principal.user).await?)
     }
@@ -384,7 +384,7 @@ impl IdentityService {
     ) -> accounts::Result<KeyPair> {
         let count = self.own_access_keys(caller).await?.len();
         if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
-            return Err(AccountError::Invalid("the name must be plain text of at most 256 bytes"));
+            return Err(AccountError::Invalid("the name must be plain text of at most 256 bytes".into()));
         }
         if count >= KEYS_MAX {
             return Err(AccountError::TooMany { max: KEYS_MAX as u64 });
@@ -403,9 +403,9 @@ impl IdentityService {
         }
         let deleted = self.delete_access_key(access_key, Some(caller.principal.user)).await;
         deleted.map_err(|error| match error {
-            Error::SecretIsPassword => {
-                AccountError::Denied("the secret of this key is your password, too: choose another password first")
-            }
+            Error::SecretIsPassword => AccountError::Denied(
+                "the secret of this key is your password, too: choose another password first".into(),
+            ),
             error => error.into(),
         })?;
         audit(caller, "delete access key", access_key);

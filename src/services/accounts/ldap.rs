@@ -16,6 +16,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::{self, DIRECTORY, PersonRecord};
 use onggi_config::ldap::LdapConfig;
+use onggi_formats::reason::Message;
 use onggi_ldap::{Connection, Directory, Group, Person};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -102,12 +103,12 @@ impl LdapService {
     }
 
     /// Tests each server, and returns its error, if any, in the order of the settings.
-    pub async fn try_servers(&self) -> Vec<Option<String>> {
+    pub async fn try_servers(&self) -> Vec<Option<Message>> {
         let mut tries = Vec::new();
         for server in 0..self.config().servers.len() {
             tries.push(self.try_server(server));
         }
-        join_all(tries).await.into_iter().map(|tried| tried.err().map(|error| error.to_string())).collect()
+        join_all(tries).await.into_iter().map(|tried| tried.err().map(Message::from)).collect()
     }
 
     async fn try_server(&self, server: usize) -> onggi_ldap::Result<()> {
@@ -160,7 +161,7 @@ impl LdapService {
         }
         let config = self.config();
         let last_seen = self.last_seen(&profile.person).await;
-        let last_seen = last_seen.map_err(|error| onggi_ldap::Error::Unusable(error.to_string()))?;
+        let last_seen = last_seen.map_err(|error| onggi_ldap::Error::Unusable(error.to_string().into()))?;
         let mut found = connection.memberships(&profile.person, &last_seen.groups).await?;
         if found.shown.is_empty() && admits_everybody(config) && groups_give_rights(config) {
             let shows_groups = connection.shows_groups().await?;

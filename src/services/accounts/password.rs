@@ -17,6 +17,7 @@ use onggi_cluster::metadata::account::{PasswordHash, SetPassword, TouchGrant};
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_formats::reason::{Message, Reason};
 use onggi_storage_engine::env::spawn_blocking;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -39,16 +40,22 @@ const WAITING_MAX: usize = 64;
 
 /// Checks the rules for a new password.
 pub fn check_password(user: &str, password: &Secret) -> Result<()> {
-    let refuse = |rule: String| Err(AccountError::PasswordRule(rule));
+    let refuse = |rule: Message| Err(AccountError::PasswordRule(rule));
     let text = password.expose();
     if text.chars().count() < CHARS_MIN {
-        return refuse(format!("the password must have at least {CHARS_MIN} characters"));
+        return refuse(
+            Reason::PasswordTooShort { min: CHARS_MIN }
+                .message(format!("the password must have at least {CHARS_MIN} characters")),
+        );
     }
     if text.len() > BYTES_MAX {
-        return refuse(format!("the password must have at most {BYTES_MAX} bytes"));
+        return refuse(
+            Reason::PasswordTooLong { max: BYTES_MAX }
+                .message(format!("the password must have at most {BYTES_MAX} bytes")),
+        );
     }
     if super::user_name::is_same(text, user) {
-        return refuse("the password must not be the user name".into());
+        return refuse(Reason::PasswordIsUserName.message("the password must not be the user name"));
     }
     Ok(())
 }

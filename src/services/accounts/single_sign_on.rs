@@ -6,6 +6,7 @@
 //! `unchecked_max` has passed.
 
 mod address;
+mod error;
 mod provider;
 mod token;
 
@@ -26,6 +27,7 @@ use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_config::oidc::OidcConfig;
+use onggi_formats::reason::Reason;
 use onggi_outbound::{JsonClient, quoted};
 use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,7 @@ use crate::accounts::teams::{TeamService, matching_groups};
 use crate::metadata_access::MetadataAccess;
 use crate::{CredentialCheck, Error, KeyPair, Secret, fresh};
 
+pub use error::SignOnError;
 pub use token::Claims;
 
 /// The longest time from the click on the sign-in button to the return from the provider.
@@ -57,26 +60,6 @@ const STARTUP_GRACE: Duration = Duration::from_secs(60 * 60);
 /// The name under which a `PendingSignIn` is sealed. It cannot collide with a refresh token's name, which is a subject and
 /// contains a space.
 const SIGN_IN: &str = "sign-in";
-
-const ISSUED_TO_OTHER_CLIENT: &str = "it was issued to another application, which `oidc.audiences` does not name";
-
-/// Why a sign-in or a token is refused.
-#[derive(Debug, thiserror::Error)]
-pub enum SignOnError {
-    #[error("the token is not valid: {0}")]
-    Invalid(&'static str),
-    #[error("the token has expired")]
-    Expired,
-    #[error("the sign-in has ended, or was begun in another browser: try again")]
-    Ended,
-    /// The provider knows the person, but the claims do not admit them.
-    #[error("{0}")]
-    NotAdmitted(String),
-    #[error("the identity provider cannot be asked: {0}")]
-    Unreachable(String),
-    #[error(transparent)]
-    Service(#[from] Error),
-}
 
 /// The settings and the configured providers. By default, there are no providers.
 #[derive(Clone, Default)]
@@ -151,7 +134,9 @@ impl SingleSignOn {
     }
 
     fn main_provider(&self) -> Result<&Provider, SignOnError> {
-        self.options.main.as_deref().ok_or_else(|| SignOnError::NotAdmitted("this server has no single sign-on".into()))
+        self.options.main.as_deref().ok_or_else(|| {
+            SignOnError::NotAdmitted(Reason::NoSingleSignOn.message("this server has no single sign-on"))
+        })
     }
 
     fn client(&self) -> Client<'_> {
@@ -164,7 +149,9 @@ impl SingleSignOn {
         let description = self.main_provider()?.description().await?;
         let config = &self.options.config;
         let endpoint = description.authorization_endpoint.as_ref();
-        let endpoint = endpoint.ok_or_else(|| SignOnError::Unreachable("it has no page to sign in".into()))?;
+        let endpoint = endpoint.ok_or_else(|| {
+            SignOnError::Unreachable(Reason::NoAuthorizationEndpoint.message("it has no page to sign in"))
+        })?;
         let origin = config.web_origin.as_ref().map_or_else(|| format!("https://{host}"), |origin| origin.0.clone());
         let random = || KeyPair::generate().secret.expose().to_owned();
         let pending = PendingSignIn {
@@ -210,9 +197,12 @@ impl SingleSignOn {
             ("code_verifier", &pending.verifier),
         ];
         let issued = self.main_provider()?.exchange(self.client(), &grant).await?;
-        let mut claims = self.id_claims(&issued).await?.ok_or(SignOnError::Invalid("the provider sent no ID token"))?;
+        let mut claims = self
+            .id_claims(&issued)
+            .await?
+            .ok_or_else(|| SignOnError::Invalid(Reason::NoIdToken.message("the provider sent no ID token")))?;
         if claims.text("nonce") != Some(&pending.nonce) {
-            return Err(SignOnError::Invalid("it belongs to another sign-in"));
+            return Err(SignOnError::Invalid(Reason::TokenNonceMismatch.message("it belongs to another sign-in")));
         }
         let config = &self.options.config;
         if self.wants_groups(&claims) || claims.get(&config.user_claim).is_null() {
@@ -235,7 +225,7 @@ impl SingleSignOn {
         if claims.text("azp").is_none_or(|client| client == self.client().id) {
             Ok(Some(claims))
         } else {
-            Err(SignOnError::Invalid(ISSUED_TO_OTHER_CLIENT))
+            Err(SignOnError::issued_to_other_client())
         }
     }
 
@@ -289,10 +279,11 @@ impl SingleSignOn {
     fn admit(&self, claims: &Claims) -> Result<Option<bool>, SignOnError> {
         match self.verdict_for_claims(claims) {
             Word::In { admin } => Ok(admin),
-            Word::Out | Word::Unknown => Err(SignOnError::NotAdmitted(format!(
-                "the claim `{}` names no group that may use this server",
-                self.options.config.groups_claim
-            ))),
+            Word::Out | Word::Unknown => {
+                let claim = self.options.config.groups_claim.clone();
+                let text = format!("the claim `{claim}` names no group that may use this server");
+                Err(SignOnError::NotAdmitted(Reason::NoAllowedGroupInClaim { claim }.message(text)))
+            }
         }
     }
 
@@ -317,7 +308,9 @@ impl SingleSignOn {
         let config = &self.options.config;
         let subject = self.subject_of(claims)?;
         if !config.own_users {
-            return Err(SignOnError::NotAdmitted("people have no users of their own here (`oidc.own_users`)".into()));
+            return Err(SignOnError::NotAdmitted(
+                Reason::NoOwnUsers.message("people have no users of their own here (`oidc.own_users`)"),
+            ));
         }
         let name = match self.person_of(claims).await? {
             Some(person) => self.identity.user(person.user).await?.name,
@@ -325,7 +318,7 @@ impl SingleSignOn {
                 let name = new_name(claims, &config.user_claim)?;
                 // To the provider, another spelling may be another person, who must not adopt the user.
                 if self.identity.name_exists_in_other_case(&name).await? {
-                    return Err(name_taken(&name));
+                    return Err(SignOnError::name_taken(&name));
                 }
                 name
             }
@@ -343,14 +336,14 @@ impl SingleSignOn {
         match self.commit(change).await {
             Ok(Outcome::UserCreated { user }) => self.enabled_user(user).await,
             Ok(outcome) => Err(Error::unexpected(outcome).into()),
-            Err(Error::Refused(Refusal::UserExists)) => Err(name_taken(&name)),
+            Err(Error::Refused(Refusal::UserExists)) => Err(SignOnError::name_taken(&name)),
             Err(error) => Err(error.into()),
         }
     }
 
     async fn enabled_user(&self, user: UserId) -> Result<UserRecord, SignOnError> {
         let user = Some(self.identity.user(user).await?).filter(|user| user.enabled);
-        user.ok_or_else(|| SignOnError::NotAdmitted("the user is disabled".into()))
+        user.ok_or_else(|| SignOnError::NotAdmitted(Reason::UserDisabled.message("the user is disabled")))
     }
 
     fn seal_refresh_token(&self, subject: &str, refresh: Option<Secret>) -> Result<Option<Bytes>, Error> {
@@ -362,16 +355,15 @@ impl SingleSignOn {
     }
 }
 
-fn name_taken(name: &str) -> SignOnError {
-    SignOnError::NotAdmitted(format!("somebody else has the name {name} here: ask an operator"))
-}
-
 fn new_name(claims: &Claims, claim: &str) -> Result<String, SignOnError> {
     let is_doubtful = claim == "email" && claims.has_unverified_email();
     let name = if is_doubtful { None } else { claims.text(claim) };
-    let missing = || SignOnError::NotAdmitted(format!("the provider sent no (verified) `{claim}` to name the user"));
+    let missing = || {
+        let text = format!("the provider sent no (verified) `{claim}` to name the user");
+        SignOnError::NotAdmitted(Reason::NoNameInClaim { claim: claim.to_owned() }.message(text))
+    };
     let name = name.ok_or_else(missing)?;
-    check_user_name(name).map(|()| name.to_owned()).map_err(SignOnError::NotAdmitted)
+    check_user_name(name).map(|()| name.to_owned()).map_err(|error| SignOnError::NotAdmitted(error.into()))
 }
 
 // Tokens that programs bring to STS.
@@ -382,14 +374,14 @@ impl SingleSignOn {
         let config = &self.options.config;
         let mut providers = self.options.main.iter().chain(&self.options.for_roles);
         let provider = providers.find(|provider| provider.issuer == token.issuer());
-        let provider = provider.ok_or(SignOnError::Invalid("no operator has named its issuer"))?;
+        let provider = provider.ok_or_else(|| SignOnError::Invalid("no operator has named its issuer".into()))?;
         let is_person = self.main_provider().is_ok_and(|main| main.issuer == provider.issuer);
         let audiences = config.audiences.iter().chain(is_person.then_some(&config.client_id));
         let audiences: Vec<&str> = audiences.map(String::as_str).collect();
         let (claims, audience) = provider.verify(token, &audiences, self.metadata.latest_time().unix_ms).await?;
         if is_person {
             if !claims.is_issued_to(&audiences) {
-                return Err(SignOnError::Invalid(ISSUED_TO_OTHER_CLIENT));
+                return Err(SignOnError::issued_to_other_client());
             }
             self.admit(&claims)?;
         }
@@ -560,7 +552,9 @@ impl SingleSignOn {
         user: UserId,
     ) -> Result<Word, SignOnError> {
         let (word, claims) = match self.id_claims(issued).await? {
-            Some(claims) if claims.subject() != subject => return Err(SignOnError::Invalid("it is of another person")),
+            Some(claims) if claims.subject() != subject => {
+                return Err(SignOnError::Invalid("it is of another person".into()));
+            }
             Some(claims) => {
                 let claims =
                     if self.wants_groups(&claims) { self.with_user_info(claims, issued).await? } else { claims };
@@ -576,7 +570,7 @@ impl SingleSignOn {
                     // The groups may be only in the ID token.
                     (Word::In { admin: None }, claims)
                 } else {
-                    return Err(SignOnError::Invalid("the refresh brought neither an ID token nor groups"));
+                    return Err(SignOnError::Invalid("the refresh brought neither an ID token nor groups".into()));
                 }
             }
         };

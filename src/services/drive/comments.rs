@@ -11,6 +11,7 @@ use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, TreeChange};
 use onggi_cluster::metadata::tree::comments::{self, CommentChange, CommentRecord, MENTIONS_MAX};
 use onggi_cluster::metadata::tree::query;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 use sha2::{Digest, Sha256};
 
@@ -151,13 +152,17 @@ fn validate_text(text: &str) -> Result<String> {
     let text = text.trim().replace("\r\n", "\n");
     name::COMMENT.check(&text).map_err(Error::DriveText)?;
     if text.is_empty() {
-        return Err(ShareError::Invalid("a comment must not be empty"));
+        return Err(ShareError::Invalid(Reason::CommentEmpty.message("a comment must not be empty")));
     }
     if text.contains(|c: char| c.is_control() && c != '\n' && c != '\t') {
-        return Err(ShareError::Invalid("a comment must not contain control characters"));
+        return Err(ShareError::Invalid(
+            Reason::CommentHasControlCharacter.message("a comment must not contain control characters"),
+        ));
     }
     if mentions::mentioned_words(&text).len() > MENTIONS_MAX {
-        return Err(ShareError::Invalid("a comment can mention at most 20 people"));
+        return Err(ShareError::Invalid(
+            Reason::TooManyMentions { max: MENTIONS_MAX }.message("a comment can mention at most 20 people"),
+        ));
     }
     Ok(text)
 }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_cluster::metadata::account::PasswordHash;
+use onggi_formats::reason::Message;
 
 use crate::Secret;
 use crate::accounts::{AccountError, AccountService};
@@ -72,9 +73,9 @@ pub enum ShareError {
     WrongPassword,
     /// The role does not allow the request.
     #[error("{0}")]
-    Denied(&'static str),
+    Denied(Message),
     #[error("{0}")]
-    Invalid(&'static str),
+    Invalid(Message),
     #[error(transparent)]
     Account(#[from] AccountError),
     #[error(transparent)]

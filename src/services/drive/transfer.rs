@@ -17,6 +17,7 @@ use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, Trans
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{self, CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 
 use crate::accounts::user_name;
@@ -85,7 +86,7 @@ impl TransferService {
         let entry = self.drive.entry(source, at).await?;
         let totals = entry.record.folder().ok_or(Error::Refused(Refusal::NotAFolder))?.totals;
         if entry.record.id == EntryId::ROOT {
-            return Err(ShareError::Invalid("give a folder, not the whole drive"));
+            return Err(ShareError::Invalid(Reason::TransferWholeDrive.message("give a folder, not the whole drive")));
         }
         let typed = to.to_owned();
         let found = self.drive.metadata.read_system(move |view| match user_name::find(view, &typed)? {
@@ -95,7 +96,9 @@ impl TransferService {
         let (to, is_space) = found.await?;
         let to = to.filter(|to| to.enabled).ok_or(Error::Refused(Refusal::NoSuchUser))?;
         if to.id == source.principal.user {
-            return Err(ShareError::Invalid("the folder already belongs to this user"));
+            return Err(ShareError::Invalid(
+                Reason::TransferToOwner.message("the folder already belongs to this user"),
+            ));
         }
         self.drive.metadata.require_level(Level(3)).await?;
         if is_space && !giver.admin {

@@ -13,6 +13,7 @@ use onggi_cluster::metadata::account::{self, TokenHash};
 use onggi_cluster::metadata::mail::query::{self, Recipient};
 use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage, MailNote};
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::reason::Reason;
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{LINK_PAGE, Note};
 use onggi_observability::access;
@@ -26,9 +27,6 @@ use crate::mail::{MailService, commit};
 use crate::{Error, Secret, fresh};
 
 const RANDOM_BYTES: usize = 32;
-
-const ENDED: &str = "the link has expired, or was used or replaced: ask for a new one";
-const NO_SERVER: &str = "this server sends no mail";
 
 pub struct Invitation {
     pub user: NewUser,
@@ -59,9 +57,19 @@ fn name_in(token: &str) -> Option<String> {
     String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?.get(RANDOM_BYTES..)?.to_vec()).ok()
 }
 
+fn link_ended() -> AccountError {
+    AccountError::Invalid(
+        Reason::MailLinkExpired.message("the link has expired, or was used or replaced: ask for a new one"),
+    )
+}
+
+fn mail_disabled() -> AccountError {
+    AccountError::Invalid(Reason::MailDisabled.message("this server sends no mail"))
+}
+
 fn map_refusal(error: Error) -> AccountError {
     match error {
-        Error::Refused(Refusal::NoSuchMailLink) => AccountError::Invalid(ENDED),
+        Error::Refused(Refusal::NoSuchMailLink) => link_ended(),
         Error::Refused(Refusal::TooManyMails { wait_ms }) => {
             AccountError::TooManyAttempts { retry_after: Duration::from_millis(wait_ms) }
         }
@@ -98,7 +106,7 @@ impl MailService {
     /// its timing reveals whether the user exists.
     pub fn forgot_password(&self, name: String, from: IpAddr) -> Result<()> {
         if !self.has_server() {
-            return Err(AccountError::Invalid(NO_SERVER));
+            return Err(mail_disabled());
         }
         self.accounts.count_unauthenticated(from)?;
         let permit = self.forgotten.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
@@ -148,10 +156,12 @@ impl MailService {
         let own = self.own_mail(caller).await?.recipient;
         let address = address.map(MailAddress::parse).transpose().map_err(AccountError::Invalid)?;
         if own.contact.is_managed {
-            return Err(AccountError::Denied("your address comes from the identity provider or the directory"));
+            return Err(AccountError::Denied(
+                Reason::MailAddressManaged.message("your address comes from the identity provider or the directory"),
+            ));
         }
         if address.is_some() && !self.has_server() {
-            return Err(AccountError::Invalid(NO_SERVER));
+            return Err(mail_disabled());
         }
         if own.is_local {
             self.accounts.check_own_password(caller, password, second, from).await?;
@@ -178,7 +188,7 @@ impl MailService {
         });
         match opened.await? {
             Some(opened) => Ok(opened),
-            None => self.accounts.count_unauthenticated(from).and(Err(AccountError::Invalid(ENDED))),
+            None => self.accounts.count_unauthenticated(from).and(Err(link_ended())),
         }
     }
 

@@ -11,8 +11,10 @@ use onggi_cluster::metadata::mail::{
     MailChange, MailKind, MailLanguage, MailResult, MailStateRecord, QueuedMailRecord,
 };
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_formats::reason::{Message, Reason};
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{MailComposer, Note};
+use onggi_mail::problem;
 use onggi_mail::smtp::{Failure, Smtp};
 use onggi_types::format::Level;
 use tokio::time::{sleep, timeout};
@@ -69,16 +71,17 @@ impl MailService {
     }
 
     /// Sends a test mail from this node at once, bypassing the outbox. The error says why it was not accepted.
-    pub async fn send_test(&self, to: &MailAddress) -> Result<(), String> {
-        let smtp = self.options.smtp.as_ref().ok_or("there is no mail server: set `mail.server`")?;
+    pub async fn send_test(&self, to: &MailAddress) -> Result<(), Message> {
+        let missing = || Reason::NoMailServer.message("there is no mail server: set `mail.server`");
+        let smtp = self.options.smtp.as_ref().ok_or_else(missing)?;
         let reader = MailComposer { user: "", language: MailLanguage::English, origin: &self.options.origin };
         let id = format!("{:x}", fresh::random());
         match timeout(TEST_TIME_MAX, smtp.send(to, reader.compose(&[Note::Test], None), &id)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(Failure::Server(why) | Failure::Held(why) | Failure::Deferred(why) | Failure::Refused(why))) => {
-                Err(why)
+                Err(problem::diagnose(&why))
             }
-            Err(_) => Err(format!("{}: no response within {} s", smtp.server(), TEST_TIME_MAX.as_secs())),
+            Err(_) => Err(problem::diagnose(&problem::describe(smtp.server(), &problem::no_response(TEST_TIME_MAX)))),
         }
     }
 
@@ -175,7 +178,7 @@ impl MailService {
 
     async fn send(&self, smtp: &Smtp, mail: &QueuedMailRecord, to: &Recipient, address: &str) -> Result<(), Failure> {
         let notes: Option<Vec<Note>> = mail.notes.iter().map(|note| self.unseal(&note.sealed)).collect();
-        let notes = notes.ok_or_else(|| Failure::Deferred(format!("{address}: the mail cannot be decrypted")))?;
+        let notes = notes.ok_or_else(|| Failure::Deferred(problem::describe(address, problem::UNDECRYPTABLE)))?;
         let id = format!("{:x}.{}", mail.number, notes.len() as u64 + mail.more);
         let unlisted = (mail.more > 0).then_some((mail.kind, mail.more));
         self.send_notes(smtp, to, address, &notes, unlisted, &id).await
@@ -190,7 +193,7 @@ impl MailService {
         unlisted: Option<(MailKind, u64)>,
         id: &str,
     ) -> Result<(), Failure> {
-        let parsed = MailAddress::parse(address).map_err(|why| Failure::Refused(why.to_owned()))?;
+        let parsed = MailAddress::parse(address).map_err(|why| Failure::Refused(why.text))?;
         let reader = MailComposer { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
         smtp.send(&parsed, reader.compose(notes, unlisted), id).await
     }

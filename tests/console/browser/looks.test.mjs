@@ -112,17 +112,10 @@ test('the server refuses in Korean, too', async () => {
 
   const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
   const sources = (folder) => readdirSync(join(import.meta.dirname, '../../..', folder), { recursive: true }).filter((name) => name.endsWith('.rs')).map((name) => `${folder}/${name}`)
-  const files = ['cluster/metadata/src/refusal.rs', 'cluster/metadata/src/names.rs', 'src/adapters/mail/lib.rs', 'src/api/drive/operations/search.rs', ...sources('src/services')]
-  files.push('src/api/drive/operations/search/contents.rs', 'src/api/drive/operations/members.rs', 'src/foundation/admission/lib.rs', 'src/api/web-middleware/auth.rs')
-  files.push('src/api/admin/auth.rs', 'src/api/drive/operations/links.rs', 'src/api/drive/operations/rewind.rs')
-  files.push(...['authorize', 'login_flow', 'single_sign_on'].map((name) => `src/api/accounts/${name}.rs`))
-  const admin = sources('src/api/admin/operations').map((path) => read(path).replaceAll('AdminError::not_found("', '"there is no '))
-  const diagnosing = ['src/adapters/mail/smtp.rs', 'src/foundation/outbound/lib.rs', 'src/foundation/formats/text.rs', ...sources('src/adapters/ldap'), ...sources('src/services')]
-  const { byMessage, diagnoses } = JSON.parse(read('src/foundation/formats/language/refusals.ko.json'))
-  for (const [table, texts] of [[byMessage, [...files.map(read), ...admin]], [diagnoses, diagnosing.map(read)]]) {
-    const [messages, server] = [Object.keys(table), texts.join().replaceAll(/\{\w+\}/g, '{}')]
-    assert.deepEqual([messages.length > 20, messages.filter((message) => !server.includes(`"${message}`))], [true, []])
-  }
+  const table = 'src/foundation/formats/reason.rs'
+  const server = sources('src').filter((path) => path !== table && !path.includes('node_modules')).map(read).join()
+  const reasons = [...read(table).matchAll(/^ {4}"\w+" => (\w+)/gm)].map((match) => match[1])
+  assert.deepEqual([reasons.length > 20, reasons.filter((reason) => !new RegExp(`Reason::${reason}\\b`).test(server))], [true, []])
 })
 
 test('a long name keeps its ending, and a double click opens once', async () => {

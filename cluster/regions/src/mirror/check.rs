@@ -23,7 +23,7 @@ const SETTINGS_BYTES_MAX: usize = 2 << 20;
 
 /// Checks the name, access keys and password hash of a user. The error is a sentence.
 pub fn check_user(user: &SentUser) -> Result<(), String> {
-    check_user_name(&user.name)?;
+    check_user_name(&user.name).map_err(|error| error.to_string())?;
     user.keys.iter().try_for_each(check_key)?;
     match &user.password {
         Some(hash) if !is_acceptable_hash(hash) => {

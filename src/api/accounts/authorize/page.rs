@@ -10,6 +10,7 @@ use axum::response::Response;
 use http::header::ACCEPT_LANGUAGE;
 use http::{HeaderMap, StatusCode};
 use onggi_formats::language::Language;
+use onggi_formats::reason::Message;
 use onggi_services::Secret;
 use onggi_web_middleware::auth::AuthError;
 use onggi_web_middleware::headers::text;
@@ -120,8 +121,8 @@ pub fn back_to_the_app(language: Language) -> Response {
     page(language, StatusCode::OK, "'none'", main)
 }
 
-pub fn problem(language: Language, problem: &str) -> Response {
-    cannot_sign_in(language, StatusCode::BAD_REQUEST, "invalid", problem)
+pub fn problem(language: Language, problem: impl Into<Message>) -> Response {
+    cannot_sign_in(language, StatusCode::BAD_REQUEST, "invalid", &problem.into())
 }
 
 pub fn failure(language: Language, error: &AuthError) -> Response {
@@ -130,7 +131,7 @@ pub fn failure(language: Language, error: &AuthError) -> Response {
     cannot_sign_in(language, status, code, &error.message())
 }
 
-pub fn cannot_sign_in(language: Language, status: StatusCode, code: &str, message: &str) -> Response {
+pub fn cannot_sign_in(language: Language, status: StatusCode, code: &str, message: &Message) -> Response {
     let main = format!(
         "<h1>{}</h1>{}<p><a href=\"/\">{}</a></p>",
         language.say("Cannot sign in", "로그인할 수 없습니다"),
@@ -155,9 +156,9 @@ fn body(language: Language, main: &str) -> String {
 }
 
 /// Returns the paragraph with an error message. Errors that an app's programmer caused keep their English details.
-fn alert(language: Language, code: &str, message: &str) -> String {
+fn alert(language: Language, code: &str, message: &Message) -> String {
     let said = match language {
-        Language::English => sentence(message),
+        Language::English => sentence(&message.text),
         Language::Korean => language.refusal(code, message),
     };
     format!("<p class=\"problem\" role=\"alert\">{}</p>", escaped(&said))
@@ -182,7 +183,8 @@ mod tests {
 
     #[test]
     fn a_name_in_a_korean_refusal_stays_text() {
-        let said = alert(Language::Korean, "denied", "the identity provider answered `<b>{rest}`");
+        let message = onggi_formats::reason::Reason::ProviderRefused { error: "<b>{rest}".into() }.message("refused");
+        let said = alert(Language::Korean, "denied", &message);
         assert!(said.ends_with(">ID 공급자가 로그인을 거부했습니다. (`&lt;b&gt;{rest}`)</p>"), "{said}");
     }
 }

@@ -9,7 +9,20 @@ use crate::description::document;
 use crate::operations::subjects;
 
 /// The fields that a response leaves out when they have no value (`skip_serializing_if`).
-const OMITTED_FIELDS: [&str; 5] = ["Finished.host", "Key.expires_ms", "Key.iam_user", "Key.made_by", "Key.policy"];
+const OMITTED_FIELDS: [&str; 12] = [
+    "CheckedLdap.problem_detail",
+    "Finished.host",
+    "Handover.problem_detail",
+    "Key.expires_ms",
+    "Key.iam_user",
+    "Key.made_by",
+    "Key.policy",
+    "LdapServer.problem_detail",
+    "MailRefusal.problem_detail",
+    "MailStatus.problem_detail",
+    "Message.arguments",
+    "Message.reason",
+];
 
 /// After a change: `UPDATE_EXPECT=1 cargo test --workspace --lib description`.
 #[test]

@@ -190,7 +190,7 @@ fn type_text(schema: &Value) -> String {
     let kinds = schema["type"].as_str().into_iter().chain(items(&schema["type"]).map(text));
     let mut alternatives: Vec<String> = kinds.map(kind_text).chain(items(&schema["oneOf"]).map(type_text)).collect();
     alternatives.sort_by_key(|alternative| alternative == "null");
-    alternatives.join(" or ")
+    if alternatives.is_empty() { "any value".to_owned() } else { alternatives.join(" or ") }
 }
 
 /// Returns a description as one line. utoipa puts the description of a nullable reference into one of its alternatives.

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 use bytes::Bytes;
+use onggi_formats::reason::{Message, Reason};
 use onggi_services::Principal;
 use onggi_services::accounts::ldap::{LdapService, Profile, Verdict};
 use onggi_web_middleware::routes;
@@ -35,13 +36,21 @@ pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Chec
     let CheckLdap { user } = wire::parse(&body)?;
     let ldap = directory(&api)?;
     let problems = ldap.try_servers().await;
-    let servers = urls(ldap).into_iter().zip(problems).map(|(url, problem)| LdapServer { url, problem }).collect();
-    let mut checked = CheckedLdap { servers, person: None, problem: None };
+    let server = |(url, problem_detail): (String, Option<Message>)| LdapServer {
+        url,
+        problem: problem_detail.as_ref().map(Message::to_string),
+        problem_detail,
+    };
+    let servers = urls(ldap).into_iter().zip(problems).map(server).collect();
+    let mut checked = CheckedLdap { servers, person: None, problem: None, problem_detail: None };
     if let Some(name) = user {
         match ldap.look_up(&name).await {
             Ok(Some(profile)) => checked.person = Some(person(&api, ldap, profile).await?),
             Ok(None) => {}
-            Err(error) => checked.problem = Some(error.to_string()),
+            Err(error) => {
+                checked.problem = Some(error.to_string());
+                checked.problem_detail = Some(error.into());
+            }
         }
     }
     Ok(Json(checked))
@@ -66,7 +75,10 @@ pub async fn link(
 }
 
 fn directory(api: &AdminApi) -> Result<&LdapService> {
-    let missing = || AdminError::conflict("this server has no directory: set `ldap.servers` (docs/ldap.md)");
+    let missing = || {
+        AdminError::conflict("this server has no directory: set `ldap.servers` (docs/ldap.md)")
+            .because(Reason::NoDirectory)
+    };
     api.services.ldap.as_ref().ok_or_else(missing)
 }
 

@@ -5,8 +5,9 @@ use axum::extract::{Path, State};
 use bytes::Bytes;
 use onggi_cluster::metadata::mail::{MailLanguage, RefusedMail};
 use onggi_cluster::metadata::names::check_user_name;
+use onggi_formats::reason::Reason;
 use onggi_services::accounts::identity::NewUser;
-use onggi_services::mail::{Invitation, MailAddress};
+use onggi_services::mail::{Invitation, MailAddress, diagnose};
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
@@ -26,11 +27,16 @@ pub fn subject() -> Subject {
 #[utoipa::path(get, path = "/mail", operation_id = "get_mail_status", responses((status = 200, body = MailStatus)))]
 pub async fn status(State(api): State<AdminApi>) -> Result<Json<MailStatus>> {
     let status = api.services.mail.status().await?;
-    let shown = |refusal: RefusedMail| MailRefusal { time_ms: refusal.time_ms, problem: refusal.problem };
+    let shown = |refusal: RefusedMail| MailRefusal {
+        time_ms: refusal.time_ms,
+        problem_detail: Some(diagnose(&refusal.problem)),
+        problem: refusal.problem,
+    };
     Ok(Json(MailStatus {
         server: status.server,
         waiting: status.waiting,
         late_seconds: status.late_seconds,
+        problem_detail: status.problem.as_deref().map(diagnose),
         problem: status.problem,
         sent: status.state.sent,
         refused: status.state.refused,
@@ -47,7 +53,9 @@ pub async fn send_test(State(api): State<AdminApi>, body: Bytes) -> Result<Json<
     let Addressee { address } = wire::parse(&body)?;
     let address = parse(&address.unwrap_or_default())?;
     let sent = api.services.mail.send_test(&address).await;
-    sent.map_err(|why| AdminError::conflict(&format!("the mail was not sent: {why}")))?;
+    sent.map_err(|cause| {
+        AdminError::conflict(&format!("the mail was not sent: {cause}")).because(Reason::MailNotSent { cause })
+    })?;
     Ok(Json(MailRecipient { address: Some(address.text()) }))
 }
 
@@ -60,11 +68,13 @@ pub async fn invite(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Inv
     let Invite { address, name, admin, quota_bytes, language } = wire::parse(&body)?;
     let address = parse(&address)?;
     let name = name.map_or_else(|| address.text(), |name| name.trim().to_owned());
-    check_user_name(&name).map_err(AdminError::invalid)?;
+    check_user_name(&name)?;
     let language = match language.as_deref() {
         None | Some("en") => MailLanguage::English,
         Some("ko") => MailLanguage::Korean,
-        Some(_) => return Err(AdminError::invalid("`language` must be `en` or `ko`".into())),
+        Some(_) => {
+            return Err(AdminError::invalid("`language` must be `en` or `ko`".into()).because(Reason::UnknownLanguage));
+        }
     };
     let invitation = Invitation { user: NewUser { name, admin, quota_bytes }, address, language };
     let (name, link) = api.services.mail.invite(invitation).await?;
@@ -102,5 +112,5 @@ pub async fn set_address(
 }
 
 fn parse(text: &str) -> Result<MailAddress> {
-    MailAddress::parse(text).map_err(|why| AdminError::invalid(why.to_owned()))
+    Ok(MailAddress::parse(text)?)
 }

@@ -11,6 +11,7 @@ use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_formats::reason::Reason;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::shares::{FolderMember, ShareError};
 use onggi_services::{CredentialCheck, Error, Principal};
@@ -51,7 +52,7 @@ pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Spa
     let name = name.trim();
     if check_user_name(name).is_err() {
         let rule = format!("the name of a space must have 1 to {USER_NAME_CHARACTERS} letters, digits or - _ . @ +");
-        return Err(AdminError::invalid(rule));
+        return Err(AdminError::invalid(rule).because(Reason::InvalidSpaceName { max: USER_NAME_CHARACTERS }));
     }
     api.services.shares.create_space(name, quota_bytes).await.map_err(share_error)?;
     tracing::info!(target: "onggi::audit", space = name, "a space was created");
@@ -105,7 +106,8 @@ pub async fn delete(
     let space = find(&api, &name).await?;
     let deleted = api.services.identity.delete_user(space.id, with_files).await;
     if matches!(deleted, Err(Error::Refused(Refusal::UserOwnsBuckets))) {
-        return Err(AdminError::conflict("the space has files: add `--with-files` to delete them with it"));
+        return Err(AdminError::conflict("the space has files: add `--with-files` to delete them with it")
+            .because(Reason::SpaceNotEmpty));
     }
     deleted?;
     Ok(StatusCode::NO_CONTENT)
@@ -196,7 +198,11 @@ pub async fn remove_team(
 }
 
 async fn find(api: &AdminApi, name: &str) -> Result<UserRecord> {
-    api.services.shares.space_by_name(name).await?.ok_or_else(|| AdminError::not_found("such space"))
+    api.services
+        .shares
+        .space_by_name(name)
+        .await?
+        .ok_or_else(|| AdminError::not_found("such space").because(Reason::NoSuchSpace))
 }
 
 /// Returns an actor for the space. The services only accept requests from owners, so an admin sets members in the name
@@ -225,12 +231,15 @@ fn member_message(FolderMember { user, is_team, member, .. }: FolderMember) -> S
 
 fn share_error(error: ShareError) -> AdminError {
     match error {
-        ShareError::Service(Error::Refused(Refusal::NotAMember)) => AdminError::not_found("such member of the space"),
+        ShareError::Service(Error::Refused(Refusal::NotAMember)) => {
+            AdminError::not_found("such member of the space").because(Reason::NoSuchSpaceMember)
+        }
         ShareError::Service(Error::Refused(Refusal::UserExists)) => {
             AdminError::already_exists("there is already a user or space with this name")
+                .because(Reason::UserOrSpaceExists)
         }
         ShareError::Service(error) => error.into(),
         ShareError::Account(error) => error.into(),
-        error => AdminError::invalid(error.to_string()),
+        error => error.message().into(),
     }
 }

@@ -10,7 +10,7 @@ use onggi_services::Principal;
 use onggi_web_middleware::routes;
 
 use crate::AdminApi;
-use crate::error::{AdminError, Result};
+use crate::error::Result;
 use crate::message::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 use crate::operations::{Subject, wire};
 
@@ -30,7 +30,7 @@ pub fn subject() -> Subject {
 pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Team>> {
     let CreateTeam { name } = wire::parse(&body)?;
     let name = name.trim();
-    check_team_name(name).map_err(AdminError::invalid)?;
+    check_team_name(name)?;
     api.services.teams.create(name).await?;
     let team = api.services.teams.by_name(name).await?;
     tracing::info!(target: "onggi::audit", team = team.name.as_str(), "a team was created");

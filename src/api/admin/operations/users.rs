@@ -5,6 +5,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::metadata::names::check_user_name;
+use onggi_formats::reason::{Message, Reason};
 use onggi_web_middleware::routes;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -31,7 +32,7 @@ pub fn subject() -> Subject {
 pub async fn create_user(State(api): State<AdminApi>, body: Bytes) -> Result<Json<User>> {
     let CreateUser { name, admin, quota_bytes, password } = wire::parse(&body)?;
     let name = name.trim().to_owned();
-    check_user_name(&name).map_err(AdminError::invalid)?;
+    check_user_name(&name)?;
     let password = password.map(Secret::new);
     if let Some(password) = &password {
         check_password(&name, password)?;
@@ -113,22 +114,24 @@ pub async fn hand_over(
     let HandOver { to } = wire::parse(&body)?;
     check_not_self(&principal, &name)?;
     let now = api.services.handovers.hand_over(&name, &to).await?;
-    let (done, problem) = match now.end {
+    let (done, problem_detail) = match now.end {
         None => (false, None),
         Some(HandoverEnd::Done) => (true, None),
         Some(HandoverEnd::Failed { why }) => (false, Some(why)),
     };
+    let problem = problem_detail.as_ref().map(Message::to_string);
     let files = now.files;
     let files_done = now.files_done;
     let bytes = now.bytes;
     let bytes_done = now.bytes_done;
-    Ok(Json(Handover { folder: now.folder, files, files_done, bytes, bytes_done, done, problem }))
+    Ok(Json(Handover { folder: now.folder, files, files_done, bytes, bytes_done, done, problem, problem_detail }))
 }
 
 /// Prevents admins from deleting the account that they are signed in with.
 fn check_not_self(principal: &Principal, name: &str) -> Result<()> {
     if principal.name == name {
-        Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files"))
+        Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files")
+            .because(Reason::SignedInAsUser))
     } else {
         Ok(())
     }

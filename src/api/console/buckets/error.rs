@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use onggi_drive::error::DriveError;
+use onggi_formats::reason::Message;
 use onggi_s3::error::{ErrorCode, S3Error};
 use onggi_s3::service_error::OperationError;
 use onggi_services::Error;
@@ -49,7 +50,9 @@ impl From<S3Error> for BucketError {
             status if status.is_server_error() => "internal",
             _ => "invalid",
         };
-        Self(DriveError::new(status, code, error.message))
+        let reason = error.fields.into_iter().find(|(name, _)| *name == S3Error::REASON_FIELD).map(|(_, code)| code);
+        let message = Message { text: error.message.into_owned(), reason, ..Message::default() };
+        Self(DriveError::new(status, code, message))
     }
 }
 

@@ -23,6 +23,7 @@ use onggi_drive::request::{Document, Origin};
 use onggi_drive::{file_metadata, text_form};
 use onggi_formats::http::etag;
 use onggi_formats::percent::segment;
+use onggi_formats::reason::Message;
 use onggi_s3::authorize;
 use onggi_s3::bucket::{logging, versioning};
 use onggi_s3::listing::ENTRIES_MAX;
@@ -355,6 +356,8 @@ struct DeletedObject {
     mark: Option<String>,
     /// Why the object was not deleted.
     error: Option<String>,
+    /// The `error` with its reason, by which the page translates it.
+    error_detail: Option<Message>,
 }
 
 /// Delete objects, or versions of them
@@ -381,8 +384,13 @@ pub async fn delete(
     let outcomes = delete_entries(api.services(), actor, &bucket, &entries, false).await?;
     let results = entries.into_iter().zip(outcomes).map(|(DeleteEntry { key, .. }, outcome)| {
         match outcome.map_err(BucketError::from) {
-            Ok(deleted) => DeletedObject { key, mark: deleted.delete_marker_version_id, error: None },
-            Err(error) => DeletedObject { key, mark: None, error: Some(error.0.message) },
+            Ok(deleted) => {
+                DeletedObject { key, mark: deleted.delete_marker_version_id, error: None, error_detail: None }
+            }
+            Err(BucketError(error)) => {
+                let detail = Message::from_fields(&error.message, &error.fields.into());
+                DeletedObject { key, mark: None, error: Some(error.message), error_detail: Some(detail) }
+            }
         }
     });
     Ok(Json(DeletedMany { results: results.collect() }))
@@ -524,11 +532,7 @@ pub async fn link(
     let signed = api.drive.presigner().download(&base, &key, &object, version, now, life);
     let url = signed.map_err(|error| {
         tracing::error!(%error, "cannot presign the URL of an object");
-        DriveError::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "internal",
-            "an internal error occurred: see the server's log",
-        )
+        DriveError::internal()
     })?;
     Ok(Json(LinkJson { url }))
 }

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_formats::reason::Reason;
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::comments::{Comment, SavedComment};
@@ -191,7 +192,7 @@ pub async fn suggest(
     Document(asked): Document<SuggestMentions>,
 ) -> Result<Json<SuggestedMentions>> {
     if asked.query.is_empty() {
-        return Err(DriveError::invalid("`query` must have the beginning of a name"));
+        return Err(DriveError::invalid(Reason::NamePrefixEmpty.message("`query` must have the beginning of a name")));
     }
     name::QUERY.check(&asked.query).map_err(Error::DriveText)?;
     let at = asked.file.at()?;

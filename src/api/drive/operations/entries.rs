@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::metadata::tree::MemberRole;
+use onggi_formats::reason::Reason;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -154,7 +155,9 @@ pub struct TrashNumber(String);
 
 impl TrashNumber {
     fn seq(self) -> Result<u64> {
-        self.0.parse().map_err(|_| DriveError::not_found("there is no such item in the trash"))
+        self.0
+            .parse()
+            .map_err(|_| DriveError::not_found(Reason::NoSuchTrashItem.message("there is no such item in the trash")))
     }
 }
 

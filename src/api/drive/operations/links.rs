@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use onggi_cluster::id::LinkId;
 use onggi_cluster::metadata::tree::LinkRole;
+use onggi_formats::reason::Reason;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
@@ -167,7 +168,12 @@ pub async fn revoke(
 
 impl Terms {
     fn into_link_terms(self) -> Result<LinkTerms> {
-        let no_time = || DriveError::invalid("`expires` must be a time like 2026-11-22T20:00:00Z");
+        let no_time = || {
+            DriveError::invalid(
+                Reason::InvalidExpiry { example: "2026-11-22T20:00:00Z" }
+                    .message("`expires` must be a time like 2026-11-22T20:00:00Z"),
+            )
+        };
         let expires_ms = match self.expires {
             Some(Some(text)) => Some(Some(text_form::parse_time(&text).ok_or_else(no_time)?)),
             said => said.map(|_| None),

@@ -8,6 +8,7 @@ use axum::extract::State;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_formats::reason::Reason;
 use onggi_services::drive::name;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -210,7 +211,7 @@ pub async fn suggest(
     Document(asked): Document<SuggestUsers>,
 ) -> Result<Json<SuggestedUsers>> {
     if asked.query.is_empty() {
-        return Err(DriveError::invalid("`query` must have the beginning of a name"));
+        return Err(DriveError::invalid(Reason::NamePrefixEmpty.message("`query` must have the beginning of a name")));
     }
     let users = if api.suggests_users() { api.shares().suggest(&actor, &asked.query).await? } else { Vec::new() };
     let teams = if api.suggests_users() { api.shares().suggest_teams(&asked.query).await? } else { Vec::new() };

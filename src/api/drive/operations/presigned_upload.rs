@@ -234,11 +234,7 @@ fn upload_json(
             let part = PartAddress { bucket, key: &upload.key, upload: upload.upload.clone(), number };
             let url = api.presigner().upload_part(base, &key, &part, now, ADDRESS_LIFE).map_err(|error| {
                 tracing::error!(%error, "cannot presign the URL of a part");
-                DriveError::new(
-                    StatusCode::INTERNAL_SERVER_ERROR,
-                    "internal",
-                    "an internal error occurred: see the server's log",
-                )
+                DriveError::internal()
             })?;
             Ok(MissingJson { number, size: upload.size_of(number), url })
         })

@@ -5,6 +5,7 @@ use axum::extract::State;
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::tree::DeviceDeletes;
 use onggi_cluster::metadata::tree::command::{At, RewindCursor, RewindStage};
+use onggi_formats::reason::Reason;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -63,8 +64,12 @@ pub async fn rewind(
         EntryReference { path: None, id: None } => At::Entry(EntryId::ROOT),
         reference => reference.at()?,
     };
-    let to_ms = text_form::parse_time(&asked.to)
-        .ok_or_else(|| DriveError::invalid("`to` must be a time like 2026-11-22T20:00:00Z"))?;
+    let to_ms = text_form::parse_time(&asked.to).ok_or_else(|| {
+        DriveError::invalid(
+            Reason::InvalidRewindTime { example: "2026-11-22T20:00:00Z" }
+                .message("`to` must be a time like 2026-11-22T20:00:00Z"),
+        )
+    })?;
     let from = match asked.cursor.as_deref() {
         Some(cursor) => {
             parse_cursor(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not valid for a rewind"))?

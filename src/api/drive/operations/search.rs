@@ -5,6 +5,7 @@ pub mod contents;
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::metadata::tree::EntryRecord;
+use onggi_formats::reason::Reason;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -76,7 +77,7 @@ pub async fn search(
     let from = time(asked.modified_from)?;
     let before = time(asked.modified_before)?;
     if asked.query.trim().is_empty() && asked.kinds.is_empty() && from.or(before).is_none() {
-        return Err(DriveError::invalid("`query` must have one or more words"));
+        return Err(DriveError::invalid(Reason::QueryEmpty.message("`query` must have one or more words")));
     }
     let fits = condition(asked.kinds, from, before);
     let limit = asked.limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
@@ -99,7 +100,12 @@ fn condition(mut kinds: Vec<Kind>, from: Option<u64>, before: Option<u64>) -> im
 }
 
 fn time(text: Option<String>) -> Result<Option<u64>> {
-    let no_time = || DriveError::invalid("`modified_from` and `modified_before` are times like 2026-11-22T20:00:00Z");
+    let no_time = || {
+        DriveError::invalid(
+            Reason::InvalidModifiedTime
+                .message("`modified_from` and `modified_before` are times like 2026-11-22T20:00:00Z"),
+        )
+    };
     text.map(|text| text_form::parse_time(&text).ok_or_else(no_time)).transpose()
 }
 

@@ -86,7 +86,7 @@ pub async fn shared_thumbnail(
     let access = authorize_visitor(&api, &token, &headers).await?;
     let SharedPath { path } = request::query(&uri)?;
     if access.link.downloads_max.is_some() {
-        return Err(ShareError::Denied("a link with a limit of downloads has no thumbnails").into());
+        return Err(ShareError::Denied("a link with a limit of downloads has no thumbnails".into()).into());
     }
     let file = api.shares().file(&access, name::tree_path(&path)?, false).await?;
     respond_with_size(&api, access.owner(), &file, &uri, &headers).await

@@ -101,7 +101,7 @@ impl Scan<'_> {
                     pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다").to_owned(),
                 ),
                 Some(Err(rule)) => {
-                    self.mark_unsyncable(&path, language::current().refusal(rule.code(), &rule.to_string()))
+                    self.mark_unsyncable(&path, language::current().refusal("name_invalid", &rule.message()))
                 }
                 Some(Ok(_)) => by_key.entry(key(&path)).or_default().push((path, entry)),
             }

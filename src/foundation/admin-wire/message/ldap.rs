@@ -1,5 +1,6 @@
 //! Messages about the LDAP directory.
 
+use onggi_formats::reason::Message;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -46,6 +47,9 @@ pub struct CheckedLdap {
     /// Why the search for the person failed, or null.
     #[schema(required)]
     pub problem: Option<String>,
+    /// The `problem` with its reason, by which clients translate it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_detail: Option<Message>,
 }
 
 /// One server of the directory.
@@ -55,6 +59,9 @@ pub struct LdapServer {
     /// Why the server cannot be used, or null if it works.
     #[schema(required)]
     pub problem: Option<String>,
+    /// The `problem` with its reason, by which clients translate it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_detail: Option<Message>,
 }
 
 /// A person in the directory.

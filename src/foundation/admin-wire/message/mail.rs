@@ -1,5 +1,6 @@
 //! Messages about mail: the outbox, invitations and addresses.
 
+use onggi_formats::reason::Message;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,6 +19,9 @@ pub struct MailStatus {
     /// Why mail is waiting, or null.
     #[schema(required)]
     pub problem: Option<String>,
+    /// The `problem` with its reason, by which clients translate it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_detail: Option<Message>,
     /// The number of mails that were sent.
     pub sent: u64,
     /// The number of mails that the mail server refused.
@@ -32,6 +36,9 @@ pub struct MailRefusal {
     pub time_ms: u64,
     /// The recipient's address, and the mail server's response.
     pub problem: String,
+    /// The `problem` with its reason, by which clients translate it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_detail: Option<Message>,
 }
 
 /// The mail address to use.

@@ -376,6 +376,8 @@ pub enum PolicyFault {
     /// The document uses a feature that Amazon S3 would enforce, but Onggi does not.
     #[error("{0}")]
     NotEnforced(Cow<'static, str>),
+    #[error("Invalid principal in policy: there is no such team")]
+    NoSuchTeam,
     /// The owner blocked public policies.
     #[error("public policies are prevented by the BlockPublicPolicy setting of the bucket")]
     Public,

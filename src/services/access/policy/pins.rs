@@ -98,7 +98,7 @@ pub fn pin(view: &dyn MetadataView, document: &str) -> onggi_cluster::Result<Res
             // The name is validated, because another spelling of it could contain a line break.
             match teams::find(view, name)? {
                 Some(team) if check_team_name(name).is_ok() => pins += &format!("{arn} {}\n", team.id.0),
-                _ => return Ok(Err(PolicyFault::malformed("Invalid principal in policy: there is no such team"))),
+                _ => return Ok(Err(PolicyFault::NoSuchTeam)),
             }
         }
         let Some((account, name)) = stored_name(&arn) else { continue };

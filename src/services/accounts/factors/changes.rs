@@ -13,6 +13,7 @@ use onggi_cluster::metadata::account::factor::{
 use onggi_cluster::metadata::account::{self, SetPassword, UserRecord, iam};
 use onggi_factors::passkey::{Passkey, Site};
 use onggi_factors::totp;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
@@ -156,7 +157,11 @@ impl AccountService {
         match action {
             FactorAction::AddAuthenticator { otp } => {
                 let used_step = totp::matching_step(&ticket.secret, &normalize_code(otp.expose()), fresh::unix_ms())
-                    .ok_or(AccountError::Invalid("the code does not match: check the clock of the device"))?;
+                    .ok_or_else(|| {
+                        AccountError::Invalid(
+                            Reason::CodeMismatch.message("the code does not match: check the clock of the device"),
+                        )
+                    })?;
                 let sealed_secret = self.seals.seal_secret(&secret_name(user.id), &ticket.secret)?;
                 let app = AuthenticatorApp { sealed_secret, used_step, forgiven_ms: 0 };
                 Ok((FactorEdit::SetAuthenticator(Some(app)), "add authenticator app"))
@@ -164,7 +169,7 @@ impl AccountService {
             FactorAction::AddPasskey { name, answer } => {
                 let passkey = new_passkey(ticket, user, &name, &answer)?;
                 if record.passkeys.iter().any(|known| known.id == passkey.id) {
-                    return Err(AccountError::Invalid("this passkey was added before"));
+                    return Err(AccountError::Invalid(Reason::PasskeyExists.message("this passkey was added before")));
                 }
                 Ok((FactorEdit::AddPasskey(passkey), "add passkey"))
             }
@@ -175,15 +180,18 @@ impl AccountService {
                 Ok((FactorEdit::RemovePasskey { id }, "remove passkey"))
             }
             FactorAction::NewRecoveryCodes if record.has_factor() => Ok((FactorEdit::Keep, "new recovery codes")),
-            _ => Err(AccountError::Invalid("there is no such second factor")),
+            _ => Err(AccountError::Invalid(Reason::NoSuchSecondFactor.message("there is no such second factor"))),
         }
     }
 
     /// Replaces a password that is also the secret of an access key. Returns the new value of `sign_ins`.
     async fn replace_key_password(&self, user: &UserRecord, new: Option<Secret>, sign_ins: u64) -> Result<u64> {
         self.require_local_password(user.id).await?;
-        let refused =
-            || AccountError::PasswordRule("the password is the secret of an access key: choose another one".into());
+        let refused = || {
+            AccountError::PasswordRule(
+                Reason::PasswordIsSecretKey.message("the password is the secret of an access key: choose another one"),
+            )
+        };
         let new = new.ok_or_else(refused)?;
         check_password(&user.name, &new)?;
         if self.is_secret_of_key(user.id, &new).await? {
@@ -212,13 +220,16 @@ impl AccountService {
 fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> Result<StoredPasskey> {
     let name = sanitize_name(name);
     if name.is_empty() {
-        return Err(AccountError::Invalid("a passkey needs a name, by which you can find it to remove it"));
+        return Err(AccountError::Invalid(
+            Reason::PasskeyNeedsName.message("a passkey needs a name, by which you can find it to remove it"),
+        ));
     }
-    let site = Site::from_origin(&ticket.origin)
-        .ok_or(AccountError::Invalid("passkeys need a host name, not an IP address"))?;
+    let site = Site::from_origin(&ticket.origin).ok_or_else(|| {
+        AccountError::Invalid(Reason::PasskeyNeedsHostName.message("passkeys need a host name, not an IP address"))
+    })?;
     let made = site.register(&user_handle(user), &ticket.challenge, answer).map_err(|problem| {
         tracing::info!(?problem, "a new passkey was refused");
-        AccountError::Invalid("the passkey could not be verified")
+        AccountError::Invalid(Reason::PasskeyNotVerified.message("the passkey could not be verified"))
     })?;
     let Passkey { id, public_key, algorithm, counter, is_backup_eligible } = made;
     let origin = site.origin().to_owned();

@@ -5,6 +5,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::PersonChange;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 
 use crate::access::credential_check::CredentialCheck;
@@ -23,13 +24,19 @@ impl AccountService {
         name: &str,
     ) -> Result<Profile> {
         if user.id == UserId::ROOT {
-            return Err(AccountError::Invalid("root cannot be linked to the directory"));
+            return Err(AccountError::Invalid(
+                Reason::RootCannotBeLinked.message("root cannot be linked to the directory"),
+            ));
         }
         self.metadata.require_level(Level(4)).await?;
         let profile = ldap.look_up(name).await.map_err(unavailable)?;
-        let profile = profile.ok_or(AccountError::Invalid("the directory has nobody with this name"))?;
+        let profile = profile.ok_or_else(|| {
+            AccountError::Invalid(Reason::NoSuchPerson.message("the directory has nobody with this name"))
+        })?;
         if ldap.user_of(&profile).await?.is_some_and(|holder| holder != user.id) {
-            return Err(AccountError::Invalid("this person has another user already: delete that user first"));
+            return Err(AccountError::Invalid(
+                Reason::PersonHasUser.message("this person has another user already: delete that user first"),
+            ));
         }
         let change = PersonChange::LinkSubject { user: user.id, subject: profile.subject() };
         self.commit_system(SystemChange::ChangePerson(change)).await?;

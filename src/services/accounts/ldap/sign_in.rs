@@ -11,6 +11,7 @@ use onggi_cluster::metadata::account::{SetPassword, UserRecord};
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 use tokio::time::timeout;
 
@@ -19,8 +20,6 @@ use crate::accounts::identity::IdentityService;
 use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current};
 use crate::accounts::{AccountError, AccountService, Result, SignIn, user_name};
 use crate::{CredentialCheck, Error, KeyPair};
-
-const NAME_TAKEN: &str = "somebody else has your name here: ask an operator";
 
 pub(in crate::accounts) enum DirectoryPasswordCheck {
     /// The stored password decides.
@@ -50,7 +49,9 @@ impl AccountService {
 
     pub(in crate::accounts) async fn require_local_password(&self, user: UserId) -> Result<()> {
         if self.is_directory_user(user).await? {
-            Err(AccountError::PasswordRule("the directory has this password: change it there".into()))
+            Err(AccountError::PasswordRule(
+                Reason::PasswordInDirectory.message("the directory has this password: change it there"),
+            ))
         } else {
             Ok(())
         }
@@ -100,7 +101,8 @@ impl AccountService {
     }
 
     async fn prove_ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
-        let ldap = self.ldap.as_ref().ok_or(AccountError::Denied("this server has no LDAP directory"))?;
+        let ldap =
+            self.ldap.as_ref().ok_or_else(|| AccountError::Denied("this server has no LDAP directory".into()))?;
         let attempt = self.failures.begin(&sign_in.user, sign_in.address, Instant::now()).map_err(too_many_attempts)?;
         let bound = self.bind_as_named(ldap, sign_in).await;
         // An error is not a wrong password.
@@ -116,7 +118,7 @@ impl AccountService {
         // Only now is the user known: they may be new or adopted, or have another name than the typed one.
         if self.needs_second_factor(user.id).await? {
             return Err(AccountError::Denied(
-                "you need a second factor, which this call cannot take: use an access key",
+                "you need a second factor, which this call cannot take: use an access key".into(),
             ));
         }
         if let Some((_, groups)) = &links
@@ -176,7 +178,11 @@ impl AccountService {
         let admin = match profile.verdict {
             Verdict::In { .. } => profile.admin(),
             Verdict::Locked => return Err(AccountError::Disabled),
-            Verdict::NotAllowed => return Err(AccountError::Denied("you are in no group that may use this server")),
+            Verdict::NotAllowed => {
+                return Err(AccountError::Denied(
+                    Reason::NoAllowedGroup.message("you are in no group that may use this server"),
+                ));
+            }
         };
         let user = match ldap.record_of(&profile.person).await? {
             Some(record) => {
@@ -201,7 +207,10 @@ impl AccountService {
     /// The password is invalidated first, so that repeating an interrupted sign-in completes it.
     async fn prepare_name(&self, ldap: &LdapService, name: &str) -> Result<String> {
         if check_user_name(name).is_err() {
-            return Err(AccountError::Denied("your name in the directory is not a valid user name: ask an operator"));
+            return Err(AccountError::Denied(
+                Reason::InvalidDirectoryName
+                    .message("your name in the directory is not a valid user name: ask an operator"),
+            ));
         }
         // Older releases would mistake the person for a user of single sign-on.
         self.metadata.require_level(Level(3)).await?;
@@ -211,7 +220,7 @@ impl AccountService {
         });
         let user = match read.await? {
             (Some(user), _) => user,
-            (None, true) => return Err(AccountError::Denied(NAME_TAKEN)),
+            (None, true) => return Err(name_taken()),
             (None, false) => return Ok(name.to_owned()),
         };
         if ldap.config().adopt_users && user.id != UserId::ROOT && ldap.record_of_user(Some(user.id)).await?.is_none() {
@@ -246,7 +255,7 @@ impl AccountService {
         match self.commit_system(SystemChange::ChangePerson(change)).await {
             Ok(Outcome::UserCreated { user }) => Ok(user),
             Ok(outcome) => Err(Error::unexpected(outcome).into()),
-            Err(AccountError::Service(Error::Refused(Refusal::UserExists))) => Err(AccountError::Denied(NAME_TAKEN)),
+            Err(AccountError::Service(Error::Refused(Refusal::UserExists))) => Err(name_taken()),
             Err(error) => Err(error),
         }
     }
@@ -259,14 +268,14 @@ async fn iam_group_links(
     profile: &Profile,
 ) -> Result<(UserId, Vec<String>)> {
     let account = match identity.user_by_name(account).await {
-        Err(Error::Refused(_)) => return Err(AccountError::Denied("`ldap.account` names no user")),
+        Err(Error::Refused(_)) => return Err(AccountError::Denied("`ldap.account` names no user".into())),
         account => account?.id,
     };
     let names = profile.groups.clone();
     let groups = ldap.metadata.read_system(move |view| groups_named(view, account, &names)).await?;
     let links = identity.links_with_policies(account, groups).await?;
     if links.is_empty() {
-        Err(AccountError::Denied("none of your groups is an IAM group with a policy"))
+        Err(AccountError::Denied("none of your groups is an IAM group with a policy".into()))
     } else {
         Ok((account, links))
     }
@@ -274,6 +283,10 @@ async fn iam_group_links(
 
 fn too_many_attempts(retry_after: std::time::Duration) -> AccountError {
     AccountError::TooManyAttempts { retry_after }
+}
+
+fn name_taken() -> AccountError {
+    AccountError::Denied(Reason::DirectoryNameTaken.message("somebody else has your name here: ask an operator"))
 }
 
 /// Converts a directory error to `Unavailable`. The cause is only logged, because the caller is not authenticated.

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, StatusCode};
 use onggi_config::setting::{SafeUrl, Setting};
+use onggi_formats::reason::{Message, Reason};
 use onggi_outbound::{JsonClient, quoted, read_secret};
 use serde::Deserialize;
 use serde_json::Value;
@@ -32,7 +33,7 @@ pub(super) struct Provider {
     token_file: Option<PathBuf>,
     known: parking_lot::Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
     /// The lock is held during a fetch. It holds the time at which the last fetch ended, and its error.
-    fetching: tokio::sync::Mutex<Option<(Instant, Option<String>)>>,
+    fetching: tokio::sync::Mutex<Option<(Instant, Option<Message>)>>,
 }
 
 #[derive(Deserialize)]
@@ -84,7 +85,11 @@ impl Provider {
         if last.as_ref().is_none_or(|(ended, _)| ended.elapsed() >= FETCH_PAUSE) {
             let fetched = self.fetch().await.map(|new| *self.known.lock() = Some((Instant::now(), Arc::new(new))));
             if let Err(why) = &fetched {
-                tracing::warn!(issuer = self.issuer, why, "cannot read the description of the identity provider");
+                tracing::warn!(
+                    issuer = self.issuer,
+                    why = why.text,
+                    "cannot read the description of the identity provider"
+                );
             }
             *last = Some((Instant::now(), fetched.err()));
         }
@@ -92,37 +97,44 @@ impl Provider {
         self.cached().ok_or_else(|| SignOnError::Unreachable(why()))
     }
 
-    async fn fetch(&self) -> Result<ProviderMetadata, String> {
+    async fn fetch(&self) -> Result<ProviderMetadata, Message> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let token = match &self.token_file {
             Some(path) => Some(Secret::new(read_secret(path).await?)),
             None => None,
         };
-        let mut description: ProviderMetadata = serde_json::from_value(self.get(&url, token.as_ref()).await?)
-            .map_err(|error| format!("{url} is no description of a provider: {}", quoted(&error.to_string())))?;
+        let document = self.get(&url, token.as_ref()).await?;
+        let mut description: ProviderMetadata = serde_json::from_value(document).map_err(|error| {
+            let cause = quoted(&error.to_string());
+            let text = format!("{url} is no description of a provider: {cause}");
+            Reason::InvalidProviderMetadata { url, cause }.message(text)
+        })?;
         if description.issuer != self.issuer {
-            return Err(format!(
-                "it calls itself `{}`, which the setting must be exactly",
-                quoted(&description.issuer)
-            ));
+            let issuer = quoted(&description.issuer);
+            let text = format!("it calls itself `{issuer}`, which the setting must be exactly");
+            return Err(Reason::ProviderIssuerMismatch { issuer }.message(text));
         }
         let ProviderMetadata { authorization_endpoint, token_endpoint, userinfo_endpoint, jwks_uri, .. } = &description;
         for url in [authorization_endpoint, token_endpoint, userinfo_endpoint].into_iter().flatten().chain([jwks_uri]) {
-            SafeUrl::parse(url).map_err(|why| format!("it names `{}`: {why}", quoted(url)))?;
+            SafeUrl::parse(url).map_err(|cause| {
+                let url = quoted(url);
+                let text = format!("it names `{url}`: {cause}");
+                Reason::UnsafeProviderUrl { url, cause }.message(text)
+            })?;
         }
         let keys = self.get(jwks_uri, token.as_ref()).await?;
         description.keys = keys["keys"].as_array().into_iter().flatten().take(KEYS_MAX).cloned().collect();
         Ok(description)
     }
 
-    async fn get(&self, url: &str, bearer: Option<&Secret>) -> Result<Value, String> {
+    async fn get(&self, url: &str, bearer: Option<&Secret>) -> Result<Value, Message> {
         let mut head = Request::get(url);
         if let Some(bearer) = bearer {
             head = head.header(AUTHORIZATION, format!("Bearer {}", bearer.expose()));
         }
         match self.http.call(head, String::new()).await? {
             (StatusCode::OK, document) => Ok(document),
-            (status, _) => Err(format!("{} responded with {status}", quoted(url))),
+            (status, _) => Err(format!("{} responded with {status}", quoted(url)).into()),
         }
     }
 
@@ -150,7 +162,9 @@ impl Provider {
         if claims.subject() == subject {
             Ok(Some(claims))
         } else {
-            Err(SignOnError::Invalid("the provider describes another person than the token"))
+            Err(SignOnError::Invalid(
+                Reason::UserInfoMismatch.message("the provider describes another person than the token"),
+            ))
         }
     }
 
@@ -160,7 +174,7 @@ impl Provider {
         let url = description
             .token_endpoint
             .as_ref()
-            .ok_or_else(|| SignOnError::Unreachable("it issues no tokens".into()))?;
+            .ok_or_else(|| SignOnError::Unreachable(Reason::NoTokenEndpoint.message("it issues no tokens")))?;
         let mut head = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let secret = match client.secret_file {
             Some(path) => Some(read_secret(path).await.map_err(SignOnError::Unreachable)?),
@@ -179,7 +193,7 @@ impl Provider {
             None => fields.push(("client_id", client.id)),
         }
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let (status, answer) = self.http.call(head, form).await.map_err(SignOnError::Unreachable)?;
+        let (status, answer) = self.http.call(head, form).await.map_err(|why| SignOnError::Unreachable(why.into()))?;
         let text = |name: &str| answer[name].as_str();
         match text("error") {
             None if status == StatusCode::OK => Ok(IssuedTokens {
@@ -190,7 +204,9 @@ impl Provider {
             // Other errors are about this cluster or the provider, and must not lock everybody out.
             Some("invalid_grant") => Err(SignOnError::Ended),
             error => {
-                Err(SignOnError::Unreachable(format!("it responded with {status} {}", quoted(error.unwrap_or("")))))
+                let response = format!("{status} {}", quoted(error.unwrap_or("")));
+                let text = format!("it responded with {response}");
+                Err(SignOnError::Unreachable(Reason::TokenEndpointFailed { response }.message(text)))
             }
         }
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_cluster::metadata::object::Pairs;
+use onggi_formats::reason::Reason;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::Value;
 
@@ -56,7 +57,7 @@ impl<'a> Token<'a> {
             let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
             Some(Self { signed, signature, header: object(header)?, claims: Claims(object(claims)?) })
         };
-        parse().ok_or(SignOnError::Invalid("it is not a signed JSON Web Token"))
+        parse().ok_or_else(|| SignOnError::Invalid(Reason::TokenMalformed.message("it is not a signed JSON Web Token")))
     }
 
     /// Returns the issuer that the token claims, which is not verified yet.
@@ -102,19 +103,28 @@ impl<'a> Token<'a> {
         expected: &TokenRequirements<'_>,
     ) -> Result<(Claims, String), SignOnError> {
         if !self.is_signed_by(keys) {
-            return Err(SignOnError::Invalid("no RS or ES key of the provider has signed it"));
+            return Err(SignOnError::Invalid(
+                Reason::TokenSignatureInvalid.message("no RS or ES key of the provider has signed it"),
+            ));
         }
         let claims = self.claims;
         if claims.text("iss") != Some(expected.issuer) || claims.subject().is_empty() {
-            return Err(SignOnError::Invalid("it has another issuer, or no subject"));
+            return Err(SignOnError::Invalid(
+                Reason::TokenIssuerMismatch.message("it has another issuer, or no subject"),
+            ));
         }
         let audience = claims.texts("aud").into_iter().find(|audience| expected.audiences.contains(&audience.as_str()));
-        let audience = audience.ok_or(SignOnError::Invalid("it is for another audience"))?;
+        let audience = audience
+            .ok_or_else(|| SignOnError::Invalid(Reason::TokenAudienceMismatch.message("it is for another audience")))?;
         let (Some(issued_ms), Some(expires_ms)) = (claims.time_ms("iat"), claims.time_ms("exp")) else {
-            return Err(SignOnError::Invalid("it does not say when it was issued and when it expires"));
+            return Err(SignOnError::Invalid(
+                Reason::TokenWithoutTimes.message("it does not say when it was issued and when it expires"),
+            ));
         };
         if issued_ms.max(claims.time_ms("nbf").unwrap_or(0)) > expected.now_ms + GRACE_MS {
-            return Err(SignOnError::Invalid("it is not valid yet: check the clocks"));
+            return Err(SignOnError::Invalid(
+                Reason::TokenNotYetValid.message("it is not valid yet: check the clocks"),
+            ));
         }
         if expected.now_ms < expires_ms.saturating_add(GRACE_MS) {
             Ok((claims, audience))

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, try_join_all};
 use onggi_admission::ticket;
-use onggi_cluster::ErrorKind;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
@@ -179,8 +178,7 @@ impl ContentSearch {
             };
             run_blocking(find).await
         };
-        let late = || onggi_cluster::Error::new(ErrorKind::Unavailable, "the search index is busy, or its disk hangs");
-        timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| late())?
+        timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| crate::Error::SearchIndexBusy)?
     }
 
     /// Adds the context line to each hit, and drops files whose text turns out not to match.

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use onggi_cluster::id::UserId;
+use onggi_formats::reason::Reason;
 use parking_lot::Mutex;
 
 use crate::{Error, Result};
@@ -26,7 +27,9 @@ impl SearchLimiter {
         let mut counts = self.0.lock();
         let count = counts.entry(user).or_default();
         if *count >= SEARCHES_PER_USER_MAX {
-            return Err(Error::Busy("too many of your searches are in progress: send fewer at once"));
+            return Err(Error::Busy(
+                Reason::TooManySearches.message("too many of your searches are in progress: send fewer at once"),
+            ));
         }
         *count += 1;
         Ok(SearchGuard { searchers: self, user })

@@ -7,6 +7,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRecord, LinkRole, SessionKind, TreePath};
+use onggi_formats::reason::Reason;
 use subtle::ConstantTimeEq;
 
 use crate::drive::actor::Actor;
@@ -168,7 +169,7 @@ impl LinkAccess {
     fn require_read_access(&self) -> Result<()> {
         match self.link.role {
             LinkRole::View | LinkRole::Edit => Ok(()),
-            LinkRole::Drop => Err(ShareError::Denied("the link only allows uploads, and does not show files")),
+            LinkRole::Drop => Err(ShareError::Denied("the link only allows uploads, and does not show files".into())),
         }
     }
 }
@@ -243,7 +244,9 @@ struct UploadRule {
 impl UploadRule {
     fn for_link(access: &LinkAccess) -> Result<Self> {
         match access.link.role {
-            LinkRole::View => Err(ShareError::Denied("the link does not allow uploads")),
+            LinkRole::View => {
+                Err(ShareError::Denied(Reason::LinkForbidsUploads.message("the link does not allow uploads")))
+            }
             LinkRole::Edit => Ok(Self { mode: SessionMode::Overwrite, autorename: false }),
             LinkRole::Drop => Ok(Self { mode: SessionMode::Add, autorename: true }),
         }

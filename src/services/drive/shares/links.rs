@@ -6,6 +6,7 @@ use onggi_cluster::id::LinkId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, LinkUpdate};
 use onggi_cluster::metadata::tree::{Author, LinkRecord, LinkRole};
+use onggi_formats::reason::Reason;
 
 use super::ShareService;
 use crate::drive::actor::Actor;
@@ -46,7 +47,9 @@ impl ShareService {
     pub async fn create(&self, actor: &Actor, at: At, role: LinkRole, terms: LinkTerms) -> Result<OwnedLink> {
         let entry = self.drive.entry(actor, at).await?;
         if role == LinkRole::Drop && !entry.record.is_folder() {
-            return Err(ShareError::Invalid("files can only be uploaded to a folder"));
+            return Err(ShareError::Invalid(
+                Reason::UploadLinkToFile.message("files can only be uploaded to a folder"),
+            ));
         }
         let LinkUpdate { expires_ms, password, downloads_max } = self.validate_terms(terms).await?;
         let mut id = LinkId([0; 16]);
@@ -121,10 +124,12 @@ impl ShareService {
     async fn validate_terms(&self, terms: LinkTerms) -> Result<LinkUpdate> {
         let earliest_ms = fresh::unix_ms().saturating_sub(CLOCK_TOLERANCE.as_millis() as u64);
         if terms.expires_ms.flatten().is_some_and(|expires_ms| expires_ms < earliest_ms) {
-            return Err(ShareError::Invalid("the link would already have expired"));
+            return Err(ShareError::Invalid(Reason::LinkAlreadyExpired.message("the link would already have expired")));
         }
         if terms.downloads_max.flatten() == Some(0) {
-            return Err(ShareError::Invalid("a link must allow at least one download"));
+            return Err(ShareError::Invalid(
+                Reason::LinkWithoutDownloads.message("a link must allow at least one download"),
+            ));
         }
         let password = match terms.password {
             None => None,
@@ -137,7 +142,7 @@ impl ShareService {
     async fn hash(&self, password: Secret) -> Result<String> {
         LINK_PASSWORD.check(password.expose()).map_err(Error::from)?;
         if password.expose().is_empty() {
-            return Err(ShareError::Invalid("the password must not be empty"));
+            return Err(ShareError::Invalid(Reason::LinkPasswordEmpty.message("the password must not be empty")));
         }
         Ok(self.accounts.hash_password(password).await?.phc)
     }

@@ -14,6 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{MemberRecord, MemberRole};
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 
 use super::ShareService;
@@ -70,7 +71,7 @@ impl ShareService {
         }
         // A manager may change their own role, but a share with themselves could outlast it.
         if member.id == owner || (member.id == actor.user() && folder != EntryId::ROOT) {
-            return Err(ShareError::Invalid("you cannot share with yourself"));
+            return Err(ShareError::Invalid(Reason::ShareWithSelf.message("you cannot share with yourself")));
         }
         self.check_shareable(actor, folder, role).await?;
         let check = &actor.principal.credential_check;
@@ -169,7 +170,9 @@ impl ShareService {
         }
         match self.drive.remove_member(&actor, root.folder, who.principal.user).await {
             Err(Error::Refused(Refusal::NotAMember)) if self.enter(&who.principal, &who.device, root).await.is_ok() => {
-                return Err(ShareError::Denied("this is shared with a team of yours: only its owner can end that"));
+                return Err(ShareError::Denied(
+                    Reason::SharedWithTeam.message("this is shared with a team of yours: only its owner can end that"),
+                ));
             }
             left => left?,
         }

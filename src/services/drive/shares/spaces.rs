@@ -14,6 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::view::KeyRange;
+use onggi_formats::reason::Reason;
 use onggi_types::format::Level;
 
 use super::{Result, ShareError, ShareService};
@@ -29,7 +30,9 @@ impl ShareService {
     /// Creates a team space. The name must have passed `check_user_name`. The drive is created at its first use.
     pub async fn create_space(&self, name: &str, quota_bytes: Option<u64>) -> Result<()> {
         if name::entry_name(name).is_err() {
-            return Err(ShareError::Invalid("the name of a space must also be valid for a folder"));
+            return Err(ShareError::Invalid(
+                Reason::SpaceNameNotFolderName.message("the name of a space must also be valid for a folder"),
+            ));
         }
         self.metadata.require_level(Level(3)).await?;
         let typed = name.to_owned();
@@ -115,8 +118,12 @@ impl ShareService {
     pub(super) async fn check_shareable(&self, actor: &Actor, entry: EntryId, role: MemberRole) -> Result<()> {
         match (entry == EntryId::ROOT, role) {
             (true, _) if self.is_space(actor.principal.user).await? => Ok(()),
-            (true, _) => Err(ShareError::Invalid("share a folder, not the whole drive")),
-            (false, MemberRole::Manager) => Err(ShareError::Invalid("only a whole team space has managers")),
+            (true, _) => {
+                Err(ShareError::Invalid(Reason::ShareWholeDrive.message("share a folder, not the whole drive")))
+            }
+            (false, MemberRole::Manager) => {
+                Err(ShareError::Invalid(Reason::ManagerOfFolder.message("only a whole team space has managers")))
+            }
             (false, MemberRole::Viewer | MemberRole::Editor) => Ok(()),
         }
     }

@@ -10,6 +10,7 @@ use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
+use onggi_formats::reason::Reason;
 use onggi_storage_engine::jobs::count_panic;
 use onggi_types::format::Level;
 use tokio::time::{Instant, sleep};
@@ -323,7 +324,9 @@ impl TransferService {
                 && let Some(copy) = job.copy
                 && source.has_linked(copy).await?
             {
-                return Err(Error::Busy("a transfer into the drive has to end first"));
+                return Err(Error::Busy(
+                    Reason::IncomingTransfer.message("a transfer into the drive has to end first"),
+                ));
             }
         }
         Ok(())

@@ -5,6 +5,7 @@ use axum::extract::State;
 use onggi_cluster::id::LinkId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::LinkRole;
+use onggi_formats::reason::Reason;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -164,7 +165,12 @@ impl Settings {
         if is_narrower || (asks_password && self.link_password.is_none()) {
             return Err(refused_settings());
         }
-        let no_time = || DriveError::invalid("`expires` must be a time like 2026-11-22T20:00:00Z");
+        let no_time = || {
+            DriveError::invalid(
+                Reason::InvalidExpiry { example: "2026-11-22T20:00:00Z" }
+                    .message("`expires` must be a time like 2026-11-22T20:00:00Z"),
+            )
+        };
         let expires_ms = match self.expires {
             Some(text) => Some(Some(text_form::parse_time(&text).ok_or_else(no_time)?)),
             None => without_expiry.then_some(None),

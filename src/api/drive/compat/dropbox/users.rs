@@ -82,7 +82,7 @@ pub async fn revoke_token(
     OwnDrive(_): OwnDrive,
     headers: HeaderMap,
 ) -> Result<Json<Value>> {
-    let denied = || AuthError(AccountError::Denied("only an access token can revoke its own sign-in"));
+    let denied = || AuthError(AccountError::Denied("only an access token can revoke its own sign-in".into()));
     let token = auth::bearer(&headers).ok_or_else(denied).map_err(DriveError::from)?;
     api.accounts().revoke_token(token).await.map_err(|error| DriveError::from(AuthError(error)))?;
     Ok(Json(Value::Null))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
+use onggi_formats::reason::Reason;
 use onggi_services::drive::contents::Query;
 use onggi_services::drive::contents::lookup::{ContentSearchRequest, Hit, Rank};
 use onggi_services::drive::name::{QUERY, QUERY_WORDS};
@@ -77,7 +78,8 @@ pub async fn search_contents(
     Document(asked): Document<SearchContents>,
 ) -> Result<Json<FoundContents>> {
     let Some(contents) = api.contents() else {
-        let message = "this server does not search contents: `drive.search_contents` is off";
+        let message =
+            Reason::ContentSearchOff.message("this server does not search contents: `drive.search_contents` is off");
         return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message));
     };
     QUERY.check(&asked.query).and(QUERY_WORDS.check(&asked.query)).map_err(onggi_services::Error::from)?;

@@ -1,6 +1,7 @@
 // The objects in a folder of a bucket, in pages and in the order of their keys, and the deletion of many.
 import * as api from '../api/buckets'
 import type { ObjectPage, ObjectVersion } from '../api/buckets'
+import { ApiError } from '../api/http'
 import type { Entry } from '../api/types'
 import { sorted, type Order } from './order'
 
@@ -157,7 +158,7 @@ export async function counted(bucket: string, entries: Entry[]): Promise<number>
 /** Deletes objects, and everything in folders. It can be stopped. */
 export class Removal {
   count = $state(0)
-  problem = $state('')
+  problem = $state.raw<ApiError | null>(null)
   /** With these marks, the objects can be brought back. */
   marks: { key: string; version: string }[] = []
   #stopped = false
@@ -182,8 +183,8 @@ export class Removal {
   }
 
   async #remove(objects: { key: string }[]): Promise<void> {
-    for (const { key, mark, error } of await api.remove(this.bucket, objects)) {
-      if (error) this.problem ||= error
+    for (const { key, mark, error, error_detail } of await api.remove(this.bucket, objects)) {
+      if (error) this.problem ??= new ApiError(400, 'invalid', error, { ...error_detail })
       else this.count++
       if (mark) this.marks.push({ key, version: mark })
     }

@@ -161,7 +161,7 @@
     removal = running
     await attempt(() => running.run(entries))
     removal = null
-    if (running.problem) toasts.failed(new ApiError(400, 'invalid', running.problem))
+    if (running.problem) toasts.failed(running.problem)
     const undo = { text: t('undo'), run: () => void attempt(() => bringBack(running)).then(changed) }
     const canUndo = may.delete_versions && running.marks.length > 0 && running.marks.length <= COUNTED_MAX
     if (running.count > 0) toasts.say(t('objects_deleted', { count: running.count }), canUndo ? undo : undefined)

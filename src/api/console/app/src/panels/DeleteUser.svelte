@@ -6,7 +6,7 @@
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
   import { inWords } from '../words/errors'
-  import { bytes, refusal, t } from '../words/words'
+  import { bytes, problemMessage, refusal, t } from '../words/words'
 
   type Props = { user: admin.User; buckets: admin.Bucket[]; close: () => void; changed: () => Promise<unknown> }
   const { user, buckets, close, changed }: Props = $props()
@@ -27,7 +27,7 @@
     for (;;) {
       progress = await admin.handOver(user.name, to)
       if (progress.problem) {
-        problem = t('user_give_failed', { name: user.name, problem: refusal('', progress.problem).replace(/\.$/, '') })
+        problem = t('user_give_failed', { name: user.name, problem: refusal('', problemMessage(progress)).replace(/\.$/, '') })
         return null
       }
       if (progress.done) return t('user_given', { name: user.name, folder: progress.folder, to })

@@ -43,7 +43,7 @@
         <ul>
           {#each last.answer.servers as server, place (place)}
             <Row name={server.url} note={server.problem ? '' : t('ldap_works')}>
-              {#snippet about()}{#if server.problem}<Notice tone="warn">{diagnosis(server.problem)}</Notice>{/if}{/snippet}
+              {#snippet about()}{#if server.problem}<Notice tone="warn">{diagnosis(server)}</Notice>{/if}{/snippet}
             </Row>
           {/each}
           {#if person}
@@ -56,7 +56,7 @@
             </Row>
           {/if}
         </ul>
-        {#if last.user && !person}<Notice tone="warn">{problem ? diagnosis(problem) : t('ldap_nobody', { name: last.user })}</Notice>{/if}
+        {#if last.user && !person}<Notice tone="warn">{problem ? diagnosis(last.answer) : t('ldap_nobody', { name: last.user })}</Notice>{/if}
       {/if}
     </div>
   </Card>

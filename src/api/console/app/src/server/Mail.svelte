@@ -31,9 +31,9 @@
   {@const { server, sent, waiting, refused, problem, refusals } = status.value}
   <Card title={t('mail_title')}>
     <p>{t('mail_counts', { server, sent, waiting, refused })}</p>
-    {#if problem}<Notice tone="warn">{diagnosis(problem)}</Notice>{/if}
+    {#if problem}<Notice tone="warn">{diagnosis(status.value)}</Notice>{/if}
     <ul>
-      {#each refusals as refusal, at (at)}<Row name={diagnosis(refusal.problem)} note={t('mail_refused_at', { date: dateTime(refusal.time_ms) })} />{/each}
+      {#each refusals as refusal, at (at)}<Row name={diagnosis(refusal)} note={t('mail_refused_at', { date: dateTime(refusal.time_ms) })} />{/each}
     </ul>
     <ShortForm submit={sendTest}>
       <Field label={t('mail_test_to')} type="email" required bind:value={address} />

@@ -8,6 +8,5 @@ export function inWords(error: unknown): string {
   if (error.code === 'full') return t('error_full')
   if (error.passing && error.code !== 'too_many_attempts') return t('error_busy')
   if (error.code === 'elsewhere') return t('error_elsewhere')
-  const { rule } = error.details
-  return error.message ? refusal(typeof rule === 'string' ? rule : error.code, error.message) : t('error_unknown', { code: error.code })
+  return error.message ? refusal(error.code, { ...error.details, message: error.message }) : t('error_unknown', { code: error.code })
 }

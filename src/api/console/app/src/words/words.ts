@@ -8,10 +8,23 @@ export type Holes = Record<string, string | number>
 /** A language needs every text but those for a count of one. */
 export type Table = Partial<Record<Word, string>> & Record<Exclude<Word, `${string}_one`>, string>
 
+/** An English text of the server, with the code and the arguments by which it is translated. */
+export interface ServerMessage {
+  message: string
+  reason?: string | null
+  arguments?: Record<string, unknown>
+}
+
+/** A part of an admin response that may report a problem. */
+interface HasProblem {
+  problem?: string | null
+  problem_detail?: ServerMessage | null
+}
+
 const language = navigator.language || 'en'
 const english: Partial<Table> = { ...en }
 let table = english
-let ofServer = { refusal: (_code: string, message: string) => message, diagnosis: (text: string) => text }
+let ofServer = { refusal: (_code: string, { message }: ServerMessage) => message, diagnosis: ({ message }: ServerMessage) => message }
 
 /** Takes the first of the browser's languages that has a table. English also stays if that cannot be loaded. */
 export async function chooseLanguage(): Promise<void> {
@@ -40,10 +53,12 @@ export function t(word: Word, holes: Holes = {}): string {
 }
 
 /** Returns a refusal of the server in the language of the page. */
-export const refusal = (code: string, message: string): string => ofServer.refusal(code, message)
+export const refusal = (code: string, message: ServerMessage): string => ofServer.refusal(code, message)
+
+export const problemMessage = (part: HasProblem): ServerMessage => part.problem_detail ?? { message: part.problem ?? '' }
 
 /** Returns what is wrong with the mail server or the directory, in the language of the page. */
-export const diagnosis = (text: string): string => harmless(ofServer.diagnosis(text))
+export const diagnosis = (part: HasProblem): string => harmless(ofServer.diagnosis(problemMessage(part)))
 
 function shown(value: string | number | undefined): string {
   return typeof value === 'number' ? value.toLocaleString(language) : harmless(value ?? '')
