@@ -252,7 +252,7 @@ fn errors_say_what_to_do() {
         .env("ONGGI_ROOT_SECRET_KEY", "some-secret")
         .output()
         .unwrap();
-    assert!(error_of(&nowhere).contains("is the node running"), "{}", error_of(&nowhere));
+    assert!(error_of(&nowhere).contains("is the server running"), "{}", error_of(&nowhere));
     let stranger = onggi()
         .args(["admin", "--endpoint", &node.web, "--data-dir", "/nonexistent", "status"])
         .env("ONGGI_ROOT_ACCESS_KEY", crate::node::ACCESS_KEY)

@@ -144,12 +144,12 @@ fn refused_certificate<'a>(error: &'a (dyn std::error::Error + 'static)) -> Opti
 fn advice(why: &CertificateError) -> Option<&'static str> {
     match why {
         CertificateError::UnknownIssuer => Some(pick(
-            "the node uses its own certificate authority: copy the file that `onggi admin ca` prints there, and name the copy with --ca; on its machine, name a disk that works with --data-dir",
-            "노드가 자체 인증 기관을 씁니다. 노드에서 `onggi admin ca`가 알려 주는 파일을 복사해 --ca로 지정하세요. 노드의 장비에서는 --data-dir로 정상 디스크를 지정하세요",
+            "the server uses its own certificate authority: copy the file that `onggi admin ca` prints there, and name the copy with --ca; on its machine, name a disk that works with --data-dir",
+            "서버가 자체 인증 기관을 씁니다. 서버에서 `onggi admin ca`가 알려 주는 파일을 복사해 --ca로 지정하세요. 그 장비에서는 --data-dir로 정상 디스크를 지정하세요",
         )),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => Some(pick(
-            "connect to the node by one of these names, or add this name to `tls.names` in its configuration",
-            "이 이름 중 하나로 노드에 연결하거나, 노드 설정의 `tls.names`에 이 이름을 추가하세요",
+            "connect to the server by one of these names, or add this name to `tls.names` in its configuration",
+            "이 이름 중 하나로 서버에 연결하거나, 서버 설정의 `tls.names`에 이 이름을 추가하세요",
         )),
         _ => None,
     }
@@ -199,9 +199,9 @@ impl AdminClient {
         let credentials = root_credentials::find(data_dir).map_err(or_another_disk)?.ok_or_else(|| {
             anyhow!(say!(
                 "no credentials found: set ONGGI_ROOT_ACCESS_KEY and ONGGI_ROOT_SECRET_KEY to an access key of an \
-                 admin user, or set --data-dir to the node's data directory (currently {}); {another_disk}",
+                 admin user, or set --data-dir to the server's data directory (currently {}); {another_disk}",
                 "자격 증명이 없습니다. ONGGI_ROOT_ACCESS_KEY와 ONGGI_ROOT_SECRET_KEY에 관리자의 액세스 키를 \
-                 설정하거나, --data-dir로 노드의 데이터 디렉터리를 지정하세요(현재 {}). {another_disk}",
+                 설정하거나, --data-dir로 서버의 데이터 디렉터리를 지정하세요(현재 {}). {another_disk}",
                 data_dir.display()
             ))
         })?;
@@ -247,8 +247,8 @@ impl AdminClient {
             .and_then(|result| result)
             .with_context(|| {
                 say!(
-                    "cannot connect to {}: is the node running, and is this its web address?",
-                    "{}에 연결할 수 없습니다. 노드가 실행 중인지, 노드의 웹 주소가 맞는지 확인하세요",
+                    "cannot connect to {}: is the server running, and is this its web address?",
+                    "{}에 연결할 수 없습니다. 서버가 실행 중인지, 서버의 웹 주소가 맞는지 확인하세요",
                     self.endpoint
                 )
             })?;
@@ -315,7 +315,7 @@ pub fn sign_request<B>(
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).context(pick(
-        "cannot parse the node's response; is it running another version of onggi?",
-        "노드의 응답을 해석할 수 없습니다. onggi 버전이 다른지 확인하세요",
+        "cannot parse the server's response; is it running another version of onggi?",
+        "서버의 응답을 해석할 수 없습니다. onggi 버전이 다른지 확인하세요",
     ))
 }

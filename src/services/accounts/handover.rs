@@ -142,7 +142,7 @@ impl HandoverService {
             if running.values().filter(|running| is_running(running)).count() >= CONCURRENT_HANDOVERS_MAX {
                 return Err(Error::Busy(
                     Reason::TooManyHandovers
-                        .message("other handovers are running on this node: try again when one is done"),
+                        .message("other handovers are running on this machine: try again when one is done"),
                 ));
             }
             if running.len() >= KNOWN_MAX {
