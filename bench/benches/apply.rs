@@ -40,8 +40,7 @@ impl State {
         let mut request = [0; 16];
         request[..8].copy_from_slice(&self.commands.to_be_bytes());
         let change = Change::Owner { owner: UserId::ROOT.owner_key(), change };
-        let command =
-            Command { request: RequestId(request), retry: false, time_ms: 1_700_000_000_000 + self.commands, change };
+        let command = Command::new(RequestId(request), 1_700_000_000_000 + self.commands, change);
         let applied = self.applier.apply(&self.view, &self.voters, Level::FIRST, &command).expect("apply");
         for write in applied.writes {
             match write {
@@ -58,7 +57,7 @@ impl State {
     }
 
     fn make_bucket(&mut self) -> BucketId {
-        match self.apply(OwnerChange::CreateBucket { name: "bench".into(), location: String::new() }) {
+        match self.apply(OwnerChange::create_bucket("bench".into(), String::new())) {
             Outcome::BucketCreated { bucket } => bucket,
             other => panic!("no bucket: {other:?}"),
         }
@@ -66,7 +65,7 @@ impl State {
 
     fn put(&mut self, bucket: BucketId, key: String, condition: WriteCondition) -> Outcome {
         let blob = BlobId::new(UserId::ROOT.owner_key(), 1_700_000_000_000, self.commands);
-        self.apply(OwnerChange::PutObject(PutObject {
+        self.apply(OwnerChange::put_object(PutObject {
             bucket,
             key,
             condition,

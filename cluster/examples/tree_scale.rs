@@ -16,7 +16,7 @@ use onggi_cluster::metadata::object::{ETag, ObjectHeaders};
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_cluster::metadata::tree::command::{At, NewFile, PutFile, TreeChange, WriteMode};
+use onggi_cluster::metadata::tree::command::{At, NewFile, PathOrigin, PutFile, TreeChange, WriteMode};
 use onggi_cluster::metadata::tree::{Author, EntryName, TreePath, query};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{Cluster, ClusterOptions, Route};
@@ -138,7 +138,8 @@ impl Tree {
 
     async fn commit(&self, change: TreeChange) -> Result<Outcome> {
         let author = Author { user: UserId::ROOT, device: "scale".to_owned() };
-        let change = OwnerChange::Tree { bucket: self.bucket, author, quota_bytes: None, change };
+        let change =
+            OwnerChange::Tree { origin: PathOrigin::Root, bucket: self.bucket, author, quota_bytes: None, change };
         match self.cluster.metadata().commit(Change::Owner { owner: self.owner, change }).await? {
             Outcome::Refused(refusal) => Err(format!("{refusal:?}").into()),
             outcome => Ok(outcome),

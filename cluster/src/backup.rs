@@ -450,7 +450,7 @@ mod tests {
         for bucket in [older, newer] {
             let name = "twice".to_owned();
             let location = String::new();
-            let change = OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false };
+            let change = OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false };
             metadata.commit(Change::Owner { owner: user.key_of(bucket), change }).await.unwrap();
         }
         let keys =

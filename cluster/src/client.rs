@@ -35,6 +35,7 @@ use crate::hosts::ThisHost;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::metadata::command::{Change, Command};
 use crate::metadata::expiry::LatestTime;
+use crate::metadata::field::Field;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::notification::EventRequest;
 use crate::metadata::outcome::Outcome;
@@ -121,24 +122,18 @@ impl MetadataClient {
     async fn commit_once(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
         let is_far = latest_ms - time_ms > FAR_OFF_MS;
-        if is_far && matches!(change, Change::Owner { .. }) && !self.has_reached_level(Level(3)).await {
+        if is_far
+            && matches!(change, Change::Owner { .. })
+            && !self.has_reached_level(Command::OWNER_LATEST_LEVEL).await
+        {
             let context = "the time is in doubt: set the clocks of the machines, or complete their upgrade";
             return Err(Error::new(ErrorKind::Unavailable, context));
         }
-        let change = match (change, request) {
-            (Change::Owner { owner, change }, Some(request)) if self.level() >= Level(4) => {
-                Change::RequestedOwner { owner, date_ms: latest_ms, request: request.clone(), change }
-            }
-            (Change::Owner { owner, change }, _) if latest_ms > time_ms && self.level() >= Level(3) => {
-                Change::DatedOwner { owner, date_ms: latest_ms, change }
-            }
-            (Change::System(change), _) if latest_ms > time_ms && self.level() >= Level(4) => {
-                Change::DatedSystem { latest_ms, change }
-            }
-            (change, _) => change,
-        };
-        let request = self.new_request_id(time_ms);
-        self.commit_command(Command { request, retry: false, time_ms, change }).await
+        let mut command = Command::new(self.new_request_id(time_ms), time_ms, change);
+        command.latest_ms = (latest_ms > time_ms).then_some(latest_ms);
+        command.event_request = request.cloned();
+        command.fit_to_level(self.level());
+        self.commit_command(command).await
     }
 
     /// Runs `query` on a state that contains every change acknowledged before the call, by any node. `query` may run
@@ -174,8 +169,10 @@ impl MetadataClient {
         Ok(self.inner.reader.view_of_group(group).await?.into_boxed())
     }
 
-    /// Commits with a given request ID and time, so that a later attempt can be the same request.
+    /// Commits with a given request ID and time, so that a later attempt can be the same request. Every change
+    /// passes here, and is refused if some node could not read it.
     pub(crate) async fn commit_command(&self, command: Command) -> Result<Outcome> {
+        self.require_level(command.needed_level()).await?;
         let Ok(permit) = self.inner.in_flight.clone().try_acquire_owned() else {
             return Err(Error::new(ErrorKind::Overloaded, "too many changes are in progress; try again later"));
         };
@@ -192,8 +189,7 @@ impl MetadataClient {
         outcome
     }
 
-    /// Returns the format level of the cluster, as far as this node knows it. A kind of change that came with a later
-    /// level may only be proposed from that level on.
+    /// Returns the format level of the cluster, as far as this node knows it.
     pub fn level(&self) -> Level {
         self.inner.proposer.level()
     }
@@ -201,6 +197,17 @@ impl MetadataClient {
     /// Whether the cluster has reached `level`. Waits a moment if this node has just started.
     pub async fn has_reached_level(&self, level: Level) -> bool {
         self.inner.proposer.has_reached_level(level).await
+    }
+
+    /// Fails with `Unavailable` unless the cluster has reached `level`. Every commit checks this for its command, so only
+    /// work that must be refused before its commit needs to call it.
+    pub async fn require_level(&self, level: Level) -> Result<()> {
+        // The wait is boxed because it is rare, and would enlarge the future of every commit.
+        if self.level() >= level || Box::pin(self.has_reached_level(level)).await {
+            Ok(())
+        } else {
+            Err(Error::new(ErrorKind::Unavailable, "this requires the new release on all machines of the cluster"))
+        }
     }
 
     /// Sets the level, as if the last node had been upgraded.
@@ -259,5 +266,29 @@ impl MetadataClient {
         id[..6].copy_from_slice(&time_ms.to_be_bytes()[2..]);
         self.inner.random.fill(&mut id[6..]);
         RequestId(id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::account;
+    use crate::metadata::system_change::SystemChange;
+    use crate::testing::{TestEngine, initialize};
+    use crate::{Cluster, ClusterOptions};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_command_above_the_level_of_the_cluster_is_refused() {
+        let engine = TestEngine::new();
+        let options = ClusterOptions { newest_level: Level::FIRST, ..ClusterOptions::default() };
+        let cluster = Cluster::start(options, engine.open().await).await.unwrap();
+        initialize(&cluster).await;
+        let metadata = cluster.metadata();
+
+        let create = SystemChange::CreateSpace { name: "space".to_owned(), quota_bytes: None };
+        let error = metadata.commit(Change::System(create)).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unavailable);
+        assert_eq!(error.to_string(), "this requires the new release on all machines of the cluster");
+        assert!(metadata.read(Route::System, account::space::spaces).await.unwrap().is_empty());
     }
 }

@@ -55,12 +55,7 @@ pub async fn load_partition_map(system: &Group, groups: u32, environment: &Envir
     let mut request = [0; 16];
     environment.random.fill(&mut request);
     let change = SystemChange::SetPartitionMap { map: PartitionMap::even(groups) };
-    let command = Command {
-        request: RequestId(request),
-        retry: false,
-        time_ms: environment.clock.unix_ms(),
-        change: Change::System(change),
-    };
+    let command = Command::new(RequestId(request), environment.clock.unix_ms(), Change::System(change));
     let outcome = system.propose(command.encode()).await?;
     // A refusal means that another node was first, and its map is used.
     match (stored_map(system).await?, outcome) {

@@ -15,12 +15,12 @@ use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting, Counters, Ownership, PublicAccessBlock};
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::usage::{self, History};
 use onggi_observability::recent;
-use onggi_types::format::Level;
 
 use super::drive;
 use super::error::{Error, Result};
@@ -67,6 +67,7 @@ impl BucketService {
         if name.is_drive() && (new.object_lock || new.ownership != Ownership::Unset || new.acl.is_some()) {
             return Err(Error::Refused(Refusal::WrongBucketKind));
         }
+        // These settings are committed after the bucket, which must not be left without them.
         if new.acl.is_some() {
             self.metadata.require_level(BucketSetting::Acl(None).needed_level()).await?;
         }
@@ -121,7 +122,6 @@ impl BucketService {
         let owner = in_bucket.owner;
         let bucket = in_bucket.bucket.id;
         let setting = BucketSetting::Quota(quota_bytes);
-        self.metadata.require_level(setting.needed_level()).await?;
         self.metadata.commit(check, owner, OwnerChange::SetBucketSetting { bucket, setting }).await.map(drop)
     }
 
@@ -226,7 +226,6 @@ impl BucketService {
             setting = BucketSetting::Policy(self.policies.validate_new_policy(principal, name, document).await?);
         }
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
-        self.metadata.require_level(setting.needed_level()).await?;
         let change = OwnerChange::SetBucketSetting { bucket: bucket.id, setting };
         self.metadata.commit(&principal.credential_check, owner, change).await?;
         self.policies.clear_owner_cache();
@@ -242,7 +241,6 @@ impl BucketService {
         remove: Vec<String>,
     ) -> Result<()> {
         let (owner, bucket) = self.get_with_owner(principal, name).await?;
-        self.metadata.require_level(Level(2)).await?;
         let change = OwnerChange::ChangeBucketTags { bucket: bucket.id, set, remove };
         self.metadata.commit(&principal.credential_check, owner, change).await.map(drop)
     }

@@ -52,7 +52,7 @@ use onggi_cluster::metadata::names::{drive_bucket_names, new_drive_bucket_names}
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::secret_box::SecretBox;
-use onggi_cluster::metadata::tree::command::{At, Below, TreeChange};
+use onggi_cluster::metadata::tree::command::{At, Below, PathOrigin, TreeChange};
 use onggi_cluster::metadata::view::MetadataView;
 use whole_folder::FolderPermits;
 
@@ -185,22 +185,16 @@ impl DriveService {
         }
         let author = actor.author();
         let quota_bytes = actor.principal.quota_bytes;
-        let change = match (&actor.member, top) {
+        let origin = match (&actor.member, top) {
             (Some(_), Some(_)) => return Err(Error::Refused(Refusal::RoleForbids)),
             (Some(member), None) => {
                 self.check_team(member).await?;
-                let folder = member.folder;
-                match member.team {
-                    Some(team) => OwnerChange::TreeThroughTeam { team, folder, bucket, author, quota_bytes, change },
-                    None => OwnerChange::TreeShared { folder, bucket, author, quota_bytes, change },
-                }
+                PathOrigin::Shared { team: member.team, folder: member.folder }
             }
-            (None, Some(top)) => {
-                let below = Below { folder: top, seen: None, kept: None };
-                OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change }
-            }
-            (None, None) => OwnerChange::Tree { bucket, author, quota_bytes, change },
+            (None, Some(top)) => PathOrigin::Below(Below { folder: top, seen: None, kept: None }),
+            (None, None) => PathOrigin::Root,
         };
+        let change = OwnerChange::Tree { origin, bucket, author, quota_bytes, change };
         let outcome =
             self.metadata.commit(&actor.principal.credential_check, actor.principal.owner_key(), change).await?;
         self.notifier.changed(actor.principal.owner_key());

@@ -17,6 +17,7 @@ use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord};
 use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::expiry::LatestTime;
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::limits::{check_change, check_text};
 use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
@@ -89,24 +90,10 @@ impl MetadataAccess {
         self.client.latest_time()
     }
 
-    /// Fails if some node has an older release. Required for changes that older releases do not know.
+    /// Fails if some node has an older release. Every commit checks the level of its own command, so this is only for
+    /// work that must be refused earlier, and for rules that older releases would not enforce.
     pub async fn require_level(&self, level: Level) -> Result<()> {
-        if self.client.has_reached_level(level).await {
-            Ok(())
-        } else {
-            Err(Error::Cluster(onggi_cluster::Error::new(
-                onggi_cluster::ErrorKind::Unavailable,
-                "this requires the new release on all machines of the cluster",
-            )))
-        }
-    }
-
-    /// Fails if some node has a release that does not know the condition.
-    pub async fn require_condition(&self, condition: &WriteCondition) -> Result<()> {
-        match condition {
-            WriteCondition::MustDiffer(_) => Box::pin(self.require_level(Level(3))).await,
-            _ => Ok(()),
-        }
+        Ok(self.client.require_level(level).await?)
     }
 
     /// Returns a writer for a new body, after waiting until the request has the memory for it. `is_encrypted` asks for
@@ -145,17 +132,16 @@ impl MetadataAccess {
         }
     }
 
-    /// Returns the options as the cluster can store them; `None` if there are none. While some node has an older release,
-    /// what restricted callers write belongs to the owner of the bucket, and other options are refused.
-    pub async fn storable_options(&self, mut options: VersionOptions) -> Result<Option<VersionOptions>> {
-        if self.level() < Level(2) {
+    /// Returns the options as the cluster can store them. While some node has an older release, what restricted callers
+    /// write belongs to the owner of the bucket, and other options are refused before the body is received.
+    pub async fn storable_options(&self, mut options: VersionOptions) -> Result<VersionOptions> {
+        if self.level() < OwnerChange::VERSION_OPTIONS_LEVEL {
             options.acl = options.acl.filter(|acl| *acl != Acl::private(acl.owner));
         }
-        if options == VersionOptions::default() {
-            return Ok(None);
+        if options != VersionOptions::default() {
+            self.require_level(options.needed_level().max(OwnerChange::VERSION_OPTIONS_LEVEL)).await?;
         }
-        self.require_level(Level(if options.alias().is_some() { 3 } else { 2 })).await?;
-        Ok(Some(options))
+        Ok(options)
     }
 
     /// Reads in the bucket `name`, if it exists and the principal may use it. If the principal has no such

@@ -22,6 +22,7 @@ use onggi_cluster::DataClient;
 use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord, ObjectTraits};
 use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::notification::EventKind;
@@ -36,7 +37,6 @@ use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten, Outcome, Re
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::upload::{self, PartRecord};
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_types::format::Level;
 
 use super::error::{Error, Result};
 use super::fresh;
@@ -177,15 +177,11 @@ impl ObjectService {
             quota_bytes: principal.quota_bytes,
         };
         let watched = if origin.is_none() { self.live.key_if_watched(&bucket, &put.key) } else { None };
-        let written = match (of_version, options.event) {
-            (None, _) if bucket_view::is_drive(&bucket) => {
-                Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
-            }
-            (None, EventKind::Put) => self.write(principal, (owner, &bucket), OwnerChange::PutObject(put)).await?,
-            (None, event) => self.write(principal, (owner, &bucket), OwnerChange::PutObjectAs { event, put }).await?,
-            (Some(options), event) => {
-                self.write(principal, (owner, &bucket), OwnerChange::PutObjectWith { options, event, put }).await?
-            }
+        let written = if bucket_view::is_drive(&bucket) && of_version == VersionOptions::default() {
+            Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
+        } else {
+            let change = OwnerChange::PutObject { options: of_version, event: options.event, put };
+            self.write(principal, (owner, &bucket), change).await?
         };
         self.live.record_write(options.event, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: origin.and_then(Origin::alias) })
@@ -200,7 +196,7 @@ impl ObjectService {
         condition: &WriteCondition,
         bytes: Option<u64>,
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
-        self.metadata.require_condition(condition).await?;
+        self.metadata.require_level(condition.needed_level()).await?;
         let incoming = self.metadata.incoming_body(principal, Some(&target.bucket), bytes).await;
         let key = target.key.as_str().to_owned();
         let condition = condition.clone();
@@ -340,7 +336,7 @@ impl ObjectService {
     ) -> Result<ObjectWritten> {
         // Nodes with format level 1 do not know tokens. Until all nodes are upgraded, a repeated request is another
         // rename.
-        let token = if self.metadata.level() >= Level(2) { options.token } else { None };
+        let token = if self.metadata.level() >= OwnerChange::RENAME_TOKEN_LEVEL { options.token } else { None };
         let source_key = options.source.as_str().to_owned();
         let read = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
             key_to_be_locked(view, owner, bucket, &source_key)
@@ -355,24 +351,13 @@ impl ObjectService {
         let target = target.key.into_string();
         let source_condition = options.source_condition;
         let target_condition = options.target_condition;
-        self.metadata.require_condition(&target_condition).await?;
         let watched =
             |key: &str| if source == target { None } else { self.live.key_if_watched(&in_bucket.bucket, key) };
         let watched_source = watched(&source);
         let watched_target = watched(&target);
         let random = fresh::random();
-        let rename = match token {
-            Some(token) => OwnerChange::RenameObjectOnce {
-                token,
-                bucket,
-                source,
-                target,
-                source_condition,
-                target_condition,
-                random,
-            },
-            None => OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random },
-        };
+        let rename =
+            OwnerChange::RenameObject { token, bucket, source, target, source_condition, target_condition, random };
         let written = self.write(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
         if written.versioned {
             Box::pin(self.encryption.keys.confirm_version(in_bucket.owner, bucket, &target_key, written.version))
@@ -399,7 +384,6 @@ impl ObjectService {
 
     pub async fn import_marker(&self, principal: &Principal, target: ObjectTarget, origin: Origin) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
-        self.metadata.require_level(Level(if origin.alias().is_some() { 3 } else { 2 })).await?;
         let change = OwnerChange::ImportMarker { bucket: in_bucket.bucket.id, key: target.key.into_string(), origin };
         self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await.map(drop)
     }
@@ -420,9 +404,6 @@ impl ObjectService {
         }
         if deletions.is_empty() {
             return Ok(Vec::new());
-        }
-        if deletions.iter().any(|deletion| matches!(deletion.version, VersionSelector::Alias(_))) {
-            self.metadata.require_level(Level(3)).await?;
         }
         let mut deletes: Vec<DeleteObject> = deletions
             .into_iter()
@@ -463,7 +444,6 @@ impl ObjectService {
         acl: Option<Acl>,
     ) -> Result<()> {
         let found = self.find(principal, target, version).await?;
-        self.metadata.require_level(Level(2)).await?;
         let key = found.key.into_string();
         let version = found.version;
         let change = OwnerChange::SetObjectAcl { bucket: found.bucket.id, key, version, acl };
@@ -505,7 +485,7 @@ impl ObjectService {
         change: OwnerChange,
     ) -> Result<ObjectWritten> {
         let sealed_key = match &change {
-            OwnerChange::PutObjectWith { options, .. } | OwnerChange::CopyObjectWith { options, .. } => {
+            OwnerChange::PutObject { options, .. } | OwnerChange::CopyObject { options, .. } => {
                 options.sealed_key.clone()
             }
             _ => None,

@@ -8,11 +8,11 @@ use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::key::OwnerSpace;
 use onggi_cluster::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle};
 use onggi_cluster::metadata::notification::{NotificationRecord, NotificationRule, SetNotifications};
-use onggi_cluster::metadata::object::ObjectHeaders;
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_cluster::metadata::object::lock::ObjectLock;
+use onggi_cluster::metadata::object::{ObjectHeaders, VersionOptions};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::region::{MirrorBucket, MirroredSettings};
@@ -24,7 +24,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::testing::put_object;
 use onggi_cluster::metadata::upload::{CompleteUpload, NewPart, PartReference};
 use onggi_cluster::metadata::usage::UsageRecord;
-use onggi_types::format::Record;
+use onggi_types::format::{Level, Record};
 
 use crate::accounts::TARGET;
 use crate::store::{LARGE, SMALL, Store};
@@ -124,8 +124,8 @@ async fn fill_plain(bucket: &Bucket<'_>) {
     bucket.store.commit_system(SystemChange::MarkNotified { user: bucket.user }).await;
     bucket.begin_upload("unfinished", UploadId([2; 16])).await;
     bucket.put("draft", LARGE).await;
-    let rename = OwnerChange::RenameObjectOnce {
-        token: "once".to_owned(),
+    let rename = OwnerChange::RenameObject {
+        token: Some("once".to_owned()),
         bucket: bucket.id,
         source: "draft".to_owned(),
         target: "report".to_owned(),
@@ -155,7 +155,7 @@ async fn fill_waiting(bucket: &Bucket<'_>) {
 /// The resync stays unfinished, because the bucket is not marked.
 async fn fill_destination(bucket: &Bucket<'_>) {
     let mirror = MirrorBucket { bucket: bucket.id, settings: MirroredSettings::default(), digest: [6; 32] };
-    bucket.commit(OwnerChange::MirrorBucket(mirror)).await;
+    bucket.commit(OwnerChange::MirrorBucket { mirror, policy_level: Level::FIRST }).await;
     let clock = bucket.store.now_ms() << 16;
     let tags = ReplicaTags { clock, tags: vec![("came".to_owned(), "first".to_owned())] };
     let set = SetReplicaTags { bucket: bucket.id, key: "late".to_owned(), version: VersionId::new(clock, 1), tags };
@@ -224,7 +224,7 @@ impl<'s> Bucket<'s> {
         let (content, etag) = self.store.body(self.owner, bytes).await;
         let tags = vec![("size".to_owned(), bytes.to_string())];
         let put = PutObject { content, etag, tags, quota_bytes: Some(1 << 30), ..put_object(self.id, key) };
-        match self.commit(OwnerChange::PutObject(put)).await {
+        match self.commit(OwnerChange::put_object(put)).await {
             Outcome::ObjectWritten(written) => written.version,
             outcome => panic!("{outcome:?}"),
         }
@@ -239,6 +239,9 @@ impl<'s> Bucket<'s> {
     /// Begins an upload, and stores its first part.
     async fn begin_upload(&self, key: &str, upload: UploadId) -> PartReference {
         let create = OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: None,
             bucket: self.id,
             upload,
             key: key.to_owned(),
@@ -250,7 +253,15 @@ impl<'s> Bucket<'s> {
         self.commit(create).await;
         let (content, etag) = self.store.body(self.owner, LARGE + 1).await;
         let part = NewPart { number: 1, content, md5: etag.md5, checksum: None };
-        self.commit(OwnerChange::put_part(None, self.id, key.to_owned(), upload, part, None)).await;
+        self.commit(OwnerChange::PutPart {
+            sealed_key: None,
+            bucket: self.id,
+            key: key.to_owned(),
+            upload,
+            part,
+            quota_bytes: None,
+        })
+        .await;
         PartReference { number: 1, md5: etag.md5, checksum: None }
     }
 

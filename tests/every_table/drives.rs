@@ -6,7 +6,8 @@ use onggi_cluster::metadata::object::ObjectHeaders;
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::{
-    AppendSession, At, Brake, CreateSession, CreateUpload, NewFile, NoteTwins, PutFile, TreeChange, WriteMode,
+    AppendSession, At, Brake, CreateSession, CreateUpload, NewFile, NoteTwins, PathOrigin, PutFile, TreeChange,
+    WriteMode,
 };
 use onggi_cluster::metadata::tree::comments::CommentChange;
 use onggi_cluster::metadata::tree::dav::{DavProperty, DavRecord};
@@ -129,7 +130,13 @@ impl<'s> Drive<'s> {
 
     async fn change(&self, change: TreeChange) -> Outcome {
         let author = self.author.clone();
-        let change = OwnerChange::Tree { bucket: self.bucket, author, quota_bytes: Some(1 << 30), change };
+        let change = OwnerChange::Tree {
+            origin: PathOrigin::Root,
+            bucket: self.bucket,
+            author,
+            quota_bytes: Some(1 << 30),
+            change,
+        };
         self.store.commit(self.owner.owner_key(), change).await
     }
 

@@ -121,7 +121,7 @@ mod tests {
     fn group() -> TestGroup {
         let mut group = TestGroup::new();
         group.level = Level(2);
-        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         group
     }
 
@@ -132,7 +132,7 @@ mod tests {
 
     fn put(key: &str, acl: Acl) -> OwnerChange {
         let options = VersionOptions { acl: Some(acl), ..VersionOptions::default() };
-        OwnerChange::PutObjectWith { options, event: EventKind::Put, put: put_object(BUCKET, key) }
+        OwnerChange::PutObject { options, event: EventKind::Put, put: put_object(BUCKET, key) }
     }
 
     #[test]
@@ -155,9 +155,10 @@ mod tests {
             random: 1,
             quota_bytes: None,
         };
-        group.commit(OwnerChange::CopyObject(copy));
+        group.commit(OwnerChange::copy_object(copy));
         assert_eq!(version(&group, "copy").1, None);
         group.commit(OwnerChange::RenameObject {
+            token: None,
             bucket: BUCKET,
             source: "a".to_owned(),
             target: "renamed".to_owned(),
@@ -173,7 +174,7 @@ mod tests {
         assert_eq!(version(&group, "renamed"), (renamed, None));
         assert_eq!(group.commit(set(source_version)), Outcome::Refused(Refusal::NoSuchVersion));
         group.commit(put("renamed", Acl::private(OTHER_USER)));
-        group.commit(OwnerChange::PutObject(put_object(BUCKET, "renamed")));
+        group.commit(OwnerChange::put_object(put_object(BUCKET, "renamed")));
         assert_eq!(version(&group, "renamed").1, None, "an overwritten object is private again");
     }
 
@@ -181,7 +182,7 @@ mod tests {
     #[test]
     fn a_policy_knows_how_old_it_is() {
         let mut group = TestGroup::new();
-        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         let level = |group: &TestGroup| {
             bucket_query::bucket_policy(&group.records, owner(), BUCKET).unwrap().unwrap().policy_level
         };
@@ -194,7 +195,10 @@ mod tests {
         group.commit(set);
         assert_eq!(level(&group), Level(2));
         let settings = MirroredSettings { policy: "{}".to_owned(), ..MirroredSettings::default() };
-        group.commit(OwnerChange::MirrorBucket(MirrorBucket { bucket: BUCKET, settings, digest: [1; 32] }));
+        group.commit(OwnerChange::MirrorBucket {
+            mirror: MirrorBucket { bucket: BUCKET, settings, digest: [1; 32] },
+            policy_level: Level::FIRST,
+        });
         assert_eq!(level(&group), Level(1));
     }
 }

@@ -4,7 +4,6 @@
 //! Invariant: a refused command changes no record. Time and random numbers come from the command alone.
 
 use bytes::Bytes;
-use onggi_types::format::Level;
 
 use crate::apply::request_ring::DecisionsRecord;
 use crate::bucket::{self, Versioning};
@@ -14,18 +13,17 @@ use crate::id::{BlobId, GroupId, OwnerKey};
 use crate::key::{BucketSpace, SystemSpace};
 use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
-use crate::notification::{self, EventKind};
-use crate::object::VersionOptions;
 use crate::object::lock::LockTarget;
 use crate::object::rename::Rename;
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
-use crate::tree::apply::{PathOrigin, member};
+use crate::tree::apply::member;
 use crate::upload::apply::{NewUpload, UploadLocator};
 use crate::view::MetadataView;
 use crate::{
-    account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, volume,
+    account, acl, backup, lifecycle, membership, named_key, notification, object, region, replication, tree, upload,
+    volume,
 };
 
 mod applier;
@@ -87,10 +85,8 @@ pub(super) fn apply(
 ) -> Result<Decided> {
     let mut draft = Draft::new(view, decisions, voters, range, command);
     let decision = match &command.change {
-        Change::System(change) | Change::DatedSystem { change, .. } => system_change(&mut draft, change),
-        Change::Owner { owner, change }
-        | Change::DatedOwner { owner, change, .. }
-        | Change::RequestedOwner { owner, change, .. } => owner_change(&mut draft, *owner, change),
+        Change::System(change) => system_change(&mut draft, change),
+        Change::Owner { owner, change } => owner_change(&mut draft, *owner, change),
         // The applier decides changes of its own group, so this one is meant for another group.
         Change::Group { .. } => Err(Refusal::NoSuchGroup.into()),
     };
@@ -151,11 +147,8 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),
         SystemChange::ChangePerson(change) => account::person::change(draft, change),
         SystemChange::Restore(change) => backup::change_cluster(draft, change),
-        SystemChange::ReserveBucketName { name, owner, location, object_lock } => {
-            bucket::name::reserve(draft, name, *owner, location, *object_lock, false)
-        }
-        SystemChange::ReserveSpreadName { name, owner, location, object_lock } => {
-            bucket::name::reserve(draft, name, *owner, location, *object_lock, true)
+        SystemChange::ReserveBucketName { name, owner, location, object_lock, spreads } => {
+            bucket::name::reserve(draft, name, *owner, location, *object_lock, *spreads)
         }
         SystemChange::ConfirmBucketName { name, reservation } => bucket::name::confirm(draft, name, *reservation),
         SystemChange::ReleaseBucketName { name, reservation } => bucket::name::release(draft, name, *reservation),
@@ -259,15 +252,13 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
 
 fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) -> Decision<Outcome> {
     match change {
-        OwnerChange::CreateBucket { name, location } => {
-            bucket::apply::create(draft, owner, name, location, Versioning::Never)
-        }
-        OwnerChange::CreateLockedBucket { name, location } => {
-            bucket::apply::create_locked(draft, owner, name, location)
-        }
-        OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock } => {
-            bucket::apply::create_spread(draft, BucketSpace::new(owner, *bucket), name, location, *object_lock)
-        }
+        OwnerChange::CreateBucket { spread, name, location, object_lock } => match spread {
+            Some(bucket) => {
+                bucket::apply::create_spread(draft, BucketSpace::new(owner, *bucket), name, location, *object_lock)
+            }
+            None if *object_lock => bucket::apply::create_locked(draft, owner, name, location),
+            None => bucket::apply::create(draft, owner, name, location, Versioning::Never),
+        },
         OwnerChange::ForgetUsage => bucket::apply::forget_key(draft, owner),
         OwnerChange::DeleteBucket { bucket } => bucket::apply::delete(draft, owner, *bucket),
         OwnerChange::DropBucket { bucket } => bucket::removal::drop_bucket(draft, owner, *bucket),
@@ -277,27 +268,20 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::ChangeBucketTags { bucket, set, remove } => {
             bucket::apply::change_tags(draft, owner, *bucket, set, remove)
         }
-        OwnerChange::PutObject(put) => {
-            object::apply::put_object(draft, owner, EventKind::Put, put, &VersionOptions::default())
-        }
-        OwnerChange::CopyObject(copy) => object::apply::copy_object(draft, owner, copy, &VersionOptions::default()),
-        OwnerChange::PutObjectWith { options, event, put } => {
-            object::apply::put_object(draft, owner, *event, put, options)
-        }
-        OwnerChange::CopyObjectWith { options, copy } => object::apply::copy_object(draft, owner, copy, options),
+        OwnerChange::PutObject { options, event, put } => object::apply::put_object(draft, owner, *event, put, options),
+        OwnerChange::CopyObject { options, copy } => object::apply::copy_object(draft, owner, copy, options),
         OwnerChange::ImportMarker { bucket, key, origin } => {
             object::import::import_marker(draft, owner, *bucket, key, *origin)
         }
         OwnerChange::SetObjectAcl { bucket, key, version, acl } => {
             acl::set_object_acl(draft, owner, *bucket, key, *version, acl.as_ref())
         }
-        OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random } => {
+        OwnerChange::RenameObject { token, bucket, source, target, source_condition, target_condition, random } => {
             let rename = Rename { source, target, source_condition, target_condition, random: *random };
-            object::rename::rename_object(draft, owner, *bucket, &rename)
-        }
-        OwnerChange::RenameObjectOnce { token, bucket, source, target, source_condition, target_condition, random } => {
-            let rename = Rename { source, target, source_condition, target_condition, random: *random };
-            object::rename::rename_once(draft, owner, *bucket, token, &rename)
+            match token {
+                Some(token) => object::rename::rename_once(draft, owner, *bucket, token, &rename),
+                None => object::rename::rename_object(draft, owner, *bucket, &rename),
+            }
         }
         OwnerChange::DeleteObjects { bucket, deletes, bypass_governance } => {
             object::apply::delete_objects(draft, owner, *bucket, deletes, *bypass_governance)
@@ -313,42 +297,7 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             let at = LockTarget { bucket: *bucket, key, version: *version };
             object::lock::set_legal_hold(draft, owner, &at, *is_on)
         }
-        OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock } => {
-            let upload = *upload;
-            let checksum = *checksum;
-            let lock = *lock;
-            let new = NewUpload {
-                upload,
-                key,
-                headers,
-                tags,
-                checksum,
-                lock,
-                initiator: None,
-                options: VersionOptions::default(),
-                is_encrypted: false,
-            };
-            upload::apply::create_upload(draft, owner, *bucket, &new)
-        }
-        OwnerChange::CreateUploadBy { initiator, bucket, upload, key, headers, tags, checksum, lock } => {
-            let upload = *upload;
-            let checksum = *checksum;
-            let lock = *lock;
-            let initiator = Some(*initiator);
-            let new = NewUpload {
-                upload,
-                key,
-                headers,
-                tags,
-                checksum,
-                lock,
-                initiator,
-                options: VersionOptions::default(),
-                is_encrypted: false,
-            };
-            upload::apply::create_upload(draft, owner, *bucket, &new)
-        }
-        OwnerChange::CreateUploadWith {
+        OwnerChange::CreateUpload {
             options,
             is_encrypted,
             initiator,
@@ -360,70 +309,30 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             checksum,
             lock,
         } => {
-            let upload = *upload;
-            let checksum = *checksum;
-            let lock = *lock;
-            let initiator = *initiator;
             let new = NewUpload {
-                upload,
+                upload: *upload,
                 key,
                 headers,
                 tags,
-                checksum,
-                lock,
-                initiator,
+                checksum: *checksum,
+                lock: *lock,
+                initiator: *initiator,
                 options: options.clone(),
                 is_encrypted: *is_encrypted,
             };
             upload::apply::create_upload(draft, owner, *bucket, &new)
         }
-        OwnerChange::PutPart { bucket, key, upload, part, quota_bytes } => upload::apply::put_part(
-            draft,
-            owner,
-            *bucket,
-            UploadLocator { key, upload: *upload },
-            part,
-            None,
-            *quota_bytes,
-        ),
-        OwnerChange::PutSealedPart { sealed_key, bucket, key, upload, part, quota_bytes } => {
+        OwnerChange::PutPart { sealed_key, bucket, key, upload, part, quota_bytes } => {
             let at = UploadLocator { key, upload: *upload };
-            upload::apply::put_part(draft, owner, *bucket, at, part, Some(sealed_key), *quota_bytes)
+            upload::apply::put_part(draft, owner, *bucket, at, part, sealed_key.as_ref(), *quota_bytes)
         }
         OwnerChange::CompleteUpload(complete) => upload::complete::complete_upload(draft, owner, complete),
         OwnerChange::AbortUpload { bucket, key, upload } => {
             upload::apply::abort_upload(draft, owner, *bucket, UploadLocator { key, upload: *upload })
         }
         OwnerChange::CreateTree { name } => tree::apply::create(draft, owner, name),
-        OwnerChange::Tree { bucket, author, quota_bytes, change } => {
-            let quota_bytes = *quota_bytes;
-            let begin = PathOrigin::Root;
-            let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
-            tree::apply::change(draft, owner, &change)
-        }
-        OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change } => {
-            let quota_bytes = *quota_bytes;
-            let begin = PathOrigin::Below(below);
-            tree::apply::change(
-                draft,
-                owner,
-                &crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change },
-            )
-        }
-        OwnerChange::TreeShared { folder, bucket, author, quota_bytes, change } => {
-            let change = crate::tree::apply::Change {
-                bucket: *bucket,
-                author,
-                quota_bytes: *quota_bytes,
-                begin: PathOrigin::Shared { folder: *folder, holder: author.user },
-                change,
-            };
-            tree::apply::change(draft, owner, &change)
-        }
-        OwnerChange::TreeThroughTeam { team, folder, bucket, author, quota_bytes, change } => {
-            let quota_bytes = *quota_bytes;
-            let begin = PathOrigin::Shared { folder: *folder, holder: *team };
-            let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
+        OwnerChange::Tree { origin, bucket, author, quota_bytes, change } => {
+            let change = tree::apply::Change { bucket: *bucket, author, quota_bytes: *quota_bytes, origin, change };
             tree::apply::change(draft, owner, &change)
         }
         OwnerChange::NoteShared { by, folder } => member::note_shared(draft, owner, *by, *folder),
@@ -443,17 +352,13 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::ChangeMarks { bucket, change } => replication::apply::change_marks(draft, owner, *bucket, change),
         OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
         OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
-        OwnerChange::MirrorBucket(change) => region::accounts::mirror_bucket(draft, owner, change, Level::FIRST),
-        OwnerChange::MirrorBucketAtLevel { mirror, policy_level } => {
+        OwnerChange::MirrorBucket { mirror, policy_level } => {
             region::accounts::mirror_bucket(draft, owner, mirror, *policy_level)
         }
         OwnerChange::SetLifecycle(set) => lifecycle::apply::set_rules(draft, owner, set),
         OwnerChange::ExpireVersions(expire) => lifecycle::apply::expire_versions(draft, owner, expire),
         OwnerChange::SetNotifications(set) => notification::apply::set_rules(draft, owner, set),
         OwnerChange::SettleEvents(settle) => notification::apply::settle(draft, owner, settle),
-        OwnerChange::PutObjectAs { event, put } => {
-            object::apply::put_object(draft, owner, *event, put, &VersionOptions::default())
-        }
     }
 }
 

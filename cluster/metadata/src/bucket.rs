@@ -181,21 +181,21 @@ pub struct BucketPolicyRecord {
 }
 
 /// Says who owns the objects that others write, and whether access control lists have an effect. Level 1 has a bool in
-/// its place, so the last two variants need level 2 (`needed_level`).
+/// its place, so the last two variants need level 2.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub enum Ownership {
     /// The owner of the bucket did not choose. Works like `BucketOwnerPreferred`.
     #[default]
-    #[tag(0)]
+    #[tag(0, level = 1)]
     Unset,
     /// The owner of the bucket owns all objects, and lists have no effect.
-    #[tag(1)]
+    #[tag(1, level = 1)]
     BucketOwnerEnforced,
     /// The writer of an object owns it, unless the request gives it to the owner of the bucket.
-    #[tag(2)]
+    #[tag(2, level = 2)]
     BucketOwnerPreferred,
     /// The writer of an object owns it.
-    #[tag(3)]
+    #[tag(3, level = 2)]
     ObjectWriter,
 }
 
@@ -217,60 +217,47 @@ pub struct PublicAccessBlock {
 /// A new value for a setting of a bucket. Only services check the texts.
 ///
 /// Its numbers are among those of `OwnerChange`, because each setting was a command of its own in release 0.1.0. A new
-/// setting gets a new number, and needs a format level (docs/internals/data-layout.md).
+/// setting gets a new number, and the format level of the next release (docs/internals/data-layout.md).
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum BucketSetting {
     /// Versioning can be suspended, but not turned off again.
-    #[tag(3)]
+    #[tag(3, level = 1)]
     Versioning(Versioning),
     /// An empty list removes all tags.
-    #[tag(4)]
+    #[tag(4, level = 1)]
     Tags(Pairs),
     /// Canonical XML. If empty, the configuration is removed.
-    #[tag(5)]
+    #[tag(5, level = 1)]
     Cors(Bytes),
     /// An empty document removes the policy.
-    #[tag(17)]
+    #[tag(17, level = 1)]
     Policy(String),
     /// `None` removes the settings.
-    #[tag(18)]
+    #[tag(18, level = 1)]
     PublicAccessBlock(Option<PublicAccessBlock>),
-    #[tag(19)]
+    #[tag(19, level = 1)]
     OwnershipControls(Ownership),
     /// `None` makes the bucket private.
-    #[tag(87)]
+    #[tag(87, level = 2)]
     Acl(Option<Acl>),
     /// The default for new versions. Also enables Object Lock, which cannot be disabled again.
-    #[tag(41)]
+    #[tag(41, level = 1)]
     ObjectLock(Option<DefaultRetention>),
     /// The default encryption, which applies to new objects.
-    #[tag(88)]
+    #[tag(88, level = 2)]
     Encryption(BucketEncryption),
     /// The quota in bytes. `None` removes it.
-    #[tag(89)]
+    #[tag(89, level = 2)]
     Quota(Option<u64>),
     /// `None` ends the access logs.
-    #[tag(90)]
+    #[tag(90, level = 2)]
     Logging(Option<LogTarget>),
     /// Canonical XML. If empty, the configuration is removed.
-    #[tag(91)]
+    #[tag(91, level = 2)]
     Website(Bytes),
 }
 
 impl BucketSetting {
-    /// The format level that the setting needs.
-    pub fn needed_level(&self) -> Level {
-        match self {
-            Self::Acl(_)
-            | Self::Encryption(_)
-            | Self::Quota(_)
-            | Self::Logging(_)
-            | Self::Website(_)
-            | Self::OwnershipControls(Ownership::BucketOwnerPreferred | Ownership::ObjectWriter) => Level(2),
-            _ => Level::FIRST,
-        }
-    }
-
     pub(crate) fn apply(&self, draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
         let mut bucket = match self {
             Self::Tags(_) | Self::Cors(_) => BucketDraft::open(draft, owner, bucket)?,
@@ -426,7 +413,7 @@ mod tests {
         let set = |setting| OwnerChange::SetBucketSetting { bucket, setting };
         let document = || BucketSetting::Policy("{}".to_owned());
         let policy = |group: &TestGroup| query::bucket_policy(&group.records, owner(), bucket).unwrap();
-        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         assert_eq!(group.commit(set(document())), Outcome::Done);
         let block = Some(PublicAccessBlock { restrict_public_buckets: true, ..PublicAccessBlock::default() });
         group.commit(set(BucketSetting::PublicAccessBlock(block)));

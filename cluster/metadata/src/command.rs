@@ -1,6 +1,7 @@
 //! The types of all replicated changes, as the proposer sends them and `apply` decides them. The proposer chooses the
 //! time and random numbers and sends them along, so that `apply` gives the same result on every node.
 
+mod codec;
 pub mod effects;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use crate::tree::transfer::TransferStep;
 // Command format: the bytes of a command in a log entry. The first byte is the format level at which it was proposed.
 // Invariant: a release applies no command of a level that it does not know (`raft::state_machine`).
 
-#[derive(Clone, Debug, PartialEq, Field)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Command {
     /// A command is applied once for each ID. A retry after an unknown outcome uses the same one.
     pub request: RequestId,
@@ -30,6 +31,11 @@ pub struct Command {
     pub retry: bool,
     /// A lower bound of the time of the first attempt, in Unix ms. A retry keeps it.
     pub time_ms: u64,
+    /// An upper bound of the same time, if the time is uncertain. The change of an owner is dated by it, and grants
+    /// expire by it.
+    pub latest_ms: Option<u64>,
+    /// The request that the events of an owner's change name.
+    pub event_request: Option<EventRequest>,
     pub change: Change,
 }
 
@@ -42,15 +48,6 @@ pub enum Change {
     /// A change of the group that applies it, which must be `group`.
     #[tag(3)]
     Group { group: GroupId, change: GroupChange },
-    /// Like `Owner`, for when the time is uncertain and may be as late as `date_ms`. Needs format level 3.
-    #[tag(4)]
-    DatedOwner { owner: OwnerKey, date_ms: u64, change: OwnerChange },
-    /// Like `DatedOwner`, with the request that the events of the change name. Needs format level 4.
-    #[tag(5)]
-    RequestedOwner { owner: OwnerKey, date_ms: u64, request: EventRequest, change: OwnerChange },
-    /// Like `System`, for when the time is uncertain: grants expire as if it were `latest_ms`. Needs format level 4.
-    #[tag(6)]
-    DatedSystem { latest_ms: u64, change: SystemChange },
 }
 
 /// Changes of an owners' group as a whole.
@@ -72,7 +69,7 @@ impl Change {
     /// Returns whether the outcome can be `Unfinished`.
     pub fn may_be_unfinished(&self) -> bool {
         match self {
-            Self::System(change) | Self::DatedSystem { change, .. } => matches!(
+            Self::System(change) => matches!(
                 change,
                 SystemChange::DeleteUser { .. }
                     | SystemChange::ForgetUser { .. }
@@ -84,45 +81,36 @@ impl Change {
                     | SystemChange::CreateKeyAsAdmin { .. }
                     | SystemChange::ReplaceKey { .. }
             ),
-            Self::Owner { change, .. } | Self::DatedOwner { change, .. } | Self::RequestedOwner { change, .. } => {
-                match change {
-                    OwnerChange::Tree { change, .. }
-                    | OwnerChange::TreeBelow { change, .. }
-                    | OwnerChange::TreeThroughTeam { change, .. }
-                    | OwnerChange::TreeShared { change, .. } => {
-                        matches!(
-                            change,
-                            TreeChange::Move { .. }
-                                | TreeChange::Untrash { .. }
-                                | TreeChange::LinkCopy { .. }
-                                | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
-                        )
-                    }
-                    other => matches!(other, OwnerChange::DropBucket { .. }),
-                }
-            }
+            Self::Owner { change: OwnerChange::Tree { change, .. }, .. } => matches!(
+                change,
+                TreeChange::Move { .. }
+                    | TreeChange::Untrash { .. }
+                    | TreeChange::LinkCopy { .. }
+                    | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
+            ),
+            Self::Owner { change, .. } => matches!(change, OwnerChange::DropBucket { .. }),
             Self::Group { .. } => false,
         }
     }
 }
 
 impl Command {
+    /// Returns the first attempt at a change, at a time that is certain.
+    pub fn new(request: RequestId, time_ms: u64, change: Change) -> Self {
+        Self { request, retry: false, time_ms, latest_ms: None, event_request: None, change }
+    }
+
     /// Returns the timestamp of what the command writes. It is never before `time_ms`.
     pub fn date_ms(&self) -> u64 {
         match self.change {
-            Change::DatedOwner { date_ms, .. } | Change::RequestedOwner { date_ms, .. } => date_ms.max(self.time_ms),
-            Change::System(_) | Change::DatedSystem { .. } | Change::Owner { .. } | Change::Group { .. } => {
-                self.time_ms
-            }
+            Change::Owner { .. } => self.latest().unix_ms,
+            Change::System(_) | Change::Group { .. } => self.time_ms,
         }
     }
 
     /// Returns the time by which the command dates and checks grants.
     pub fn latest(&self) -> LatestTime {
-        match self.change {
-            Change::DatedSystem { latest_ms, .. } => LatestTime { unix_ms: latest_ms.max(self.time_ms) },
-            _ => LatestTime { unix_ms: self.date_ms() },
-        }
+        LatestTime { unix_ms: self.latest_ms.unwrap_or(0).max(self.time_ms) }
     }
 
     /// Encodes the command in the form that every release can read.

@@ -20,7 +20,7 @@ use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
 use crate::test_group::{GROUP, owner, voters};
 use crate::tree::Author;
-use crate::tree::command::TreeChange;
+use crate::tree::command::{PathOrigin, TreeChange};
 use crate::view::{MetadataView, Visit};
 
 mod mail;
@@ -115,7 +115,14 @@ impl Proposal for OwnerChange {
 
 impl Proposal for TreeChange {
     fn change(self) -> Change {
-        OwnerChange::Tree { bucket: TREE, author: author(UserId::ROOT), quota_bytes: None, change: self }.change()
+        OwnerChange::Tree {
+            origin: PathOrigin::Root,
+            bucket: TREE,
+            author: author(UserId::ROOT),
+            quota_bytes: None,
+            change: self,
+        }
+        .change()
     }
 }
 
@@ -141,12 +148,10 @@ fn kinds_of(change: &Change) -> Vec<(&'static str, u8, String)> {
     }
     match change {
         Change::System(outer @ SystemChange::ChangeIamUser { change, .. }) => vec![kind(outer), kind(change)],
-        Change::System(change) | Change::DatedSystem { change, .. } => vec![kind(change)],
+        Change::System(change) => vec![kind(change)],
         Change::Group { change, .. } => vec![kind(change)],
-        Change::Owner { change: outer, .. }
-        | Change::DatedOwner { change: outer, .. }
-        | Change::RequestedOwner { change: outer, .. } => match outer {
-            OwnerChange::Tree { change, .. } => vec![kind(outer), kind(change)],
+        Change::Owner { change: outer, .. } => match outer {
+            OwnerChange::Tree { origin, change, .. } => vec![kind(outer), kind(origin), kind(change)],
             _ => vec![kind(outer)],
         },
     }
@@ -190,7 +195,7 @@ impl Bed {
     #[track_caller]
     fn apply(&mut self, change: Change) -> Outcome {
         (self.requests, self.time_ms) = (self.requests + 1, self.time_ms + 1);
-        let command = Command { request: RequestId(id(self.requests)), retry: false, time_ms: self.time_ms, change };
+        let command = Command::new(RequestId(id(self.requests)), self.time_ms, change);
         let applied = self.applier.apply(&self.disk, &voters(), Level::NEWEST, &command).unwrap();
         for write in applied.writes {
             match write {
@@ -276,6 +281,7 @@ fn costs_grow_no_faster_than_stated() {
         small.unmeasured::<IamChange>(),
         small.unmeasured::<GroupChange>(),
         small.unmeasured::<OwnerChange>(),
+        small.unmeasured::<PathOrigin>(),
         small.unmeasured::<TreeChange>(),
     ]
     .concat();

@@ -17,6 +17,11 @@ pub trait Field: Sized {
     fn write(&self, encoder: &mut Encoder);
     fn read(decoder: &mut Decoder<'_>) -> Result<Self>;
 
+    /// Returns the lowest format level at which all nodes can read this value: the highest level of any tag in it.
+    fn needed_level(&self) -> Level {
+        Level::FIRST
+    }
+
     /// Returns the length of a text, or the total length of a list of texts. Other types return 0.
     fn text_bytes(&self) -> usize {
         0
@@ -174,6 +179,10 @@ impl<T: Field> Field for Option<T> {
         decoder.option(T::read)
     }
 
+    fn needed_level(&self) -> Level {
+        self.as_ref().map_or(Level::FIRST, T::needed_level)
+    }
+
     fn text_bytes(&self) -> usize {
         self.as_ref().map_or(0, T::text_bytes)
     }
@@ -192,6 +201,10 @@ impl<T: Field> Field for Vec<T> {
 
     fn read(decoder: &mut Decoder<'_>) -> Result<Self> {
         decoder.list(T::read)
+    }
+
+    fn needed_level(&self) -> Level {
+        self.iter().map(T::needed_level).max().unwrap_or(Level::FIRST)
     }
 
     fn text_bytes(&self) -> usize {
@@ -217,6 +230,10 @@ impl<A: Field, B: Field> Field for (A, B) {
         Ok((A::read(decoder)?, B::read(decoder)?))
     }
 
+    fn needed_level(&self) -> Level {
+        self.0.needed_level().max(self.1.needed_level())
+    }
+
     fn text_bytes(&self) -> usize {
         self.0.text_bytes() + self.1.text_bytes()
     }
@@ -238,6 +255,10 @@ impl<A: Field, B: Field> Field for std::result::Result<A, B> {
 
     fn read(decoder: &mut Decoder<'_>) -> Result<Self> {
         Ok(if decoder.bool()? { Ok(A::read(decoder)?) } else { Err(B::read(decoder)?) })
+    }
+
+    fn needed_level(&self) -> Level {
+        self.as_ref().map_or_else(B::needed_level, A::needed_level)
     }
 }
 

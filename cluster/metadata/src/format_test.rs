@@ -37,6 +37,7 @@ use crate::upload::{
 };
 
 mod account;
+mod alternative_tags;
 mod bucket_policy;
 pub(crate) mod layout;
 mod lifecycle;
@@ -313,7 +314,7 @@ fn commands() -> Vec<Command> {
     let changes = changes.chain(owner_changes().into_iter().map(|change| Change::Owner { owner: OWNER, change }));
     let of_group = Split { child: GroupId(300), range: range(), boundary: OwnerKey(1 << 63) };
     let changes = changes.chain([Change::Group { group: GroupId(16), change: GroupChange::Split(of_group) }]);
-    changes.map(|change| Command { request: REQUEST, retry: false, time_ms: 1_790_000_000_000, change }).collect()
+    changes.map(|change| Command::new(REQUEST, 1_790_000_000_000, change)).collect()
 }
 
 fn system_changes() -> Vec<SystemChange> {
@@ -339,6 +340,7 @@ fn system_changes() -> Vec<SystemChange> {
             owner: UserId(2),
             location: "eu".to_owned(),
             object_lock: true,
+            spreads: false,
         },
         SystemChange::ConfirmBucketName { name: name(), reservation: REQUEST },
         SystemChange::ReleaseBucketName { name: name(), reservation: REQUEST },
@@ -376,7 +378,7 @@ fn owner_changes() -> Vec<OwnerChange> {
         quota_bytes: Some(300),
         ..put_object(bucket, "a/ключ")
     };
-    let stored = |content| OwnerChange::PutObject(PutObject { content, ..put_object(bucket, "b") });
+    let stored = |content| OwnerChange::put_object(PutObject { content, ..put_object(bucket, "b") });
     let synced = NewContent::blob(blob(), 300, 100, vec![NodeId(1), NodeId(300)]);
     let copy = CopyObject {
         source_bucket: BucketId(4),
@@ -404,7 +406,7 @@ fn owner_changes() -> Vec<OwnerChange> {
         random: 1,
     };
     vec![
-        OwnerChange::CreateBucket { name: "bucket".to_owned(), location: "eu".to_owned() },
+        OwnerChange::create_bucket("bucket".to_owned(), "eu".to_owned()),
         OwnerChange::DeleteBucket { bucket },
         OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Versioning(Versioning::Suspended) },
         OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Tags(pairs()) },
@@ -412,9 +414,10 @@ fn owner_changes() -> Vec<OwnerChange> {
             bucket,
             setting: BucketSetting::Cors(Bytes::from_static(b"<CORSConfiguration/>")),
         },
-        OwnerChange::PutObject(put),
-        OwnerChange::CopyObject(copy),
+        OwnerChange::put_object(put),
+        OwnerChange::copy_object(copy),
         OwnerChange::RenameObject {
+            token: None,
             bucket,
             source: key(),
             target: "b".to_owned(),
@@ -433,6 +436,9 @@ fn owner_changes() -> Vec<OwnerChange> {
         },
         OwnerChange::SetObjectTags { bucket, key: key(), version: VersionSelector::Null, tags: pairs() },
         OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: None,
             bucket,
             upload: UPLOAD,
             key: key(),
@@ -442,6 +448,7 @@ fn owner_changes() -> Vec<OwnerChange> {
             lock: ObjectLock::NONE,
         },
         OwnerChange::PutPart {
+            sealed_key: None,
             bucket,
             key: key(),
             upload: UPLOAD,

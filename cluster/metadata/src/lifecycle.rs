@@ -197,8 +197,8 @@ pub struct LifecycleRecord {
 pub enum LifecycleOptions {
     #[tag(of = small_objects)]
     Usual { small_objects: SmallObjects },
-    /// Days of a shorter length, for testing applications. Needs format level 2.
-    #[tag(2)]
+    /// Days of a shorter length, for testing applications.
+    #[tag(2, level = 2)]
     ShortDays { small_objects: SmallObjects, day_ms: u64 },
 }
 

@@ -259,28 +259,15 @@ static TABLE: &[Row] = &[
         BUCKET_NAME_BYTES,
         &[
             "ReserveBucketName.name",
-            "ReserveSpreadName.name",
-            "CreateSpreadBucket.name",
             "ConfirmBucketName.name",
             "ReleaseBucketName.name",
             "CreateBucket.name",
-            "CreateLockedBucket.name",
             "CreateTree.name",
             "Destination.bucket",
             "RateSubject.Bucket",
         ],
     ),
-    row(
-        "the location constraint",
-        LOCATION_BYTES,
-        &[
-            "ReserveBucketName.location",
-            "CreateBucket.location",
-            "CreateLockedBucket.location",
-            "ReserveSpreadName.location",
-            "CreateSpreadBucket.location",
-        ],
-    ),
+    row("the location constraint", LOCATION_BYTES, &["ReserveBucketName.location", "CreateBucket.location"]),
     row(
         "the key",
         OBJECT_KEY_BYTES,
@@ -290,19 +277,14 @@ static TABLE: &[Row] = &[
             "CopyObject.key",
             "RenameObject.source",
             "RenameObject.target",
-            "RenameObjectOnce.source",
-            "RenameObjectOnce.target",
             "DeleteObject.key",
             "SetObjectTags.key",
             "SetRetention.key",
             "SetLegalHold.key",
             "CreateUpload.key",
-            "CreateUploadBy.key",
-            "CreateUploadWith.key",
             "SetObjectAcl.key",
             "ImportMarker.key",
             "PutPart.key",
-            "PutSealedPart.key",
             "CompleteUpload.key",
             "AbortUpload.key",
             "CompleteFile.key",
@@ -311,7 +293,7 @@ static TABLE: &[Row] = &[
             "SetReplicaAlias.key",
         ],
     ),
-    row("the client token", CLIENT_TOKEN_BYTES, &["RenameObjectOnce.token"]),
+    row("the client token", CLIENT_TOKEN_BYTES, &["RenameObject.token"]),
     row("the list of versions", 1000 * OBJECT_KEY_BYTES, &["ExpireVersions.versions"]),
     row("the prefix", OBJECT_KEY_BYTES, &["LifecycleFilter.prefix", "RuleFilter.prefix", "NotificationRule.prefix"]),
     row("the suffix", OBJECT_KEY_BYTES, &["NotificationRule.suffix"]),
@@ -338,8 +320,6 @@ static TABLE: &[Row] = &[
             "CopyObject.tags",
             "SetObjectTags.tags",
             "CreateUpload.tags",
-            "CreateUploadBy.tags",
-            "CreateUploadWith.tags",
             "NewFile.tags",
             "RevisionRecord.tags",
             "ReplicaObject.tags",
@@ -467,7 +447,13 @@ mod tests {
             let name = "photos".to_owned();
             let owner = crate::id::UserId(2);
             let location = "x".repeat(location);
-            Change::System(SystemChange::ReserveBucketName { name, owner, location, object_lock: false })
+            Change::System(SystemChange::ReserveBucketName {
+                name,
+                owner,
+                location,
+                object_lock: false,
+                spreads: false,
+            })
         };
         assert_eq!(check_change(&change(LOCATION_BYTES)), Ok(()));
         let refused = check_change(&change(4 << 20)).unwrap_err();

@@ -150,17 +150,17 @@ pub struct RefusedMail {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum MailResult {
-    #[tag(0)]
+    #[tag(0, level = 3)]
     Sent,
     /// The user no longer gets this kind of mail, or its link was revoked.
-    #[tag(1)]
+    #[tag(1, level = 3)]
     Obsolete,
-    #[tag(2)]
+    #[tag(2, level = 3)]
     Deferred(String),
-    #[tag(3)]
+    #[tag(3, level = 3)]
     Refused(String),
-    /// From level 4 on: like `Deferred`, but never given up, because an operator can mend the cause.
-    #[tag(4)]
+    /// Like `Deferred`, but never given up, because an operator can mend the cause.
+    #[tag(4, level = 4 as HELD_LEVEL)]
     Held(String),
 }
 

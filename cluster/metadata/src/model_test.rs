@@ -13,7 +13,7 @@ use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
 use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::object::lock::ObjectLock;
 use crate::object::query::{After, ListObjects, ListVersions};
-use crate::object::{self, Content, ETag, ObjectHeaders};
+use crate::object::{self, Content, ETag, ObjectHeaders, VersionOptions};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::testing::put_object;
@@ -97,7 +97,7 @@ impl Run {
             history: Vec::new(),
         };
         for bucket in 1..=BUCKETS {
-            let created = run.commit(OwnerChange::CreateBucket { name: format!("b{bucket}"), location: String::new() });
+            let created = run.commit(OwnerChange::create_bucket(format!("b{bucket}"), String::new()));
             assert_eq!(created, Outcome::BucketCreated { bucket: BucketId(bucket) });
         }
         run
@@ -130,13 +130,14 @@ impl Run {
                     etag,
                     ..put_object(BucketId(*bucket), KEYS[*key])
                 };
-                let outcome = self.commit(OwnerChange::PutObject(put));
+                let outcome = self.commit(OwnerChange::put_object(put));
                 self.was_written(&outcome, expected, Some(&content));
             }
             Step::Copy { from, pick, to, condition } => self.copy(*from, *pick, *to, condition),
             Step::Rename { bucket, source, target } => {
                 let expected = self.model.rename(*bucket, KEYS[*source], KEYS[*target]);
                 let outcome = self.commit(OwnerChange::RenameObject {
+                    token: None,
                     bucket: BucketId(*bucket),
                     source: KEYS[*source].to_owned(),
                     target: KEYS[*target].to_owned(),
@@ -152,6 +153,9 @@ impl Run {
                 let upload = UploadId([self.uploads; 16]);
                 self.model.create_upload(*bucket, KEYS[*key], upload);
                 self.commit(OwnerChange::CreateUpload {
+                    options: VersionOptions::default(),
+                    is_encrypted: false,
+                    initiator: None,
                     bucket: BucketId(*bucket),
                     upload,
                     key: KEYS[*key].to_owned(),
@@ -177,7 +181,7 @@ impl Run {
     fn copy(&mut self, from: (u64, usize), pick: usize, to: (u64, usize), condition: &WriteCondition) {
         let source_version = self.pick_version(from.0, KEYS[from.1], pick);
         let expected = self.model.copy((from.0, KEYS[from.1]), pick, (to.0, KEYS[to.1]), condition);
-        let outcome = self.commit(OwnerChange::CopyObject(CopyObject {
+        let outcome = self.commit(OwnerChange::copy_object(CopyObject {
             source_bucket: BucketId(from.0),
             source_key: KEYS[from.1].to_owned(),
             source_version: source_version.unwrap_or(VersionId([0; 16])),
@@ -219,7 +223,8 @@ impl Run {
         self.model.put_part(upload, number, SIZES[size], letter);
         let part = NewPart { number, content: content.clone(), md5: [letter; 16], checksum: None };
         let bucket = BucketId(bucket);
-        let outcome = self.commit(OwnerChange::PutPart { bucket, key, upload, part, quota_bytes: None });
+        let outcome =
+            self.commit(OwnerChange::PutPart { sealed_key: None, bucket, key, upload, part, quota_bytes: None });
         assert_eq!(outcome, Outcome::Done);
         self.blobs.extend(blob_of(&content));
     }

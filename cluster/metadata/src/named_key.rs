@@ -53,23 +53,23 @@ pub struct SealedKey {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum KeyChange {
-    #[tag(0)]
+    #[tag(0, level = 2)]
     CreateKey { user: Option<UserId>, outside: Option<String>, wrapped: Bytes },
     /// Rotates the key. `versions` has all old versions, wrapped anew, and one new version. Refused unless `first`
     /// equals the stored first version.
-    #[tag(1)]
+    #[tag(1, level = 2)]
     RotateKey { first: Bytes, versions: Vec<Bytes> },
-    #[tag(2)]
+    #[tag(2, level = 2)]
     EnableKey(bool),
     /// Like `DeleteKeyAt`, at any revision. Only releases up to format level 3 propose it.
-    #[tag(3)]
+    #[tag(3, level = 2)]
     DeleteKey,
-    /// From level 4 on. Changes only the revision.
-    #[tag(4)]
+    /// Changes only the revision.
+    #[tag(4, level = 4)]
     TouchKey,
-    /// From level 4 on. Refused if the key has another revision, and while the key is enabled: whoever disabled it has
+    /// Refused if the key has another revision, and while the key is enabled: whoever disabled it has
     /// seen what fails without it.
-    #[tag(5)]
+    #[tag(5, level = 4 as DELETION_LEVEL)]
     DeleteKeyAt { revision: u64 },
 }
 

@@ -103,7 +103,13 @@ mod tests {
         group.commit_system(SystemChange::CreateLimitedKey { key });
         let name = "jars".to_owned();
         let location = String::new();
-        let reserve = SystemChange::ReserveBucketName { name: name.clone(), owner: ANN, location, object_lock: false };
+        let reserve = SystemChange::ReserveBucketName {
+            name: name.clone(),
+            owner: ANN,
+            location,
+            object_lock: false,
+            spreads: false,
+        };
         let Outcome::BucketReserved { reservation } = group.commit_system(reserve) else { unreachable!() };
         for subject in &subjects {
             assert_eq!(group.commit_system(limit(subject, Some(5))), Outcome::Done);

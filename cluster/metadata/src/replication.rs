@@ -273,18 +273,18 @@ pub struct SetReplicaTags {
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum ReplicaContent {
     /// For a delete marker, and for a version that exists here.
-    #[tag(0)]
+    #[tag(0, level = 1)]
     None,
-    #[tag(1)]
+    #[tag(1, level = 1)]
     New(NewContent),
     /// The same version in another bucket of the owner: its bytes get one more reference.
-    #[tag(2)]
+    #[tag(2, level = 1)]
     SameAs { bucket: BucketId },
     /// The bytes came in pieces, as an upload of the same key.
-    #[tag(3)]
+    #[tag(3, level = 1)]
     Upload { upload: UploadId, parts: Vec<PartReference> },
     /// Like `New`, under a named key.
-    #[tag(4)]
+    #[tag(4, level = 2)]
     Sealed { content: NewContent, sealed_key: SealedKey },
 }
 

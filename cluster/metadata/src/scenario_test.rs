@@ -14,7 +14,9 @@ use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
 use crate::object::checksum::ChecksumHasher;
 use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::object::query::{After, ListObjects, ListVersions, VersionsAfter};
-use crate::object::{self, Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectHeaders, VersionKind, VersionRecord};
+use crate::object::{
+    self, Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectHeaders, VersionKind, VersionOptions, VersionRecord,
+};
 use crate::outcome::{ObjectDeleted, ObjectWritten, Outcome};
 use crate::owner_change::OwnerChange;
 use crate::testing::put_object;
@@ -102,10 +104,13 @@ impl Scenario {
     fn run(&mut self, text: &str) -> String {
         let line = Line::parse(text);
         let change = match line.word(0) {
-            "create" if line.words.len() == 3 => {
-                OwnerChange::CreateLockedBucket { name: line.word(1).to_owned(), location: String::new() }
-            }
-            "create" => OwnerChange::CreateBucket { name: line.word(1).to_owned(), location: String::new() },
+            "create" if line.words.len() == 3 => OwnerChange::CreateBucket {
+                spread: None,
+                name: line.word(1).to_owned(),
+                location: String::new(),
+                object_lock: true,
+            },
+            "create" => OwnerChange::create_bucket(line.word(1).to_owned(), String::new()),
             "drop" => OwnerChange::DeleteBucket { bucket: self.bucket(line.word(1)) },
             "versioning" => {
                 let versioning = if line.word(2) == "enabled" { Versioning::Enabled } else { Versioning::Suspended };
@@ -120,6 +125,7 @@ impl Scenario {
             "put" => self.put(&line),
             "copy" => self.copy(&line),
             "rename" => OwnerChange::RenameObject {
+                token: None,
                 bucket: self.bucket(line.word(1)),
                 source: line.word(2).to_owned(),
                 target: line.word(3).to_owned(),
@@ -127,8 +133,8 @@ impl Scenario {
                 target_condition: line.condition(""),
                 random: 0,
             },
-            "rename-once" => OwnerChange::RenameObjectOnce {
-                token: line.word(4).to_owned(),
+            "rename-once" => OwnerChange::RenameObject {
+                token: Some(line.word(4).to_owned()),
                 bucket: self.bucket(line.word(1)),
                 source: line.word(2).to_owned(),
                 target: line.word(3).to_owned(),
@@ -150,6 +156,9 @@ impl Scenario {
             "upload" => {
                 let (bucket, key) = self.place(line.word(1));
                 OwnerChange::CreateUpload {
+                    options: VersionOptions::default(),
+                    is_encrypted: false,
+                    initiator: None,
                     bucket,
                     upload: upload(line.word(2)),
                     key,
@@ -168,7 +177,7 @@ impl Scenario {
                 let checksum = line.words.get(5).map(|name| checksum_of_part(algorithm(name), md5[0], bytes));
                 let part = NewPart { number, content, md5, checksum };
                 let quota_bytes = line.number("quota");
-                OwnerChange::PutPart { bucket, key, upload: upload(line.word(2)), part, quota_bytes }
+                OwnerChange::PutPart { sealed_key: None, bucket, key, upload: upload(line.word(2)), part, quota_bytes }
             }
             "complete" => self.complete(&line),
             "abort" => {
@@ -255,7 +264,7 @@ impl Scenario {
 
     fn put(&mut self, line: &Line<'_>) -> OwnerChange {
         let (bucket, key) = self.place(line.word(1));
-        OwnerChange::PutObject(PutObject {
+        OwnerChange::put_object(PutObject {
             condition: line.condition(""),
             content: self.content(size(line.word(2)), line),
             etag: etag(&line.named("etag").unwrap_or("x".to_owned())),
@@ -270,7 +279,7 @@ impl Scenario {
         let (bucket, key) = self.place(line.word(2));
         let view = &self.group.records;
         let found = object::query::version(view, owner(), source_bucket, &source_key, self.selector(line)).unwrap();
-        OwnerChange::CopyObject(CopyObject {
+        OwnerChange::copy_object(CopyObject {
             source_bucket,
             source_key,
             source_version: found.map_or(VersionId([0; 16]), |(record, _)| record.version),

@@ -15,7 +15,13 @@ fn create_user(name: &str) -> SystemChange {
 }
 
 fn reserve(name: &str, owner: UserId) -> SystemChange {
-    SystemChange::ReserveBucketName { name: name.to_owned(), owner, location: String::new(), object_lock: false }
+    SystemChange::ReserveBucketName {
+        name: name.to_owned(),
+        owner,
+        location: String::new(),
+        object_lock: false,
+        spreads: false,
+    }
 }
 
 fn confirm(name: &str, reservation: RequestId) -> SystemChange {
@@ -118,7 +124,7 @@ fn the_partition_map_goes_from_epoch_to_epoch() {
 }
 
 fn create_bucket(name: &str) -> Change {
-    let change = OwnerChange::CreateBucket { name: name.to_owned(), location: String::new() };
+    let change = OwnerChange::create_bucket(name.to_owned(), String::new());
     Change::Owner { owner: owner(), change }
 }
 
@@ -170,7 +176,7 @@ fn versions_go_up_also_when_the_clock_goes_back() {
     let mut versions = Vec::new();
     for time_ms in [5_000, 4_000, 4_000, 6_000] {
         let put = put_object(BucketId(1), "k");
-        let mut command = group.command(Change::Owner { owner: owner(), change: OwnerChange::PutObject(put) });
+        let mut command = group.command(Change::Owner { owner: owner(), change: OwnerChange::put_object(put) });
         command.time_ms = time_ms;
         match &group.apply(&[command])[..] {
             [Outcome::ObjectWritten(written)] => versions.push(written.version),

@@ -70,7 +70,7 @@ impl TestGroup {
         self.time_ms += 1;
         let mut request = [0; 16];
         request[8..].copy_from_slice(&self.requests.to_be_bytes());
-        Command { request: RequestId(request), retry: false, time_ms: self.time_ms, change }
+        Command::new(RequestId(request), self.time_ms, change)
     }
 
     pub(super) fn commit(&mut self, change: OwnerChange) -> Outcome {
@@ -176,10 +176,8 @@ impl TestGroup {
 /// Checks what the definition of a command states against what it writes. `view` is the state before the command.
 fn check_effects(view: &dyn MetadataView, change: &Change, writes: &[Write]) {
     let effects = match change {
-        Change::System(change) | Change::DatedSystem { change, .. } => change.effects(),
-        Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
-            change.effects()
-        }
+        Change::System(change) => change.effects(),
+        Change::Owner { change, .. } => change.effects(),
         Change::Group { .. } => return,
     };
     for write in writes {

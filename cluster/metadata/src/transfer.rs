@@ -47,43 +47,43 @@ pub struct TransferRecord {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum TransferState {
-    #[tag(1)]
+    #[tag(1, level = 3)]
     Offered,
-    #[tag(2)]
+    #[tag(2, level = 3)]
     Copying,
     /// The source may already be sealed and the copy linked, so the transfer can no longer be cancelled.
-    #[tag(3)]
+    #[tag(3, level = 3)]
     Switching,
     /// The copy is being removed.
-    #[tag(4)]
+    #[tag(4, level = 3)]
     Stopping(TransferEnd),
-    #[tag(5)]
+    #[tag(5, level = 3)]
     Ended(TransferEnd),
-    /// From level 4 on: like `Copying`, between an attempt that found the disks full and the next one.
-    #[tag(6)]
+    /// Like `Copying`, between an attempt that found the disks full and the next one.
+    #[tag(6, level = 4)]
     WaitingForSpace,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum TransferEnd {
-    #[tag(1)]
+    #[tag(1, level = 3)]
     Done,
-    #[tag(2)]
+    #[tag(2, level = 3)]
     Declined,
-    #[tag(3)]
+    #[tag(3, level = 3)]
     Cancelled,
-    #[tag(4)]
+    #[tag(4, level = 3)]
     QuotaExceeded,
     /// The folder is larger than the offer covers.
-    #[tag(5)]
+    #[tag(5, level = 3)]
     Grown,
     /// The folder was deleted, or one of the owners was deleted or disabled.
-    #[tag(6)]
+    #[tag(6, level = 3)]
     Gone,
-    #[tag(7)]
+    #[tag(7, level = 3)]
     Failed,
-    /// From level 4 on: the disks stayed full.
-    #[tag(8)]
+    /// The disks stayed full.
+    #[tag(8, level = 4)]
     NoSpace,
 }
 

@@ -425,12 +425,12 @@ pub struct MemberRecord {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum MemberRole {
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Viewer,
-    #[tag(2)]
+    #[tag(2, level = 1)]
     Editor,
-    /// Needs format level 3. Only for the root of a team space.
-    #[tag(3)]
+    /// Only for the root of a team space.
+    #[tag(3, level = 3)]
     Manager,
 }
 

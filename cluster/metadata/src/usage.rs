@@ -160,11 +160,11 @@ mod tests {
     /// Adds bytes to a bucket, which is made if it is new.
     fn store(group: &mut TestGroup, day: u64, name: &str, bytes: usize) {
         group.time_ms = (FIRST_DAY + day) * DAY_MS + group.time_ms % DAY_MS;
-        let created = group.commit(OwnerChange::CreateBucket { name: name.into(), location: String::new() });
+        let created = group.commit(OwnerChange::create_bucket(name.into(), String::new()));
         let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
         let content = NewContent::inline(BlobId::new(owner(), group.time_ms, 1), Bytes::from(vec![0; bytes]));
         let put = PutObject { content, ..put_object(bucket, &group.time_ms.to_string()) };
-        assert!(matches!(group.commit(OwnerChange::PutObject(put)), Outcome::ObjectWritten(_)));
+        assert!(matches!(group.commit(OwnerChange::put_object(put)), Outcome::ObjectWritten(_)));
     }
 
     fn seen(group: &TestGroup, day: u64, days: u64) -> (u64, Vec<u64>, Vec<u64>) {

@@ -314,20 +314,19 @@ impl VersionReceiver {
         let headers = ObjectHeaders::default();
         let tags = UploadRecord::arrival_tags();
         let lock = ObjectLock::NONE;
-        let create = match self.new_key(place).await? {
-            None => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum: None, lock },
-            Some((_, sealed_key)) => OwnerChange::CreateUploadWith {
-                options: VersionOptions { sealed_key: Some(sealed_key), ..VersionOptions::default() },
-                is_encrypted: false,
-                initiator: None,
-                bucket,
-                upload,
-                key,
-                headers,
-                tags,
-                checksum: None,
-                lock,
-            },
+        let sealed_key = self.new_key(place).await?.map(|(_, sealed_key)| sealed_key);
+        let options = VersionOptions { sealed_key, ..VersionOptions::default() };
+        let create = OwnerChange::CreateUpload {
+            options,
+            is_encrypted: false,
+            initiator: None,
+            bucket,
+            upload,
+            key,
+            headers,
+            tags,
+            checksum: None,
+            lock,
         };
         self.commit_change(place, create).await?;
         let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, upload, 0, PIECES_MAX);
@@ -356,11 +355,9 @@ impl VersionReceiver {
             return Err(Error::new(ErrorKind::Unavailable, "a piece does not match the source"));
         }
         let part = NewPart { number: put.number, content: writer.finish().await?, md5, checksum: put.checksum };
-        self.commit_change(
-            place,
-            OwnerChange::put_part(sealed_key, place.bucket, put.key, upload, part, place.quota_bytes),
-        )
-        .await?;
+        let quota_bytes = place.quota_bytes;
+        let change = OwnerChange::PutPart { sealed_key, bucket: place.bucket, key: put.key, upload, part, quota_bytes };
+        self.commit_change(place, change).await?;
         Ok(PieceStored { md5 })
     }
 

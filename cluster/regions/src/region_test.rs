@@ -17,6 +17,7 @@ use md5::{Digest, Md5};
 use onggi_cluster::client::Route;
 use onggi_cluster::data::ContentStream;
 use onggi_cluster::key_ring::KeyRing;
+use onggi_cluster::metadata::object::VersionOptions;
 use onggi_cluster::testing::{TestEngine, initialize, put_object, start};
 use onggi_cluster::{Cluster, DataClient};
 use onggi_cluster::{Error, ErrorKind, Result};
@@ -66,7 +67,7 @@ impl Region {
         initialize(&cluster).await;
         let region = Self { cluster, stop: CancellationToken::new(), _engine: engine };
         for (name, bucket) in [("b", BUCKET), ("c", BucketId(2))] {
-            region.change(OwnerChange::CreateBucket { name: name.to_owned(), location: String::new() }).await;
+            region.change(OwnerChange::create_bucket(name.to_owned(), String::new())).await;
             region
                 .change(OwnerChange::SetBucketSetting {
                     bucket,
@@ -132,12 +133,15 @@ impl Region {
             random: 7,
             ..put_object(bucket, key)
         };
-        self.change(OwnerChange::PutObject(put)).await;
+        self.change(OwnerChange::put_object(put)).await;
     }
 
     async fn put_in_parts(&self, key: &str, parts: &[usize]) {
         let upload = UploadId([9; 16]);
         let create = OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: None,
             bucket: BUCKET,
             upload,
             key: key.to_owned(),
@@ -151,7 +155,14 @@ impl Region {
         for (number, bytes) in (1..).zip(parts) {
             let (content, etag) = store(&self.cluster.data(), *bytes).await;
             let part = NewPart { number, content, md5: etag.md5, checksum: None };
-            let put = OwnerChange::PutPart { bucket: BUCKET, key: key.to_owned(), upload, part, quota_bytes: None };
+            let put = OwnerChange::PutPart {
+                sealed_key: None,
+                bucket: BUCKET,
+                key: key.to_owned(),
+                upload,
+                part,
+                quota_bytes: None,
+            };
             self.change(put).await;
             references.push(PartReference { number, md5: etag.md5, checksum: None });
         }
@@ -439,7 +450,7 @@ async fn a_destination_that_takes_nothing_says_why() {
         assert!(Instant::now() < deadline, "{:?}", refusal().await);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    there_region.change(OwnerChange::CreateBucket { name: "d".to_owned(), location: String::new() }).await;
+    there_region.change(OwnerChange::create_bucket("d".to_owned(), String::new())).await;
     there_region
         .change(OwnerChange::SetBucketSetting {
             bucket: BucketId(3),

@@ -103,11 +103,7 @@ impl MetadataClient {
     ) -> Result<Outcome> {
         let location = new.location.clone();
         let object_lock = new.object_lock;
-        let reserve = if spreads {
-            SystemChange::ReserveSpreadName { name: name.clone(), owner, location, object_lock }
-        } else {
-            SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock }
-        };
+        let reserve = SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock, spreads };
         match self.commit(Change::System(reserve)).await? {
             Outcome::BucketReserved { .. } => {}
             refused => return Ok(refused),
@@ -129,22 +125,18 @@ impl MetadataClient {
     ) -> Result<Outcome> {
         let owner = record.key();
         let reservation = record.reservation;
-        let name_owned = name.to_owned();
-        let location = record.location.clone();
-        let change = match record.spread {
-            Some(bucket) => {
-                OwnerChange::CreateSpreadBucket { bucket, name: name_owned, location, object_lock: record.object_lock }
+        let change = if record.spread.is_none() && name.ends_with(DRIVE_SUFFIX) {
+            OwnerChange::CreateTree { name: name.to_owned() }
+        } else {
+            OwnerChange::CreateBucket {
+                spread: record.spread,
+                name: name.to_owned(),
+                location: record.location.clone(),
+                object_lock: record.object_lock,
             }
-            None if name.ends_with(DRIVE_SUFFIX) => OwnerChange::CreateTree { name: name_owned },
-            None if record.object_lock => OwnerChange::CreateLockedBucket { name: name_owned, location },
-            None => OwnerChange::CreateBucket { name: name_owned, location },
         };
-        let command = Command {
-            request: reservation,
-            retry: again,
-            time_ms: record.reserved_ms,
-            change: Change::Owner { owner, change },
-        };
+        let command =
+            Command { retry: again, ..Command::new(reservation, record.reserved_ms, Change::Owner { owner, change }) };
         let created = self.commit_command(command).await?;
         let created = match created {
             Outcome::BucketCreated { .. } => created,

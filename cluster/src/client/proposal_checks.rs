@@ -58,10 +58,7 @@ impl ProposalAdmission {
             if write != WritePurpose::Changing && self.disk.has_journal() && group.majority_lacks_reserve() {
                 return Err(Error::new(ErrorKind::Full, "the disks of too many voters are full"));
             }
-            if let Change::Owner { owner, .. }
-            | Change::DatedOwner { owner, .. }
-            | Change::RequestedOwner { owner, .. } = change
-            {
+            if let Change::Owner { owner, .. } = change {
                 group.count_work(*owner);
             }
         }
@@ -72,8 +69,7 @@ impl ProposalAdmission {
 /// Returns whether the time of a command is close enough to `now`. A date that is too early would make an owner's
 /// writes expire early. A retry keeps its time, however old that is.
 fn is_timely(command: &Command, now: TimeRange) -> bool {
-    let may_be_early = command.retry
-        || matches!(command.change, Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. });
+    let may_be_early = command.retry || matches!(command.change, Change::System(_) | Change::Group { .. });
     command.date_ms() <= now.latest_ms + FAR_OFF_MS
         && (may_be_early || command.date_ms() >= now.earliest_ms.saturating_sub(FAR_OFF_MS))
 }
@@ -83,30 +79,23 @@ fn is_timely(command: &Command, now: TimeRange) -> bool {
 /// for longest.
 fn write_purpose(change: &Change) -> WritePurpose {
     match change {
-        Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
-            owner_change_purpose(change)
-        }
-        Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. } => WritePurpose::Changing,
+        Change::Owner { change, .. } => owner_change_purpose(change),
+        Change::System(_) | Change::Group { .. } => WritePurpose::Changing,
     }
 }
 
 fn owner_change_purpose(change: &OwnerChange) -> WritePurpose {
     match change {
-        OwnerChange::PutObject(put) | OwnerChange::PutObjectAs { put, .. } | OwnerChange::PutObjectWith { put, .. } => {
-            content_purpose(&put.content)
-        }
+        OwnerChange::PutObject { put, .. } => content_purpose(&put.content),
         OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WritePurpose::Storing,
-        OwnerChange::CopyObject(_) | OwnerChange::CopyObjectWith { .. } => WritePurpose::Naming,
-        OwnerChange::PutPart { part, .. } | OwnerChange::PutSealedPart { part, .. } => content_purpose(&part.content),
+        OwnerChange::CopyObject { .. } => WritePurpose::Naming,
+        OwnerChange::PutPart { part, .. } => content_purpose(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
             ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => content_purpose(content),
             ReplicaContent::SameAs { .. } => WritePurpose::Naming,
             ReplicaContent::None | ReplicaContent::Upload { .. } => WritePurpose::Changing,
         },
-        OwnerChange::Tree { change, .. }
-        | OwnerChange::TreeBelow { change, .. }
-        | OwnerChange::TreeThroughTeam { change, .. }
-        | OwnerChange::TreeShared { change, .. } => tree_change_purpose(change),
+        OwnerChange::Tree { change, .. } => tree_change_purpose(change),
         _ => WritePurpose::Changing,
     }
 }
@@ -143,20 +132,20 @@ mod tests {
     use crate::client::proposal_checks::*;
     use crate::id::{BlobId, BucketId, EntryId, OwnerKey, UploadId, UserId, VolumeId};
     use crate::metadata::tree::Author;
-    use crate::metadata::tree::command::{AppendSession, At, Below, CopiedEntry};
+    use crate::metadata::tree::command::{AppendSession, At, Below, CopiedEntry, PathOrigin};
     use crate::metadata::upload::NewPart;
 
     fn in_tree(change: TreeChange) -> [WritePurpose; 2] {
         let bucket = BucketId(1);
         let author = Author { user: UserId::ROOT, device: String::new() };
-        let below = OwnerChange::TreeBelow {
-            below: Below { folder: EntryId(1), seen: None, kept: None },
+        let below = OwnerChange::Tree {
+            origin: PathOrigin::Below(Below { folder: EntryId(1), seen: None, kept: None }),
             bucket,
             author: author.clone(),
             quota_bytes: None,
             change: change.clone(),
         };
-        let tree = OwnerChange::Tree { bucket, author, quota_bytes: None, change };
+        let tree = OwnerChange::Tree { origin: PathOrigin::Root, bucket, author, quota_bytes: None, change };
         [tree, below].map(|change| write_purpose(&Change::Owner { owner: OwnerKey(1), change }))
     }
 
@@ -177,9 +166,10 @@ mod tests {
     fn a_command_from_a_clock_that_is_far_off_is_refused() {
         const NOW_MS: u64 = 1_790_000_000_000;
         let is_taken = |time_ms: u64, date_ms: u64, retry: bool| {
-            let change = OwnerChange::PutObject(crate::testing::put_object(BucketId(1), "key"));
-            let change = Change::DatedOwner { owner: OwnerKey(1), date_ms, change };
-            let command = Command { request: crate::id::RequestId([1; 16]), retry, time_ms, change };
+            let change = OwnerChange::put_object(crate::testing::put_object(BucketId(1), "key"));
+            let change = Change::Owner { owner: OwnerKey(1), change };
+            let first = Command::new(crate::id::RequestId([1; 16]), time_ms, change);
+            let command = Command { retry, latest_ms: Some(date_ms), ..first };
             is_timely(&command, TimeRange { earliest_ms: NOW_MS, latest_ms: NOW_MS })
         };
         let behind = NOW_MS - 2 * FAR_OFF_MS;

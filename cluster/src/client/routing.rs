@@ -40,10 +40,8 @@ impl Routing {
     /// The group that decides a change, as far as this node knows.
     pub fn group_of(&self, change: &Change) -> GroupId {
         match change {
-            Change::System(_) | Change::DatedSystem { .. } => GroupId::SYSTEM,
-            Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } | Change::RequestedOwner { owner, .. } => {
-                self.placement.group_of(*owner)
-            }
+            Change::System(_) => GroupId::SYSTEM,
+            Change::Owner { owner, .. } => self.placement.group_of(*owner),
             Change::Group { group, .. } => *group,
         }
     }

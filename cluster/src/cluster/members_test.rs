@@ -197,7 +197,7 @@ async fn put(cluster: &Cluster, bucket: BucketId, key: &str, body: &Bytes) -> cr
     let mut writer = cluster.data().blob_writer(owner, false);
     writer.push(body.clone()).await?;
     let put = PutObject { content: writer.finish().await?, ..put_object(bucket, key) };
-    cluster.metadata().commit(Change::Owner { owner, change: OwnerChange::PutObject(put) }).await
+    cluster.metadata().commit(Change::Owner { owner, change: OwnerChange::put_object(put) }).await
 }
 
 async fn get(cluster: &Cluster, bucket: BucketId, key: &str) -> crate::error::Result<Bytes> {

@@ -85,7 +85,7 @@ impl World {
             trouble: None,
             damaged: BTreeSet::new(),
         };
-        world.commit(OwnerChange::CreateBucket { name: "bucket".into(), location: String::new() });
+        world.commit(OwnerChange::create_bucket("bucket".into(), String::new()));
         world
     }
 
@@ -195,7 +195,7 @@ impl World {
         let key = format!("key {}", self.dice.random_range(0..KEYS));
         let random = self.dice.random();
         let put = PutObject { content: content.clone(), random, ..put_object(BucketId(1), &key) };
-        self.commit(OwnerChange::PutObject(put));
+        self.commit(OwnerChange::put_object(put));
         self.referenced.insert(key, (content, body));
     }
 
@@ -222,7 +222,7 @@ impl World {
         request[8..].copy_from_slice(&self.commands.to_be_bytes());
         let change = Change::Owner { owner: OWNER, change };
         let time_ms = 1_000_000 + self.nodes.passed().as_millis() as u64;
-        self.nodes.log.append(&Command { request: RequestId(request), retry: false, time_ms, change });
+        self.nodes.log.append(&Command::new(RequestId(request), time_ms, change));
     }
 
     // ---- trouble ----

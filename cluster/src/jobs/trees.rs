@@ -20,7 +20,7 @@ use crate::metadata::key::{BucketSpace, TreeSpace};
 use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
-use crate::metadata::tree::command::{At, TreeChange};
+use crate::metadata::tree::command::{At, PathOrigin, TreeChange};
 use crate::metadata::tree::{self, Author};
 use crate::metadata::upload::query::{ListUploads, UploadsAfter};
 use crate::metadata::upload::{self, UploadRecord};
@@ -258,7 +258,14 @@ impl Tree<'_> {
 
     async fn change(&self, change: TreeChange) -> Result<Outcome> {
         let author = Author { user: self.user, device: "retention".to_owned() };
-        self.commit(OwnerChange::Tree { bucket: self.bucket, author, quota_bytes: None, change }).await
+        self.commit(OwnerChange::Tree {
+            origin: PathOrigin::Root,
+            bucket: self.bucket,
+            author,
+            quota_bytes: None,
+            change,
+        })
+        .await
     }
 
     /// Commits a change. It does not matter if the item was deleted, moved to the trash or changed by its owner in the

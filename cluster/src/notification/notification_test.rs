@@ -94,7 +94,7 @@ async fn commit(cluster: &Cluster, change: OwnerChange) {
 
 async fn put(cluster: &Cluster, bucket: BucketId, keys: &[&str]) {
     for key in keys {
-        commit(cluster, OwnerChange::PutObject(put_object(bucket, key))).await;
+        commit(cluster, OwnerChange::put_object(put_object(bucket, key))).await;
     }
 }
 

@@ -299,7 +299,7 @@ async fn a_group_whose_raft_core_panics_is_opened_again_with_all_it_had() {
     let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
     let owner = UserId::ROOT.owner_key();
     let put = async |key: &str| {
-        let change = OwnerChange::PutObject(put_object(bucket, key));
+        let change = OwnerChange::put_object(put_object(bucket, key));
         metadata.commit(Change::Owner { owner, change }).await
     };
     put("before").await.expect("commits");

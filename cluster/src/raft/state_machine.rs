@@ -332,7 +332,7 @@ mod tests {
             let index = applied.last_applied.map_or(1, |log_id| log_id.index + 1);
             let change = SystemChange::RevokeJoinToken { token: TokenId([1; 16]) };
             let request = RequestId([index as u8; 16]);
-            let command = Command { request, retry: false, time_ms: 1, change: Change::System(change) };
+            let command = Command::new(request, 1, Change::System(change));
             let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index };
             let entry = Entry { log_id, payload: Payload::Normal(EncodedCommand(command.encode_at(proposed))) };
             let store = engine.metadata_store().clone();

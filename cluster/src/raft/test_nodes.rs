@@ -240,7 +240,7 @@ pub async fn create_users_somewhere(nodes: &Nodes, among: &[NodeId], names: impl
 
 async fn propose(group: &Group, change: SystemChange) -> Result<Outcome> {
     let request = RequestId(rand::random());
-    let command = Command { request, retry: false, time_ms: 1, change: Change::System(change) };
+    let command = Command::new(request, 1, Change::System(change));
     group.propose(command.encode()).await
 }
 

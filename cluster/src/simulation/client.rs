@@ -29,7 +29,7 @@ use crate::metadata::command::Change;
 use crate::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
 use crate::metadata::object::query::ListObjects;
-use crate::metadata::object::{self, Content, ETag, ObjectHeaders, ObjectRecord, VersionKind};
+use crate::metadata::object::{self, Content, ETag, ObjectHeaders, ObjectRecord, VersionKind, VersionOptions};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::upload::{self, CompleteUpload, NewPart, PartReference};
@@ -191,7 +191,7 @@ impl Client {
             quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
             ..put_object(owner.bucket, key)
         };
-        let written = written(action, commit(up, owner, OwnerChange::PutObject(put)).await);
+        let written = written(action, commit(up, owner, OwnerChange::put_object(put)).await);
         if matches!(written, Some((_, Reply::Done))) {
             self.check_durable(owner, value);
         }
@@ -203,6 +203,9 @@ impl Client {
         let (condition, write_condition) = self.any_condition();
         let upload = UploadId(self.dice.random());
         let create = OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: None,
             bucket: owner.bucket,
             upload,
             key: key.to_owned(),
@@ -220,7 +223,14 @@ impl Client {
         let content = stored.await.ok()?;
         let md5 = tag(value, false).md5;
         let part = NewPart { number: 1, content, md5, checksum: None };
-        let put = OwnerChange::PutPart { bucket: owner.bucket, key: key.to_owned(), upload, part, quota_bytes: None };
+        let put = OwnerChange::PutPart {
+            sealed_key: None,
+            bucket: owner.bucket,
+            key: key.to_owned(),
+            upload,
+            part,
+            quota_bytes: None,
+        };
         if commit(up, owner, put).await.ok()? != Outcome::Done {
             return None;
         }

@@ -107,7 +107,7 @@ impl Store<'_> {
         writer.push(body(number, bytes)).await?;
         let content = writer.finish().await?;
         let put = PutObject { content: content.clone(), ..put_object(self.bucket, &number.to_string()) };
-        let outcome = through.metadata().commit(root_change(OwnerChange::PutObject(put))).await?;
+        let outcome = through.metadata().commit(root_change(OwnerChange::put_object(put))).await?;
         assert!(matches!(outcome, Outcome::ObjectWritten(_)), "{outcome:?}");
         self.objects.push(Stored { number, bytes, content: content.content });
         Ok(())

@@ -85,7 +85,7 @@ impl LockedVersions {
         let client = up.cluster.metadata();
         let bucket = self.bucket;
         let begun_ms = self.world.true_ms();
-        let put = client.commit(root_change(OwnerChange::PutObject(put_object(bucket, &key)))).await;
+        let put = client.commit(root_change(OwnerChange::put_object(put_object(bucket, &key)))).await;
         if let Ok(Outcome::ObjectWritten(written)) = put {
             assert!(written.modified_ms + FAR_OFF_MS >= begun_ms, "{key} is dated early: {written:?}");
             let id_ms = written.version.clock() >> 16;

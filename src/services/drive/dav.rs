@@ -12,7 +12,7 @@ use onggi_cluster::metadata::key::{self, BucketKey, Key, TreeKey};
 use onggi_cluster::metadata::limits::DAV_LOCKS;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
-use onggi_cluster::metadata::tree::command::{At, Below, SeenEntry, TreeChange};
+use onggi_cluster::metadata::tree::command::{At, Below, PathOrigin, SeenEntry, TreeChange};
 use onggi_cluster::metadata::tree::dav::{self, DavLock, DavRecord};
 use onggi_cluster::metadata::tree::{self, EntryName, TreePath};
 use onggi_cluster::metadata::view::{KeyRange, MetadataView};
@@ -164,8 +164,12 @@ impl DriveService {
         let bucket = self.read(actor, |_, tree| Ok(tree.0.bucket)).await?;
         let entry = seen.record.id;
         let changed_seq = seen.record.changed_seq;
-        let change = OwnerChange::TreeBelow {
-            below: Below { folder: EntryId::ROOT, seen: Some(SeenEntry { entry, changed_seq }), kept: None },
+        let change = OwnerChange::Tree {
+            origin: PathOrigin::Below(Below {
+                folder: EntryId::ROOT,
+                seen: Some(SeenEntry { entry, changed_seq }),
+                kept: None,
+            }),
             bucket,
             author: actor.author(),
             quota_bytes: actor.principal.quota_bytes,

@@ -14,7 +14,7 @@ use onggi_cluster::metadata::account::{query, team};
 use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
-use onggi_cluster::metadata::tree::command::TreeChange;
+use onggi_cluster::metadata::tree::command::{PathOrigin, TreeChange};
 use onggi_cluster::metadata::tree::{self, Author};
 use onggi_types::format::Level;
 use tokio::time::{Instant, timeout_at};
@@ -181,7 +181,8 @@ impl Leavers {
     async fn end_share(&self, space: &Principal, bucket: BucketId, folder: EntryId, user: UserId) -> Result<()> {
         let author = Author { user: space.user, device: String::new() };
         let change = TreeChange::RemoveMember { folder, user };
-        let change = OwnerChange::Tree { bucket, author, quota_bytes: space.quota_bytes, change };
+        let change =
+            OwnerChange::Tree { origin: PathOrigin::Root, bucket, author, quota_bytes: space.quota_bytes, change };
         match self.metadata.commit(&space.credential_check, space.owner_key(), change).await {
             Err(Error::Refused(Refusal::NotAMember)) => return Ok(()),
             ended => ended?,

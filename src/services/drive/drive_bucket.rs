@@ -11,7 +11,7 @@ use onggi_cluster::metadata::object::ObjectHeaders;
 use onggi_cluster::metadata::object::command::{PutObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::outcome::{EntryChanged, ObjectDeleted, ObjectWritten, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
-use onggi_cluster::metadata::tree::command::{At, CompleteFile, NewFile, PutFile, TreeChange, WriteMode};
+use onggi_cluster::metadata::tree::command::{At, CompleteFile, NewFile, PathOrigin, PutFile, TreeChange, WriteMode};
 use onggi_cluster::metadata::tree::{self, Author, EntryRecord, FolderRecord, TreePath, query};
 use onggi_cluster::metadata::upload::CompleteUpload;
 use sha2::Sha256;
@@ -223,8 +223,13 @@ impl DriveBucket<'_> {
             Some(member) => Author::clone(member),
             None => Author { user: self.principal.user, device: "S3".to_owned() },
         };
-        let change =
-            OwnerChange::Tree { bucket: self.bucket.id, author, quota_bytes: self.principal.quota_bytes, change };
+        let change = OwnerChange::Tree {
+            origin: PathOrigin::Root,
+            bucket: self.bucket.id,
+            author,
+            quota_bytes: self.principal.quota_bytes,
+            change,
+        };
         self.metadata.commit(&self.principal.credential_check, self.owner, change).await
     }
 }

@@ -105,10 +105,7 @@ impl ObjectService {
             quota_bytes: principal.quota_bytes,
         };
         let watched = self.live.key_if_watched(&bucket, &copy.key);
-        let change = match self.metadata.storable_options(of_version).await? {
-            Some(options) => OwnerChange::CopyObjectWith { options, copy },
-            None => OwnerChange::CopyObject(copy),
-        };
+        let change = OwnerChange::CopyObject { options: self.metadata.storable_options(of_version).await?, copy };
         let written = self.write(principal, (owner, &bucket), change).await?;
         self.live.record_write(EventKind::Copy, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })

@@ -8,6 +8,7 @@ use onggi_cluster::DataClient;
 use onggi_cluster::id::{BucketId, OwnerKey, UploadId, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord};
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
@@ -19,7 +20,6 @@ use onggi_cluster::metadata::object::{
 use onggi_cluster::metadata::outcome::{ObjectWritten, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::upload::{self, CompleteUpload, NewPart, PartRecord, PartReference, UploadRecord};
-use onggi_types::format::Level;
 
 use super::body::Body;
 use super::bucket_view::{self, DriveKey};
@@ -165,24 +165,19 @@ impl MultipartService {
             self.metadata.require_encryption(&self.data).await?;
         }
         // Nodes with format level 1 do not know initiators. The policy alone then decides who may abort the upload.
-        let initiator = if self.metadata.level() >= Level(2) { initiator } else { None };
-        let change = match (self.metadata.storable_options(of_version).await?, initiator) {
-            (options, initiator) if options.is_some() || is_encrypted => OwnerChange::CreateUploadWith {
-                options: options.unwrap_or_default(),
-                is_encrypted,
-                initiator,
-                bucket,
-                upload,
-                key,
-                headers,
-                tags,
-                checksum,
-                lock,
-            },
-            (_, Some(initiator)) => {
-                OwnerChange::CreateUploadBy { initiator, bucket, upload, key, headers, tags, checksum, lock }
-            }
-            (_, None) => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock },
+        let initiator = if self.metadata.level() >= OwnerChange::UPLOAD_INITIATOR_LEVEL { initiator } else { None };
+        let options = self.metadata.storable_options(of_version).await?;
+        let change = OwnerChange::CreateUpload {
+            options,
+            is_encrypted,
+            initiator,
+            bucket,
+            upload,
+            key,
+            headers,
+            tags,
+            checksum,
+            lock,
         };
         match self.metadata.commit(&principal.credential_check, in_bucket.owner, change).await? {
             Outcome::UploadCreated { upload } => Ok(CreatedUpload { upload, expiry, encryption }),
@@ -222,7 +217,8 @@ impl MultipartService {
         let part = NewPart { number, content: taken.content, md5: taken.md5, checksum: Some(taken.checksum) };
         let key = open.upload.key;
         let upload = open.upload.upload;
-        let change = OwnerChange::put_part(sealed_key, open.bucket.id, key, upload, part, principal.quota_bytes);
+        let quota_bytes = principal.quota_bytes;
+        let change = OwnerChange::PutPart { sealed_key, bucket: open.bucket.id, key, upload, part, quota_bytes };
         self.metadata.commit(&principal.credential_check, open.owner, change).await?;
         Ok(stored)
     }
@@ -259,7 +255,7 @@ impl MultipartService {
             })
             .await?;
         let InBucket { owner, bucket, found: (rules, upload) } = in_bucket;
-        self.metadata.require_condition(&options.condition).await?;
+        self.metadata.require_level(options.condition.needed_level()).await?;
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }

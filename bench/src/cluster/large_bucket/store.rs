@@ -217,8 +217,8 @@ impl Template {
             random: objects::version_random(number),
             quota_bytes: None,
         };
-        let change = Change::Owner { owner: self.space.owner, change: OwnerChange::PutObject(put) };
+        let change = Change::Owner { owner: self.space.owner, change: OwnerChange::put_object(put) };
         let request = RequestId(u128::from(number).to_be_bytes());
-        Ok(Command { request, retry: false, time_ms: self.time_ms(number), change })
+        Ok(Command::new(request, self.time_ms(number), change))
     }
 }

@@ -2,17 +2,28 @@
 //! Invariant: fields are written in the order of their declaration. `format_test` notices when that changes.
 
 mod effects;
+mod tag;
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
 use syn::parse::ParseStream;
 use syn::{Attribute, Data, DeriveInput, Error, Expr, Fields, Ident, LitInt, LitStr, Member, Result, Token, Type};
 
+use crate::tag::{Encoding, Tag, Tags, for_first_fitting};
+
 /// Implements `Field` for a struct or an enum.
 ///
 /// Each variant of an enum has a `#[tag(NUMBER)]`, which is written first. `#[tag(of = FIELD)]` takes the number from
 /// the enum in that field, so the numbers of both enums must differ. `#[field(by = TRAIT)]` encodes a field of a foreign
 /// type by the `write_to` and `read_from` of another trait.
+///
+/// `#[tag(NUMBER, level = 3)]` states the format level that introduced the tag, for `Field::needed_level`. If one tag of
+/// an enum states a level, all must. `level = 3 as NAME` also defines the constant `NAME` on the enum, for code that must
+/// know the level before it has a value.
+///
+/// A variant that has gained fields keeps its older tags, oldest first, and a value is written with the first tag that
+/// fits it. A tag with `omits(FIELD)` fits if the field has its default, and one with `omits(FIELD = VALUE)` if it has that
+/// value. A tag with `unwraps(FIELD)` fits if the field is `Some`, and writes only the value inside.
 #[proc_macro_derive(Field, attributes(tag, field))]
 pub fn derive_field(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     expand(input, |input| match &input.data {
@@ -88,6 +99,12 @@ impl Part {
         }
     }
 
+    /// Returns a call that raises a level to the one that this field needs.
+    fn raise_level(&self) -> Option<TokenStream> {
+        let variable = &self.variable;
+        self.by.is_none().then(|| quote!(.max(__field::Field::needed_level(#variable))))
+    }
+
     /// Returns the code that visits this field's texts under the name `Holder.field`. A tuple field uses the name in
     /// `unnamed`.
     fn visit(&self, holder: &Ident, unnamed: &TokenStream) -> Option<TokenStream> {
@@ -110,20 +127,33 @@ fn pattern(parts: &[Part]) -> TokenStream {
 }
 
 /// Returns the name of a sample, and the code that makes values of `path`: enough that each sample of each field is used.
-fn samples(name: String, path: &TokenStream, parts: &[Part]) -> (String, TokenStream) {
-    let named = parts.iter().filter_map(|part| match &part.member {
-        Member::Named(name) => Some(name.to_string()),
-        Member::Unnamed(_) => None,
+/// With a `tag`, only values that fit it are made, and the name lists only the fields that it writes.
+fn samples(name: String, path: &TokenStream, parts: &[Part], tag: Option<&Tag>) -> (String, TokenStream) {
+    let encoding = |part: &Part| tag.map_or(Encoding::Written, |tag| tag.encoding(part));
+    let named = parts.iter().filter_map(|part| match (&part.member, encoding(part)) {
+        (Member::Named(name), Encoding::Written | Encoding::Unwrapped) => Some(name.to_string()),
+        _ => None,
     });
     let named: Vec<String> = named.collect();
     let name = if named.is_empty() { name } else { format!("{name} {{ {} }}", named.join(", ")) };
     let members = parts.iter().map(|part| &part.member);
-    let kinds = parts.iter().map(|part| &part.kind);
+    let values = parts.iter().map(|part| {
+        let kind = &part.kind;
+        let all = quote!(<#kind as __field::Sample>::samples());
+        match encoding(part) {
+            Encoding::Written => all,
+            Encoding::Unwrapped => quote!(#all.into_iter().filter(Option::is_some).collect::<Vec<_>>()),
+            Encoding::Omitted(value) => quote!([#value]),
+        }
+    });
     let variables: Vec<&Ident> = parts.iter().map(|part| &part.variable).collect();
+    // An older tag may fit some of the values as well, and then encodes them.
+    let filter = tag.map(|Tag { number, .. }| quote!(.filter(|value| __field::Variants::tag(value) == #number)));
     let code = quote!({
-        #(let #variables = <#kinds as __field::Sample>::samples();)*
+        #(let #variables = #values;)*
         let count = 1_usize #(.max(#variables.len()))*;
-        (0..count).map(|_at| #path { #(#members: #variables[_at % #variables.len()].clone()),* }).collect::<Vec<_>>()
+        let values = (0..count).map(|_at| #path { #(#members: #variables[_at % #variables.len()].clone()),* });
+        values #filter.collect::<Vec<_>>()
     });
     (name, code)
 }
@@ -146,8 +176,9 @@ fn struct_field(name: &Ident, fields: &Fields) -> Result<TokenStream> {
     let pattern = pattern(&parts);
     let writes = parts.iter().map(Part::write);
     let reads = parts.iter().map(Part::read);
+    let raises = parts.iter().map(Part::raise_level);
     let visits = parts.iter().map(|part| part.visit(name, &quote!(holder)));
-    let line = samples(name.to_string(), &quote!(#name), &parts);
+    let line = samples(name.to_string(), &quote!(#name), &parts, None);
     let samples = sample_impl(name, vec![line], &quote!(__field::Layout::describe_field));
     Ok(quote! {
         impl __field::Field for #name {
@@ -161,6 +192,12 @@ fn struct_field(name: &Ident, fields: &Fields) -> Result<TokenStream> {
             }
 
             #[allow(unused_variables)]
+            fn needed_level(&self) -> __field::Level {
+                let Self #pattern = self;
+                __field::Level::FIRST #(#raises)*
+            }
+
+            #[allow(unused_variables)]
             fn visit_texts(&self, holder: &'static str, visit: &mut dyn FnMut(&'static str, usize)) {
                 let Self #pattern = self;
                 #(#visits)*
@@ -170,68 +207,115 @@ fn struct_field(name: &Ident, fields: &Fields) -> Result<TokenStream> {
     })
 }
 
-enum Tag {
-    Number(u8),
-    Of(Ident),
+/// The code that the variants of an enum contribute. Most lists hold the arms of one `match`.
+#[derive(Default)]
+struct EnumCode {
+    tags: Vec<TokenStream>,
+    writes: Vec<TokenStream>,
+    reads: Vec<TokenStream>,
+    levels: Vec<TokenStream>,
+    visits: Vec<TokenStream>,
+    constants: Vec<TokenStream>,
+    lines: Vec<(String, TokenStream)>,
+    numbers: Vec<u8>,
+    /// The lists of the numbers of other enums that this one uses.
+    nested: Vec<TokenStream>,
+    has_levels: bool,
+    /// A variant with a tag that states no level.
+    without_level: Option<Ident>,
 }
 
-fn tag(variant: &syn::Variant) -> Result<Tag> {
-    let tag = attribute(&variant.attrs, "tag").ok_or_else(|| Error::new_spanned(variant, "`#[tag(…)]` is missing"))?;
-    tag.parse_args_with(|input: ParseStream<'_>| {
-        if input.peek(LitInt) {
-            Ok(Tag::Number(input.parse::<LitInt>()?.base10_parse()?))
-        } else {
-            value(input, "of").map(Tag::Of)
+impl EnumCode {
+    fn add_own_tags(&mut self, name: &Ident, ident: &Ident, parts: &[Part], tags: &[Tag]) -> Result<()> {
+        for tag in tags {
+            let number = tag.number;
+            if self.numbers.contains(&number) {
+                return Err(Error::new_spanned(ident, "another variant has this number"));
+            }
+            self.numbers.push(number);
+            match tag.level {
+                Some(_) => self.has_levels = true,
+                None => self.without_level = Some(ident.clone()),
+            }
+            if let (Some(level), Some(constant)) = (tag.level, &tag.constant) {
+                let comment = format!("The format level that introduced tag {number} of `{ident}`.");
+                self.constants
+                    .push(quote!(#[doc = #comment] pub const #constant: __field::Level = __field::Level(#level);));
+            }
+            let read = tag.read(parts);
+            self.reads.push(quote!(#number => Ok(Self::#ident { #read }),));
+            self.lines.push(samples(format!("{name} {number} {ident}"), &quote!(#name::#ident), parts, Some(tag)));
         }
-    })
+        let pattern = pattern(parts);
+        let number = for_first_fitting(tags, parts, &|Tag { number, .. }| quote!(#number));
+        self.tags.push(quote!(Self::#ident #pattern => #number));
+        let write = for_first_fitting(tags, parts, &|tag| tag.write(parts));
+        self.writes.push(quote!(Self::#ident #pattern => #write));
+        let level = for_first_fitting(tags, parts, &|tag| {
+            let level = tag.level.unwrap_or(1);
+            let raises = parts.iter().map(Part::raise_level);
+            quote!(__field::Level(#level) #(#raises)*)
+        });
+        self.levels.push(quote!(Self::#ident #pattern => #level));
+        Ok(())
+    }
+
+    fn add_tags_of_field(&mut self, name: &Ident, ident: &Ident, parts: &[Part], field: &Ident) -> Result<()> {
+        let at = tag::position(parts, field)?;
+        let Part { variable, kind, .. } = &parts[at];
+        let pattern = pattern(parts);
+        let (mut write, mut read): (Vec<_>, Vec<_>) = parts.iter().map(|part| (part.write(), part.read())).unzip();
+        write[at] = quote!(__field::Variants::write_fields(#variable, encoder););
+        read[at] = quote!(#field: __field::Variants::read_fields(tag, decoder)?,);
+        let known = quote!(<#kind as __field::Variants>::TAGS);
+        let raises = parts.iter().map(Part::raise_level);
+        self.tags.push(quote!(Self::#ident { #field, .. } => __field::Variants::tag(#field),));
+        self.writes.push(quote!(Self::#ident #pattern => { #(#write)* }));
+        self.reads.push(quote!(_ if #known.contains(&tag) => Ok(Self::#ident { #(#read)* }),));
+        self.levels.push(quote!(Self::#ident #pattern => __field::Level::FIRST #(#raises)*,));
+        self.lines.push(samples(format!("{name} as {field} {ident}"), &quote!(#name::#ident), parts, None));
+        self.nested.push(known);
+        Ok(())
+    }
 }
 
 fn enum_field(name: &Ident, data: &syn::DataEnum) -> Result<TokenStream> {
-    let mut tags = vec![];
-    let mut writes = vec![];
-    let mut reads = vec![];
-    let mut visits = vec![];
-    let mut lines = vec![];
-    let mut numbers = Vec::new();
-    let mut nested = Vec::new();
+    let mut code = EnumCode::default();
     for variant in &data.variants {
         let ident = &variant.ident;
         let parts = Part::all(&variant.fields)?;
+        match Tags::parse(variant, &parts)? {
+            Tags::Own(tags) => code.add_own_tags(name, ident, &parts, &tags)?,
+            Tags::Of(field) => code.add_tags_of_field(name, ident, &parts, &field)?,
+        }
         let pattern = pattern(&parts);
-        let (mut write, mut read): (Vec<_>, Vec<_>) = parts.iter().map(|part| (part.write(), part.read())).unzip();
-        let number = match tag(variant)? {
-            Tag::Number(number) if numbers.contains(&number) => {
-                return Err(Error::new_spanned(variant, "another variant has this number"));
-            }
-            Tag::Number(number) => {
-                numbers.push(number);
-                tags.push(quote!(Self::#ident { .. } => #number,));
-                reads.push(quote!(#number => Ok(Self::#ident { #(#read)* }),));
-                number.to_string()
-            }
-            Tag::Of(field) => {
-                let at = parts.iter().position(|part| part.member == Member::Named(field.clone()));
-                let at = at.ok_or_else(|| Error::new_spanned(&field, "the variant has no such field"))?;
-                let variable = &parts[at].variable;
-                let kind = &parts[at].kind;
-                write[at] = quote!(__field::Variants::write_fields(#variable, encoder););
-                read[at] = quote!(#field: __field::Variants::read_fields(tag, decoder)?,);
-                tags.push(quote!(Self::#ident { #field, .. } => __field::Variants::tag(#field),));
-                let known = quote!(<#kind as __field::Variants>::TAGS);
-                reads.push(quote!(_ if #known.contains(&tag) => Ok(Self::#ident { #(#read)* }),));
-                nested.push(known);
-                format!("as {field}")
-            }
-        };
-        writes.push(quote!(Self::#ident #pattern => { #(#write)* }));
         let unnamed = format!("{name}.{ident}");
         let visit = parts.iter().map(|part| part.visit(ident, &quote!(#unnamed)));
-        visits.push(quote!(Self::#ident #pattern => { #(#visit)* }));
-        lines.push(samples(format!("{name} {number} {ident}"), &quote!(#name::#ident), &parts));
+        code.visits.push(quote!(Self::#ident #pattern => { #(#visit)* }));
     }
+    if code.has_levels
+        && let Some(ident) = code.without_level
+    {
+        return Err(Error::new_spanned(
+            ident,
+            "state the format level that introduces the tag: `#[tag(…, level = …)]`",
+        ));
+    }
+    let EnumCode { tags, writes, reads, levels, visits, constants, lines, numbers, nested, .. } = code;
     let samples = sample_impl(name, lines, &quote!(__field::Layout::describe_field));
+    let mut earlier_lists = vec![quote!(<#name as __field::Variants>::TAGS)];
+    let mut assertions = Vec::new();
+    for list in nested {
+        assertions
+            .push(quote!(#(assert!(__field::are_disjoint(#earlier_lists, #list), "two variants have one number");)*));
+        earlier_lists.push(list);
+    }
     Ok(quote! {
-        #(assert!(__field::are_disjoint(<#name as __field::Variants>::TAGS, #nested), "two variants have one number");)*
+        #(#assertions)*
+
+        impl #name {
+            #(#constants)*
+        }
 
         #[allow(unused_variables)]
         impl __field::Variants for #name {
@@ -261,6 +345,11 @@ fn enum_field(name: &Ident, data: &syn::DataEnum) -> Result<TokenStream> {
 
             fn read(decoder: &mut Decoder<'_>) -> __field::Result<Self> {
                 __field::Variants::read_fields(decoder.u8()?, decoder)
+            }
+
+            #[allow(unused_variables)]
+            fn needed_level(&self) -> __field::Level {
+                match self { #(#levels)* }
             }
 
             #[allow(unused_variables)]
@@ -323,7 +412,7 @@ fn record(input: &DeriveInput) -> Result<TokenStream> {
             (quote!(if encoder.level().0 >= #level { #write }), read)
         };
         let (writes, reads): (Vec<_>, Vec<_>) = parts.iter().zip(&added).map(code).unzip();
-        let line = samples(name.to_string(), &quote!(#name), &parts);
+        let line = samples(name.to_string(), &quote!(#name), &parts, None);
         let pattern = pattern(&parts);
         let samples = sample_impl(name, vec![line], &quote!(__field::Layout::describe_record));
         (quote!(let Self #pattern = self; #(#writes)*), quote!(Ok(Self { #(#reads)* })), samples)

@@ -42,13 +42,13 @@ pub struct LimitedKeyRecord {
 /// The source of a limited key's policy. Whatever the policy does not allow is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub enum KeyRights {
-    #[tag(0)]
+    #[tag(0, level = 2)]
     Policy(String),
     /// The policies of the account's IAM user with this name.
-    #[tag(1)]
+    #[tag(1, level = 2)]
     IamUser(String),
-    /// Allows only what both the IAM user's policies and the key's own policy allow. Needs format level 3.
-    #[tag(2)]
+    /// Allows only what both the IAM user's policies and the key's own policy allow.
+    #[tag(2, level = 3)]
     IamUserWithin { name: String, policy: String },
 }
 
@@ -146,7 +146,7 @@ pub struct IamPolicy {
 /// A change of one IAM user.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum IamChange {
-    #[tag(0)]
+    #[tag(0, level = 2)]
     Create {
         path: String,
         id: String,
@@ -156,29 +156,29 @@ pub enum IamChange {
         /// The first version of a managed policy.
         policies: Vec<IamPolicy>,
     },
-    #[tag(5)]
+    #[tag(5, level = 2)]
     SetTrust { trust: String },
     /// Deletes the identity. Refused while it has keys, policies or groups, or while another identity links to it.
-    #[tag(1)]
+    #[tag(1, level = 2)]
     Delete,
     /// Replaces a policy of the same name.
-    #[tag(2)]
+    #[tag(2, level = 2)]
     PutPolicy(IamPolicy),
-    #[tag(3)]
+    #[tag(3, level = 2)]
     DeletePolicy { policy: String },
-    #[tag(4)]
+    #[tag(4, level = 2)]
     Tag { set: Pairs, remove: Vec<String> },
     /// Joins a group, or attaches a managed policy.
-    #[tag(6)]
+    #[tag(6, level = 2)]
     Link { to: String },
-    #[tag(7)]
+    #[tag(7, level = 2)]
     Unlink { from: String },
-    #[tag(8)]
+    #[tag(8, level = 2)]
     AddVersion { document: String, is_default: bool },
-    #[tag(9)]
+    #[tag(9, level = 2)]
     SetDefaultVersion { version: String },
-    /// Updates the identity. After a rename, its keys and members refer to the new name. Needs format level 3.
-    #[tag(10)]
+    /// Updates the identity. After a rename, its keys and members refer to the new name.
+    #[tag(10, level = 3 as UPDATE_LEVEL)]
     Update(IamUpdate),
 }
 

@@ -61,7 +61,7 @@ pub struct DirectoryGroup {
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum PersonChange {
     /// The person has signed in. Creates the user if the subject has none; the outcome is `UserCreated` in any case.
-    #[tag(0)]
+    #[tag(0, level = 2)]
     Vouched {
         subject: String,
         /// The name to give to a new user.
@@ -77,24 +77,24 @@ pub enum PersonChange {
         issued_ms: u64,
     },
     /// Begins a check with the provider and increments the record's `step`. Refused unless the record has `step`.
-    #[tag(1)]
+    #[tag(1, level = 2)]
     BeginCheck { user: UserId, step: u64 },
     /// Records the result of a check. Refused unless the record has `step`.
-    #[tag(2)]
+    #[tag(2, level = 2)]
     EndCheck { user: UserId, step: u64, sealed_token: Option<Bytes>, word: Word },
     /// Sets the IAM groups with which temporary credentials are issued.
-    #[tag(3)]
+    #[tag(3, level = 3)]
     SetIamGroups { user: UserId, groups: Vec<String> },
     /// Removes the person from these groups. It names only the groups to leave, so that a slow check cannot undo a
     /// later `SetIamGroups` of other groups.
-    #[tag(4)]
+    #[tag(4, level = 3)]
     LeaveIamGroups { user: UserId, groups: Vec<String> },
     /// An operator links a user to this subject, replacing any other subject. Refused for root, and if the subject has
-    /// another user. Needs format level 4.
-    #[tag(5)]
+    /// another user.
+    #[tag(5, level = 4)]
     LinkSubject { user: UserId, subject: String },
-    /// From level 4 on. Refused unless the user belongs to this subject.
-    #[tag(6)]
+    /// Refused unless the user belongs to this subject.
+    #[tag(6, level = 4 as DIRECTORY_GROUPS_LEVEL)]
     SetDirectoryGroups { user: UserId, subject: String, groups: Vec<DirectoryGroup> },
 }
 

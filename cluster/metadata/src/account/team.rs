@@ -61,33 +61,33 @@ pub struct TeamMemberRecord {
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum TeamChange {
-    #[tag(0)]
+    #[tag(0, level = 3)]
     CreateTeam { name: TeamName },
     /// Deletes the team. Member records in trees and pinned ids in policies remain, but no longer give anybody access.
-    #[tag(1)]
+    #[tag(1, level = 3)]
     DeleteTeam { team: UserId },
     /// Adds the user to the team. A membership that came from a group no longer depends on the group.
-    #[tag(2)]
+    #[tag(2, level = 3)]
     AddToTeam { team: UserId, user: UserId },
-    #[tag(3)]
+    #[tag(3, level = 3)]
     RemoveFromTeam { team: UserId, user: UserId },
     /// Synchronizes the user's teams with `groups`, the complete list of the user's groups (see `plan`).
-    #[tag(4)]
+    #[tag(4, level = 3)]
     FollowGroups { user: UserId, groups: Vec<TeamName> },
     /// Like `OwnerChange::NoteShared`, for a team.
-    #[tag(5)]
+    #[tag(5, level = 3)]
     NoteShare { team: UserId, by: UserId, folder: EntryId },
     /// Removes the share note, unless it was renewed since `noted_ms`.
-    #[tag(6)]
+    #[tag(6, level = 3)]
     ForgetShare { team: UserId, by: UserId, folder: EntryId, noted_ms: u64 },
     /// Creates the `missing` teams of these groups, without members.
-    #[tag(7)]
+    #[tag(7, level = 3)]
     CreateForGroups { groups: Vec<TeamName> },
-    /// From level 4 on: these users are about to leave the team, and may still have shares inside the space.
-    #[tag(8)]
+    /// These users are about to leave the team, and may still have shares inside the space.
+    #[tag(8, level = 4 as DEPARTURES_LEVEL)]
     NoteDepartures { space: UserId, team: UserId, users: Vec<UserId> },
-    /// From level 4 on: removes the notes, except those that were renewed.
-    #[tag(9)]
+    /// Removes the notes, except those that were renewed.
+    #[tag(9, level = 4)]
     ForgetDepartures { departures: Vec<DepartureRecord> },
 }
 

@@ -77,10 +77,7 @@ impl Applier {
 
     fn is_for_other_group(&self, change: &Change) -> bool {
         match (change, self.range) {
-            (
-                Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } | Change::RequestedOwner { owner, .. },
-                Some(range),
-            ) => !range.contains(*owner),
+            (Change::Owner { owner, .. }, Some(range)) => !range.contains(*owner),
             _ => false,
         }
     }

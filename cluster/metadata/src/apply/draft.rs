@@ -5,7 +5,7 @@ use onggi_types::format::{Level, Record};
 
 use super::Write;
 use crate::apply::request_ring::DecisionsRecord;
-use crate::command::{Change, Command};
+use crate::command::Command;
 use crate::error::Result;
 use crate::expiry::LatestTime;
 use crate::id::{BlobId, RequestId, VersionId};
@@ -59,10 +59,7 @@ impl<'a> Draft<'a> {
             earliest_ms: command.time_ms,
             latest: command.latest(),
             request: command.request,
-            event_request: match &command.change {
-                Change::RequestedOwner { request, .. } => Some(request.clone()),
-                _ => None,
-            },
+            event_request: command.event_request.clone(),
             voters,
             range,
         }

@@ -124,7 +124,7 @@ mod tests {
 
     fn put(group: &mut TestGroup, key: &str, legal_hold: Option<bool>) -> VersionId {
         let put = PutObject { lock: ObjectLock { retention: None, legal_hold }, ..put_object(BUCKET, key) };
-        match group.commit(OwnerChange::PutObject(put)) {
+        match group.commit(OwnerChange::put_object(put)) {
             Outcome::ObjectWritten(written) => written.version,
             other => panic!("{other:?}"),
         }
@@ -145,7 +145,12 @@ mod tests {
         let mut group = TestGroup::new();
         let locked = Outcome::Refused(Refusal::VersionLocked);
         group.level = Level(3);
-        group.commit(OwnerChange::CreateLockedBucket { name: "locked".to_owned(), location: String::new() });
+        group.commit(OwnerChange::CreateBucket {
+            spread: None,
+            name: "locked".to_owned(),
+            location: String::new(),
+            object_lock: true,
+        });
         for _ in 0..STEP_VERSIONS / 1_000 {
             group.commit(delete("m", VersionSelector::Latest, 1_000));
         }

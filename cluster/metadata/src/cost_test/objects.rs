@@ -1,6 +1,6 @@
 //! The commands of buckets, objects, uploads and grants.
 
-use onggi_types::format::Record;
+use onggi_types::format::{Level, Record};
 
 use super::*;
 use crate::account::{GrantKind, GrantRecord, RenewGrant, TouchGrant};
@@ -17,7 +17,7 @@ use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, Ve
 use crate::object::import::{Origin, OriginId};
 use crate::object::lock::ObjectLock;
 use crate::object::query::{self, ListVersions};
-use crate::object::{Content, VersionOptions};
+use crate::object::{Content, StorageClass, VersionOptions};
 use crate::region::MirrorBucket;
 use crate::replication::marks::MarkChange;
 use crate::replication::{
@@ -44,7 +44,7 @@ pub(super) fn key() -> String {
 }
 
 fn put(bucket: BucketId, key: &str) -> OwnerChange {
-    OwnerChange::PutObject(put_object(bucket, key))
+    OwnerChange::put_object(put_object(bucket, key))
 }
 
 fn delete(bucket: BucketId, key: &str, versions: &[VersionSelector]) -> OwnerChange {
@@ -58,13 +58,24 @@ fn delete(bucket: BucketId, key: &str, versions: &[VersionSelector]) -> OwnerCha
 }
 
 fn create_bucket(name: &str) -> OwnerChange {
-    OwnerChange::CreateBucket { name: name.to_owned(), location: String::new() }
+    OwnerChange::create_bucket(name.to_owned(), String::new())
 }
 
 fn create_upload(number: usize) -> OwnerChange {
     let upload = UploadId(id(number));
     let lock = ObjectLock::NONE;
-    OwnerChange::CreateUpload { bucket: MAIN, upload, key: key(), headers: any(), tags: any(), checksum: None, lock }
+    OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
+        bucket: MAIN,
+        upload,
+        key: key(),
+        headers: any(),
+        tags: any(),
+        checksum: None,
+        lock,
+    }
 }
 
 fn part(number: usize) -> NewPart {
@@ -72,7 +83,7 @@ fn part(number: usize) -> NewPart {
 }
 
 pub(super) fn put_part(bucket: BucketId, upload: UploadId, number: usize) -> OwnerChange {
-    OwnerChange::put_part(None, bucket, key(), upload, part(number), None)
+    OwnerChange::PutPart { sealed_key: None, bucket, key: key(), upload, part: part(number), quota_bytes: None }
 }
 
 pub(super) fn first_part() -> Vec<PartReference> {
@@ -118,7 +129,12 @@ pub(super) fn fill(bed: &mut Bed) {
         bed.commit(create_bucket(name));
         bed.commit(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Versioning(Versioning::Enabled) });
     }
-    bed.flat(OwnerChange::CreateLockedBucket { name: "locked".to_owned(), location: String::new() });
+    bed.flat(OwnerChange::CreateBucket {
+        spread: None,
+        name: "locked".to_owned(),
+        location: String::new(),
+        object_lock: true,
+    });
     bed.commit(set_replication());
     bed.commit(set_notifications());
     bed.commit(set_lifecycle());
@@ -150,12 +166,16 @@ pub(super) fn measure(bed: &mut Bed) {
 
 fn writes(bed: &mut Bed) {
     let bucket = MAIN;
-    let options = VersionOptions::default;
+    let options = || VersionOptions { storage_class: StorageClass::ReducedRedundancy, ..VersionOptions::default() };
     let always = || WriteCondition::None;
     let version = versions_of(bed, bucket, &key())[PAGE];
     bed.flat(put(bucket, &key()));
-    bed.flat(OwnerChange::PutObjectAs { event: EventKind::Post, put: put_object(bucket, &key()) });
-    bed.flat(OwnerChange::PutObjectWith { options: options(), event: EventKind::Put, put: put_object(bucket, "new") });
+    bed.flat(OwnerChange::PutObject {
+        options: VersionOptions::default(),
+        event: EventKind::Post,
+        put: put_object(bucket, &key()),
+    });
+    bed.flat(OwnerChange::PutObject { options: options(), event: EventKind::Put, put: put_object(bucket, "new") });
     let copy = CopyObject {
         source_bucket: bucket,
         source_key: key(),
@@ -166,8 +186,8 @@ fn writes(bed: &mut Bed) {
         quota_bytes: None,
         ..any()
     };
-    bed.flat(OwnerChange::CopyObject(copy.clone()));
-    bed.flat(OwnerChange::CopyObjectWith { options: options(), copy });
+    bed.flat(OwnerChange::copy_object(copy.clone()));
+    bed.flat(OwnerChange::CopyObject { options: options(), copy });
     bed.flat(OwnerChange::SetObjectAcl { bucket, key: key(), version, acl: None });
     bed.flat(OwnerChange::SetObjectTags { bucket, key: key(), version: VersionSelector::Id(version), tags: any() });
     let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(VersionAlias([1; 16])) };
@@ -176,9 +196,17 @@ fn writes(bed: &mut Bed) {
     let target = "new".to_owned();
     let source_condition = always();
     let target_condition = always();
-    bed.flat(OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random: 1 });
-    bed.flat(OwnerChange::RenameObjectOnce {
-        token: any(),
+    bed.flat(OwnerChange::RenameObject {
+        token: None,
+        bucket,
+        source,
+        target,
+        source_condition,
+        target_condition,
+        random: 1,
+    });
+    bed.flat(OwnerChange::RenameObject {
+        token: Some(any()),
         bucket,
         source: "new".to_owned(),
         target: key(),
@@ -201,8 +229,10 @@ fn uploads(bed: &mut Bed) {
     bed.flat(create_upload(bed.size));
     let headers = any();
     let tags = any();
-    bed.flat(OwnerChange::CreateUploadBy {
-        initiator: ANN,
+    bed.flat(OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: Some(ANN),
         bucket,
         upload,
         key: key(),
@@ -212,7 +242,7 @@ fn uploads(bed: &mut Bed) {
         lock,
     });
     bed.flat(OwnerChange::AbortUpload { bucket, key: key(), upload });
-    bed.flat(OwnerChange::CreateUploadWith {
+    bed.flat(OwnerChange::CreateUpload {
         options: VersionOptions { sealed_key: any(), ..VersionOptions::default() },
         is_encrypted: true,
         initiator: None,
@@ -224,7 +254,7 @@ fn uploads(bed: &mut Bed) {
         checksum: None,
         lock,
     });
-    bed.flat(OwnerChange::put_part(any(), bucket, key(), upload, part(1), None));
+    bed.flat(OwnerChange::PutPart { sealed_key: any(), bucket, key: key(), upload, part: part(1), quota_bytes: None });
     bed.flat(put_part(bucket, UPLOAD, 1));
     bed.linear(OwnerChange::CompleteUpload(CompleteUpload {
         bucket,
@@ -276,7 +306,7 @@ fn histories(bed: &mut Bed) {
     bed.flat(set_lifecycle());
     bed.time_ms += 3 * DAY_MS;
     // The first write of a day notes the size of each bucket.
-    bed.linear(OwnerChange::PutObject(PutObject { content: trees::one_byte(10_000), ..put_object(bucket, "new") }));
+    bed.linear(OwnerChange::put_object(PutObject { content: trees::one_byte(10_000), ..put_object(bucket, "new") }));
     let oldest = versions_of(bed, bucket, &key()).pop().unwrap();
     bed.flat(OwnerChange::ExpireVersions(ExpireVersions { bucket, versions: vec![(key(), oldest)] }));
     bed.linear_in_sum("expiring versions", |bed| {
@@ -322,9 +352,9 @@ fn buckets(bed: &mut Bed) {
     bed.flat(OwnerChange::DeleteBucket { bucket });
     bed.flat(OwnerChange::SetBucketSetting { bucket: MAIN, setting: BucketSetting::Quota(None) });
     bed.flat(OwnerChange::ChangeBucketTags { bucket: MAIN, set: any(), remove: Vec::new() });
-    bed.flat(OwnerChange::MirrorBucket(MirrorBucket { bucket: MAIN, ..any() }));
+    bed.flat(OwnerChange::MirrorBucket { mirror: MirrorBucket { bucket: MAIN, ..any() }, policy_level: Level::FIRST });
     let mirror = MirrorBucket { bucket: MAIN, digest: [4; 32], ..any() };
-    bed.flat(OwnerChange::MirrorBucketAtLevel { mirror, policy_level: any() });
+    bed.flat(OwnerChange::MirrorBucket { mirror, policy_level: Level(2) });
     bed.linear(OwnerChange::DropBucket { bucket: LOCKED });
     bed.flat(OwnerChange::DropBucket { bucket: MAIN });
     bed.flat(OwnerChange::ClearBucket(ClearBucket { bucket: MAIN, from: Bytes::new(), limit: PAGE as u32 }));
@@ -345,7 +375,7 @@ fn a_command_deletes_only_so_many_objects_of_many_parts() {
         let key = upload.to_string();
         let version = VersionSelector::Latest;
         let content = NewContent { content: Content::Parts { bucket, upload }, ..NewContent::empty() };
-        bed.commit(OwnerChange::PutObject(PutObject { content, ..put_object(bucket, &key) }));
+        bed.commit(OwnerChange::put_object(PutObject { content, ..put_object(bucket, &key) }));
         deletes.push(DeleteObject { key, version, condition: WriteCondition::None, random: 1 });
     }
     let deleted = bed.commit(OwnerChange::DeleteObjects { bucket, deletes, bypass_governance: false });

@@ -49,7 +49,13 @@ fn vouch(name: &str) -> SystemChange {
 }
 
 fn reserve(name: String) -> SystemChange {
-    SystemChange::ReserveBucketName { name, owner: UserId::ROOT, location: String::new(), object_lock: false }
+    SystemChange::ReserveBucketName {
+        name,
+        owner: UserId::ROOT,
+        location: String::new(),
+        object_lock: false,
+        spreads: false,
+    }
 }
 
 fn join_token(number: usize) -> SystemChange {
@@ -189,9 +195,15 @@ fn buckets(bed: &mut Bed) {
     let Outcome::BucketReserved { reservation } = reserved else { panic!("{reserved:?}") };
     bed.flat(SystemChange::ConfirmBucketName { name: name(), reservation });
     bed.flat(SystemChange::ReleaseBucketName { name: name(), reservation });
-    bed.linear(SystemChange::ReserveSpreadName { name: name(), owner: user, location: any(), object_lock: false });
+    bed.linear(SystemChange::ReserveBucketName {
+        name: name(),
+        owner: user,
+        location: any(),
+        object_lock: false,
+        spreads: true,
+    });
     let spread = BucketId::spread(1);
-    let create = OwnerChange::CreateSpreadBucket { bucket: spread, name: name(), location: any(), object_lock: false };
+    let create = OwnerChange::CreateBucket { spread: Some(spread), name: name(), location: any(), object_lock: false };
     for change in [create, OwnerChange::DeleteBucket { bucket: spread }, OwnerChange::ForgetUsage] {
         bed.measure(FLAT, Change::Owner { owner: user.key_of(spread), change });
     }

@@ -7,7 +7,7 @@ use crate::object::command::NewContent;
 use crate::outcome::EntryChanged;
 use crate::tree::command::{
     AppendSession, At, Below, Brake, CompleteFile, CreateSession, CreateUpload, FinishSession, LinkUpdate, NewFile,
-    NoteTwins, PutFile, Rewind, RewindCursor, RewindStage, SaveFile, WriteMode,
+    NoteTwins, PathOrigin, PutFile, Rewind, RewindCursor, RewindStage, SaveFile, WriteMode,
 };
 use crate::tree::comments::CommentChange;
 use crate::tree::dav::DavRecord;
@@ -97,7 +97,7 @@ pub(super) fn fill(bed: &mut Bed) {
         for number in 0..bed.size {
             let author = author(UserId(2 + number as u64));
             let change = post_comment(file);
-            bed.commit(OwnerChange::Tree { bucket: TREE, author, quota_bytes: None, change });
+            bed.commit(OwnerChange::Tree { origin: PathOrigin::Root, bucket: TREE, author, quota_bytes: None, change });
         }
     }
     for number in 0..bed.size {
@@ -238,13 +238,31 @@ fn sharing(bed: &mut Bed) {
     bed.flat(TreeChange::UpdateLink { link, update: LinkUpdate::default() });
     bed.flat(TreeChange::CountDownload { link });
     bed.flat(TreeChange::RemoveLink { link });
-    bed.flat(OwnerChange::TreeShared { folder, bucket, author: author(ANN), quota_bytes: None, change: put("z") });
+    bed.flat(OwnerChange::Tree {
+        origin: PathOrigin::Shared { team: None, folder },
+        bucket,
+        author: author(ANN),
+        quota_bytes: None,
+        change: put("z"),
+    });
     let team = UserId(3);
     let author_in_team = author(UserId(u64::MAX));
     let change = put("z");
-    bed.flat(OwnerChange::TreeThroughTeam { team, folder, bucket, author: author_in_team, quota_bytes: None, change });
+    bed.flat(OwnerChange::Tree {
+        origin: PathOrigin::Shared { team: Some(team), folder },
+        bucket,
+        author: author_in_team,
+        quota_bytes: None,
+        change,
+    });
     let below = Below { folder, seen: None, kept: None };
-    bed.flat(OwnerChange::TreeBelow { below, bucket, author: author(ANN), quota_bytes: None, change: put("z") });
+    bed.flat(OwnerChange::Tree {
+        origin: PathOrigin::Below(below),
+        bucket,
+        author: author(ANN),
+        quota_bytes: None,
+        change: put("z"),
+    });
     bed.flat(TreeChange::RemoveMember { folder, user: ANN });
     bed.linear(TreeChange::SetMember { folder, user: ANN, role: MemberRole::Viewer });
     bed.linear(OwnerChange::NoteShared { by: ANN, folder: EntryId(u64::MAX) });

@@ -58,7 +58,7 @@ fn commands() -> Vec<Command> {
     ];
     let changes = of_owner.into_iter().map(|change| Change::Owner { owner: OWNER, change });
     let changes = [Change::System(SystemChange::SetPassword(set))].into_iter().chain(changes);
-    changes.map(|change| Command { request: REQUEST, retry: false, time_ms: TIME_MS, change }).collect()
+    changes.map(|change| Command::new(REQUEST, TIME_MS, change)).collect()
 }
 
 fn hash() -> PasswordHash {

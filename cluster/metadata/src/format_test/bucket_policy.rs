@@ -18,12 +18,9 @@ pub(super) fn samples() -> Vec<Sample> {
             setting: BucketSetting::OwnershipControls(Ownership::BucketOwnerEnforced),
         },
     ];
-    let commands = changes.into_iter().map(|change| Command {
-        request: REQUEST,
-        retry: false,
-        time_ms: 1_790_000_000_000,
-        change: Change::Owner { owner: OWNER, change },
-    });
+    let commands = changes
+        .into_iter()
+        .map(|change| Command::new(REQUEST, 1_790_000_000_000, Change::Owner { owner: OWNER, change }));
     let record = BucketPolicyRecord {
         document: document(),
         public_access_block: block,

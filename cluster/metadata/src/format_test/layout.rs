@@ -3,10 +3,12 @@
 use bytes::Bytes;
 use expect_test::expect_file;
 
+use crate::command::{Change, Command};
 use crate::field::{Decoder, Encoder, Field, Level, Record};
-use crate::id::{BlobId, NodeId, OwnerKey, VolumeId};
+use crate::id::{BlobId, NodeId, OwnerKey, RequestId, VolumeId};
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{GroupRecord, NodeRecord};
+use crate::notification::EventRequest;
 use crate::object::command::NewContent;
 use crate::object::lock::ObjectLock;
 
@@ -59,7 +61,7 @@ impl Layout {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -91,7 +93,7 @@ samples! {
     String => ["é".to_owned()],
     Bytes => [Bytes::from_static(b"b")],
     Vec<u8> => [vec![7]],
-    Level => [Level::FIRST],
+    Level => [Level::FIRST, Level(2)],
     OwnerKey => [OwnerKey(5)],
     VolumeId => [VolumeId(300)],
     BlobId => [super::blob()],
@@ -101,6 +103,27 @@ samples! {
     ObjectLock => [ObjectLock { retention: Sample::samples().pop(), legal_hold: Some(true) }, ObjectLock::NONE],
     NewContent => [super::inline(), NewContent::empty(), NewContent::blob(super::blob(), 9, 4, vec![NodeId(1)])],
 }
+
+impl Sample for Command {
+    fn samples() -> Vec<Self> {
+        let request = RequestId([0xAA; 16]);
+        let plain = |change| Command { retry: true, ..Command::new(request, 1 << 33, change) };
+        let mut samples: Vec<Self> = Change::samples().into_iter().map(plain).collect();
+        let dated = |command: &Command| Command { latest_ms: Some(1 << 33), ..command.clone() };
+        let is_owner = |command: &&Command| matches!(command.change, Change::Owner { .. });
+        let of_owner = samples.iter().find(is_owner).map(dated).unwrap();
+        let requested = Command { event_request: EventRequest::samples().into_iter().next(), ..of_owner.clone() };
+        let of_system = dated(&samples[0]);
+        samples.extend([of_owner, requested, of_system]);
+        samples
+    }
+}
+
+// The tags that `command::codec` adds to those of `Change` are guarded by `alternative_tags`.
+inventory::submit!(Layout {
+    name: "Command { request, retry, time_ms, change }",
+    check: || Layout::describe_field(&Command::samples()),
+});
 
 impl<const N: usize> Sample for [u8; N] {
     fn samples() -> Vec<Self> {

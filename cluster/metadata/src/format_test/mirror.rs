@@ -14,6 +14,7 @@ use crate::region::{
     MirroredUser, MirroredUserRecord, RegionAccountsRecord, UserHomeRecord,
 };
 use crate::system_change::SystemChange;
+use onggi_types::format::Level;
 
 const TIME_MS: u64 = 1_790_000_000_000;
 const DIGEST: [u8; 32] = [0x77; 32];
@@ -79,8 +80,11 @@ fn commands() -> Vec<Command> {
         Change::System(SystemChange::HearAccounts { from }),
         Change::System(SystemChange::MirrorUser(MirrorUser { from, user })),
         Change::System(SystemChange::ForgetUser { from, number: UserId(300) }),
-        Change::Owner { owner: OWNER, change: OwnerChange::MirrorBucket(bucket) },
+        Change::Owner {
+            owner: OWNER,
+            change: OwnerChange::MirrorBucket { mirror: bucket, policy_level: Level::FIRST },
+        },
     ];
-    let command = |change| Command { request: REQUEST, retry: false, time_ms: TIME_MS, change };
+    let command = |change| Command::new(REQUEST, TIME_MS, change);
     changes.into_iter().map(command).collect()
 }

@@ -9,7 +9,7 @@ use crate::notification::{
     EventCounts, EventKind, EventRecord, NotificationRecord, NotificationRule, NotificationTargetRecord,
     SetNotifications, SettleEvents,
 };
-use crate::object::ETag;
+use crate::object::{ETag, VersionOptions};
 use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
 use crate::refusal::Refusal;
@@ -36,7 +36,11 @@ fn commands() -> Vec<Command> {
     let of_owner = [
         OwnerChange::SetNotifications(SetNotifications { bucket: BucketId(3), notifications: notifications() }),
         OwnerChange::SettleEvents(settle),
-        OwnerChange::PutObjectAs { event: EventKind::Post, put: put_object(BucketId(3), "b") },
+        OwnerChange::PutObject {
+            options: VersionOptions::default(),
+            event: EventKind::Post,
+            put: put_object(BucketId(3), "b"),
+        },
     ];
     let of_system = [
         SystemChange::SetNotificationTarget { target: target() },
@@ -45,7 +49,7 @@ fn commands() -> Vec<Command> {
     ];
     let changes = of_owner.map(|change| Change::Owner { owner: OWNER, change }).into_iter();
     let changes = changes.chain(of_system.map(Change::System));
-    changes.map(|change| Command { request: REQUEST, retry: false, time_ms: TIME_MS, change }).collect()
+    changes.map(|change| Command::new(REQUEST, TIME_MS, change)).collect()
 }
 
 fn target() -> NotificationTargetRecord {

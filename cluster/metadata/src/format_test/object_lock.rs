@@ -56,14 +56,19 @@ fn commands() -> Vec<Command> {
     let default_retention =
         Some(DefaultRetention { mode: RetentionMode::Governance, period: RetentionPeriod::Days(300) });
     let changes = [
-        OwnerChange::CreateLockedBucket { name: "bucket".to_owned(), location: "eu".to_owned() },
+        OwnerChange::CreateBucket {
+            spread: None,
+            name: "bucket".to_owned(),
+            location: "eu".to_owned(),
+            object_lock: true,
+        },
         OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::ObjectLock(default_retention) },
         OwnerChange::SetRetention { bucket, key: key(), version, retention: Some(RETENTION), bypass_governance: true },
         OwnerChange::SetLegalHold { bucket, key: key(), version, is_on: true },
     ];
     let command = |change| {
         let change = Change::Owner { owner: OWNER, change };
-        Command { request: REQUEST, retry: false, time_ms: 1_790_000_000_000, change }
+        Command::new(REQUEST, 1_790_000_000_000, change)
     };
     changes.map(command).to_vec()
 }

@@ -8,7 +8,7 @@ use crate::command::{Change, Command};
 use crate::id::{BucketId, UserId};
 use crate::object::command::WriteCondition;
 use crate::object::lock::ObjectLock;
-use crate::object::{ChecksumAlgorithm, ChecksumType, RenameRecord};
+use crate::object::{ChecksumAlgorithm, ChecksumType, RenameRecord, VersionOptions};
 use crate::outcome::{ObjectWritten, Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::upload::UploadRecord;
@@ -27,8 +27,8 @@ pub(super) fn samples() -> Vec<Sample> {
     };
     let rename = RenameRecord { renamed_ms: 1_790_000_000_000, asked: [0xCC; 16], written };
     let changes = [
-        OwnerChange::RenameObjectOnce {
-            token: "token".to_owned(),
+        OwnerChange::RenameObject {
+            token: Some("token".to_owned()),
             bucket,
             source: key(),
             target: "b".to_owned(),
@@ -37,8 +37,10 @@ pub(super) fn samples() -> Vec<Sample> {
             random: 1,
         },
         OwnerChange::ChangeBucketTags { bucket, set: pairs(), remove: vec!["old".to_owned()] },
-        OwnerChange::CreateUploadBy {
-            initiator: UserId(2),
+        OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: Some(UserId(2)),
             bucket,
             upload: UPLOAD,
             key: key(),
@@ -50,7 +52,7 @@ pub(super) fn samples() -> Vec<Sample> {
     ];
     let command = |change| {
         let change = Change::Owner { owner: OWNER, change };
-        Command { request: REQUEST, retry: false, time_ms: 1_790_000_000_000, change }
+        Command::new(REQUEST, 1_790_000_000_000, change)
     };
     let refusals = [Refusal::TokenReused, Refusal::TooManyTags { limit: 50 }].map(Outcome::Refused);
     samples_of(vec![Sample::from_record("rename", &rename)], refusals.to_vec(), changes.map(command).to_vec())

@@ -49,7 +49,7 @@ fn commands() -> Vec<Command> {
         SystemChange::RemoveRegion { name: name() },
     ];
     let changes = changes.into_iter().map(Change::System);
-    changes.map(|change| Command { request: REQUEST, retry: false, time_ms: TIME_MS, change }).collect()
+    changes.map(|change| Command::new(REQUEST, TIME_MS, change)).collect()
 }
 
 fn region() -> NewRegion {

@@ -102,7 +102,7 @@ fn commands() -> Vec<Command> {
     ];
     let changes = of_owner.map(|change| Change::Owner { owner: OWNER, change });
     let changes = changes.chain(of_system.map(Change::System));
-    changes.map(|change| Command { request: REQUEST, retry: false, time_ms: TIME_MS, change }).collect()
+    changes.map(|change| Command::new(REQUEST, TIME_MS, change)).collect()
 }
 
 fn destination() -> Destination {

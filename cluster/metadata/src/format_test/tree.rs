@@ -10,8 +10,8 @@ use crate::outcome::{EntryChanged, Outcome, RewindCounts, Rewound};
 use crate::owner_change::OwnerChange;
 use crate::tree::command::{
     AppendSession, At, AutoRename, Below, Brake, CompleteFile, CopiedEntry, CreateSession, CreateUpload, FinishSession,
-    KeptRevision, LinkUpdate, NewFile, NoteTwins, PutFile, Rewind, RewindCursor, RewindStage, SeenEntry, TreeChange,
-    WriteMode,
+    KeptRevision, LinkUpdate, NewFile, NoteTwins, PathOrigin, PutFile, Rewind, RewindCursor, RewindStage, SeenEntry,
+    TreeChange, WriteMode,
 };
 use crate::tree::twins::{ComparisonRecord, MarkRecord, RegionDriveRecord, SideEntry, TwinRecord, UnsettledRecord};
 use crate::tree::{
@@ -360,10 +360,16 @@ pub(super) fn changes() -> Vec<OwnerChange> {
         TreeChange::SetMember { folder: EntryId(300), user: UserId(7), role: MemberRole::Editor },
         TreeChange::RemoveMember { folder: EntryId(300), user: UserId(7) },
     ];
-    let of_tree = |change| OwnerChange::Tree { bucket: BucketId(3), author: author(), quota_bytes: Some(300), change };
+    let of_tree = |change| OwnerChange::Tree {
+        origin: PathOrigin::Root,
+        bucket: BucketId(3),
+        author: author(),
+        quota_bytes: Some(300),
+        change,
+    };
     let create = OwnerChange::CreateTree { name: format!("{REQUEST}--drive") };
-    let below = |seen, kept| OwnerChange::TreeBelow {
-        below: Below { folder: EntryId(7), seen, kept },
+    let below = |seen, kept| OwnerChange::Tree {
+        origin: PathOrigin::Below(Below { folder: EntryId(7), seen, kept }),
         bucket: BucketId(3),
         author: author(),
         quota_bytes: None,
@@ -375,8 +381,8 @@ pub(super) fn changes() -> Vec<OwnerChange> {
         .chain(changes.into_iter().map(of_tree))
         .chain([below(None, None), below(Some(seen), Some(kept))])
         .chain([
-            OwnerChange::TreeShared {
-                folder: EntryId(300),
+            OwnerChange::Tree {
+                origin: PathOrigin::Shared { team: None, folder: EntryId(300) },
                 bucket: BucketId(3),
                 author: author(),
                 quota_bytes: Some(300),

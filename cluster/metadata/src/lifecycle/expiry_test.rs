@@ -31,7 +31,7 @@ struct Bucket(TestGroup);
 impl Bucket {
     fn new(versioning: Versioning) -> Self {
         let mut group = TestGroup::new();
-        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         let mut bucket = Self(group);
         bucket.set_versioning(versioning);
         bucket
@@ -42,7 +42,7 @@ impl Bucket {
     }
 
     fn put(&mut self, key: &str) {
-        self.0.commit(OwnerChange::PutObject(put_object(BUCKET, key)));
+        self.0.commit(OwnerChange::put_object(put_object(BUCKET, key)));
     }
 
     fn delete(&mut self, key: &str, version: VersionSelector) {

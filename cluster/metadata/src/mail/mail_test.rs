@@ -4,7 +4,7 @@ use onggi_types::format::Level;
 use super::{AlarmNews, MailChange, MailKind, MailLanguage, MailNote, MailResult, QueuedMailRecord, query};
 use crate::account::person::PersonChange;
 use crate::account::{PasswordHash, SetPassword};
-use crate::command::Change;
+use crate::command::{Change, Command};
 use crate::id::UserId;
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
@@ -87,7 +87,8 @@ fn the_language_follows_the_page_until_one_is_chosen() {
 fn a_link_is_dated_and_expires_by_the_latest_time() {
     let mut group = group();
     let mut commit_at = |latest_ms: u64, change: MailChange| {
-        let command = group.command(Change::DatedSystem { latest_ms, change: SystemChange::ChangeMail(change) });
+        let command = group.command(Change::System(SystemChange::ChangeMail(change)));
+        let command = Command { latest_ms: Some(latest_ms), ..command };
         group.apply(&[command]).remove(0)
     };
     let link = MailChange::SendMailLink {

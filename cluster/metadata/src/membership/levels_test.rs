@@ -123,7 +123,7 @@ fn a_group_writes_the_newest_forms_that_a_command_of_its_log_came_in() {
     let mut group = TestGroup::new();
     let mut version_after = |level| {
         group.level = level;
-        let create = OwnerChange::CreateBucket { name: format!("bucket-{}", group.time_ms), location: String::new() };
+        let create = OwnerChange::create_bucket(format!("bucket-{}", group.time_ms), String::new());
         assert!(matches!(group.commit(create), Outcome::BucketCreated { .. }));
         group.reopen();
         group.records.get(&GroupSpace(GROUP).decisions()).unwrap().unwrap()[0]

@@ -74,10 +74,8 @@ impl Bench {
                     change: GroupChange::Split(split),
                 }
             }
-            "bucket" => {
-                of_owner(OwnerChange::CreateBucket { name: text("name").unwrap().to_owned(), location: String::new() })
-            }
-            "put" => of_owner(OwnerChange::PutObject(put_object(BucketId(1), text("key").unwrap()))),
+            "bucket" => of_owner(OwnerChange::create_bucket(text("name").unwrap().to_owned(), String::new())),
+            "put" => of_owner(OwnerChange::put_object(put_object(BucketId(1), text("key").unwrap()))),
             other => panic!("no such verb: {other}"),
         };
         self.requests += 1;
@@ -87,7 +85,7 @@ impl Bench {
             None => (number("request").unwrap_or(1_000_000 + self.requests), false),
         };
         let time_ms = number("at").unwrap_or(self.time_ms);
-        let command = Command { request: RequestId(u128::from(request).to_be_bytes()), retry, time_ms, change };
+        let command = Command { retry, ..Command::new(RequestId(u128::from(request).to_be_bytes()), time_ms, change) };
         self.apply(group, &command)
     }
 

@@ -10,6 +10,7 @@ use crate::notification::{
     EventCounts, EventKind, NotificationRecord, NotificationRule, SetNotifications, SettleEvents, query,
 };
 use crate::object;
+use crate::object::VersionOptions;
 use crate::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
 use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
@@ -31,7 +32,7 @@ fn rule(target: &str, events: &[&str]) -> NotificationRule {
 /// Returns a group with a bucket that sends events of writes to the target `a`, and of deletes to `b`.
 fn notified_group() -> TestGroup {
     let mut group = TestGroup::new();
-    group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+    group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
     let rules =
         vec![rule("a", &["s3:ObjectCreated:*"]), rule("b", &["s3:ObjectRemoved:*", "s3:LifecycleExpiration:*"])];
     set(&mut group, rules);
@@ -45,7 +46,7 @@ fn set(group: &mut TestGroup, rules: Vec<NotificationRule>) {
 }
 
 fn put(group: &mut TestGroup, key: &str) {
-    group.commit(OwnerChange::PutObject(put_object(BUCKET, key)));
+    group.commit(OwnerChange::put_object(put_object(BUCKET, key)));
 }
 
 fn delete(group: &mut TestGroup, key: &str, version: VersionSelector) {
@@ -81,12 +82,17 @@ fn each_change_leaves_its_event() {
     let mut group = notified_group();
     put(&mut group, "in/1");
     put(&mut group, "elsewhere");
-    group.commit(OwnerChange::PutObjectAs { event: EventKind::Post, put: put_object(BUCKET, "in/form") });
+    group.commit(OwnerChange::PutObject {
+        options: VersionOptions::default(),
+        event: EventKind::Post,
+        put: put_object(BUCKET, "in/form"),
+    });
     let refused = PutObject { condition: WriteCondition::MustNotExist, ..put_object(BUCKET, "in/1") };
-    assert!(matches!(group.commit(OwnerChange::PutObject(refused)), Outcome::Refused(Refusal::PreconditionFailed)));
+    assert!(matches!(group.commit(OwnerChange::put_object(refused)), Outcome::Refused(Refusal::PreconditionFailed)));
     delete(&mut group, "in/1", VersionSelector::Latest);
     delete(&mut group, "in/1", VersionSelector::Latest);
     let rename = OwnerChange::RenameObject {
+        token: None,
         bucket: BUCKET,
         source: "in/form".to_owned(),
         target: "in/2".to_owned(),

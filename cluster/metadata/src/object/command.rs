@@ -117,14 +117,13 @@ pub struct DeleteObject {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum VersionSelector {
-    #[tag(0)]
+    #[tag(0, level = 1)]
     Latest,
-    #[tag(1)]
+    #[tag(1, level = 1)]
     Null,
-    #[tag(2)]
+    #[tag(2, level = 1)]
     Id(VersionId),
-    /// Needs format level 3.
-    #[tag(3)]
+    #[tag(3, level = 3)]
     Alias(VersionAlias),
 }
 
@@ -133,19 +132,19 @@ pub enum VersionSelector {
 #[derive(Clone, Debug, Default, PartialEq, Field)]
 pub enum WriteCondition {
     #[default]
-    #[tag(0)]
+    #[tag(0, level = 1)]
     None,
     /// If-None-Match: * — a delete marker counts as nothing there.
-    #[tag(1)]
+    #[tag(1, level = 1)]
     MustNotExist,
     /// If-Match: * — a missing key or a delete marker is `NoSuchKey`.
-    #[tag(2)]
+    #[tag(2, level = 1)]
     MustExist,
     /// If-Match: one of these; a missing key or a delete marker is `NoSuchKey`.
-    #[tag(3)]
+    #[tag(3, level = 1)]
     MustMatch(Vec<ETag>),
-    /// If-None-Match: none of these; a missing key or a delete marker passes. From level 3 on.
-    #[tag(4)]
+    /// If-None-Match: none of these; a missing key or a delete marker passes.
+    #[tag(4, level = 3)]
     MustDiffer(Vec<ETag>),
 }
 

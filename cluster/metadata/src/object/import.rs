@@ -29,13 +29,12 @@ pub struct Origin {
 /// The id that clients see. `Null` and `Own` are encoded like the `bool` that format level 2 has in this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub enum OriginId {
-    #[tag(1)]
+    #[tag(1, level = 2)]
     Null,
     /// Clients see `Origin::version`.
-    #[tag(0)]
+    #[tag(0, level = 2)]
     Own,
-    /// Needs format level 3.
-    #[tag(2)]
+    #[tag(2, level = 3)]
     Alias(VersionAlias),
 }
 

@@ -12,7 +12,7 @@ use crate::lifecycle::{
 use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
 use crate::object::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod};
 use crate::object::query::{self, ListVersions};
-use crate::object::{ETag, ObjectHeaders, VersionRecord};
+use crate::object::{ETag, ObjectHeaders, VersionOptions, VersionRecord};
 use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
 use crate::replication::{PutReplica, Replica, ReplicaContent, ReplicaObject};
@@ -120,8 +120,8 @@ impl Run {
     /// Creates a bucket with a null version from before Object Lock, and rules that expire everything after a day.
     fn new() -> Self {
         let mut run = Self { group: TestGroup::new(), uploads: 0 };
-        run.group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
-        run.group.commit(OwnerChange::PutObject(put_object(BUCKET, KEYS[0])));
+        run.group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
+        run.group.commit(OwnerChange::put_object(put_object(BUCKET, KEYS[0])));
         run.group.commit(OwnerChange::SetBucketSetting {
             bucket: BUCKET,
             setting: BucketSetting::Versioning(Versioning::Enabled),
@@ -158,11 +158,11 @@ impl Run {
         let random = 7;
         let change = match step {
             Step::Put { key, lock } => {
-                OwnerChange::PutObject(PutObject { lock: *lock, ..put_object(BUCKET, KEYS[*key]) })
+                OwnerChange::put_object(PutObject { lock: *lock, ..put_object(BUCKET, KEYS[*key]) })
             }
             Step::Copy { pick, key, lock } => {
                 let Some((source_key, source_version)) = self.pick(*pick) else { return };
-                OwnerChange::CopyObject(CopyObject {
+                OwnerChange::copy_object(CopyObject {
                     source_bucket: BUCKET,
                     source_key,
                     source_version,
@@ -179,6 +179,7 @@ impl Run {
             }
             Step::Upload { key, lock } => return self.upload(KEYS[*key], *lock),
             Step::Rename { source, target } => OwnerChange::RenameObject {
+                token: None,
                 bucket: BUCKET,
                 source: KEYS[*source].to_owned(),
                 target: KEYS[*target].to_owned(),
@@ -242,6 +243,9 @@ impl Run {
         let upload = UploadId([self.uploads; 16]);
         let key = key.to_owned();
         self.group.commit(OwnerChange::CreateUpload {
+            options: VersionOptions::default(),
+            is_encrypted: false,
+            initiator: None,
             bucket,
             upload,
             key: key.clone(),
@@ -251,7 +255,14 @@ impl Run {
             lock,
         });
         let part = NewPart { number: 1, content: NewContent::empty(), md5: [1; 16], checksum: None };
-        self.group.commit(OwnerChange::PutPart { bucket, key: key.clone(), upload, part, quota_bytes: None });
+        self.group.commit(OwnerChange::PutPart {
+            sealed_key: None,
+            bucket,
+            key: key.clone(),
+            upload,
+            part,
+            quota_bytes: None,
+        });
         self.group.commit(OwnerChange::CompleteUpload(CompleteUpload {
             bucket,
             key,

@@ -151,9 +151,9 @@ mod tests {
     const BUCKET: BucketId = BucketId(1);
 
     fn rename(group: &mut TestGroup, token: &str) {
-        group.commit(OwnerChange::PutObject(put_object(BUCKET, "source")));
-        let renamed = group.commit(OwnerChange::RenameObjectOnce {
-            token: token.to_owned(),
+        group.commit(OwnerChange::put_object(put_object(BUCKET, "source")));
+        let renamed = group.commit(OwnerChange::RenameObject {
+            token: Some(token.to_owned()),
             bucket: BUCKET,
             source: "source".to_owned(),
             target: "target".to_owned(),
@@ -180,7 +180,7 @@ mod tests {
         let digest = |number: u32| format!("{:x?}", Md5::digest(number.to_be_bytes()));
         for token in [&digest as &dyn Fn(u32) -> String, &|number| format!("{number:08}")] {
             let mut group = TestGroup::new();
-            group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+            group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
             (0..100).for_each(|number| rename(&mut group, &token(number)));
             assert_eq!(remembered(&group), 100);
             group.time_ms += REPEAT_MS_MAX + 1;

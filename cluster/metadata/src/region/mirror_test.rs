@@ -96,6 +96,7 @@ impl World {
                 owner: user(),
                 location: String::new(),
                 object_lock: false,
+                spreads: false,
             },
             "removes" => SystemChange::RemoveRegion { name: name() },
             "takes" => SystemChange::AgreeAccounts { region: name(), sends: true, takes: words[3] == "yes" },

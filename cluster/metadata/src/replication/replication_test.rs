@@ -105,7 +105,7 @@ impl Regions {
         let mut regions = Self { groups, writes: 0, removed: none.clone(), written: none };
         for region in 0..count {
             let group = &mut regions.groups[region];
-            group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+            group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
             group.commit(OwnerChange::SetBucketSetting {
                 bucket: BUCKET,
                 setting: BucketSetting::Versioning(Versioning::Enabled),
@@ -140,7 +140,7 @@ impl Regions {
         match *step {
             Step::Put { region, key } => {
                 let put = self.small_object(KEYS[key]);
-                let Outcome::ObjectWritten(written) = self.groups[region].commit(OwnerChange::PutObject(put)) else {
+                let Outcome::ObjectWritten(written) = self.groups[region].commit(OwnerChange::put_object(put)) else {
                     panic!("a put is refused");
                 };
                 self.written[region].insert(written.version);
@@ -489,6 +489,9 @@ fn pieces_that_became_a_version_are_nobody_elses() {
     let upload = UploadId(replica.version.0);
     let md5 = [1; 16];
     let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
         bucket: BUCKET,
         upload,
         key: replica.key.clone(),
@@ -499,7 +502,14 @@ fn pieces_that_became_a_version_are_nobody_elses() {
     };
     assert_eq!(regions.groups[1].commit(create.clone()), Outcome::UploadCreated { upload });
     let part = NewPart { number: 1, content: regions.payload(), md5, checksum: None };
-    let put = OwnerChange::PutPart { bucket: BUCKET, key: replica.key.clone(), upload, part, quota_bytes: None };
+    let put = OwnerChange::PutPart {
+        sealed_key: None,
+        bucket: BUCKET,
+        key: replica.key.clone(),
+        upload,
+        part,
+        quota_bytes: None,
+    };
     assert_eq!(regions.groups[1].commit(put), Outcome::Done);
     let content = ReplicaContent::Upload { upload, parts: vec![PartReference { number: 1, md5, checksum: None }] };
     let finish = OwnerChange::PutReplica(PutReplica { bucket: BUCKET, replica, content, quota_bytes: None });
@@ -560,7 +570,7 @@ fn versions_with_a_key_of_the_client_stay_here() {
     for (key, customer_key) in [("a", Some(check)), ("b", None)] {
         let options = VersionOptions { customer_key, ..VersionOptions::default() };
         let put = regions.small_object(key);
-        regions.groups[0].commit(OwnerChange::PutObjectWith { options, event: EventKind::Put, put });
+        regions.groups[0].commit(OwnerChange::PutObject { options, event: EventKind::Put, put });
     }
     regions.step(&Step::SetTags { region: 0, key: 0, pick: 0, value: 1 });
     let sent: Vec<String> = regions.outbox(0).into_iter().map(|(_, _, row)| row.key).collect();

@@ -424,9 +424,9 @@ proptest! {
     ) {
         let mut group = TestGroup::new();
         let bucket = BucketId(1);
-        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         for key in &keys {
-            group.commit(OwnerChange::PutObject(put_object(bucket, key)));
+            group.commit(OwnerChange::put_object(put_object(bucket, key)));
         }
         let expected = naive(&keys, &prefix, delimiter.as_deref());
 

@@ -37,7 +37,13 @@ fn system() -> TestGroup {
 fn reserve(group: &mut TestGroup, owner: UserId, name: &str) -> Option<BucketId> {
     let location = String::new();
     let object_lock = false;
-    group.commit_system(SystemChange::ReserveSpreadName { name: name.to_owned(), owner, location, object_lock });
+    group.commit_system(SystemChange::ReserveBucketName {
+        name: name.to_owned(),
+        owner,
+        location,
+        object_lock,
+        spreads: true,
+    });
     query::bucket_name(&group.records, name).unwrap().unwrap().spread
 }
 
@@ -50,11 +56,11 @@ fn commit_in(group: &mut TestGroup, bucket: BucketId, change: OwnerChange) -> Ou
 fn with_buckets() -> (TestGroup, [BucketId; 3]) {
     let mut group = system();
     let spread = [1, 2, 3].map(BucketId::spread);
-    group.commit(OwnerChange::CreateBucket { name: "plain".to_owned(), location: String::new() });
+    group.commit(OwnerChange::create_bucket("plain".to_owned(), String::new()));
     for (bucket, name) in spread.into_iter().zip(["a", "b", "c"]) {
         let name = name.to_owned();
         let location = String::new();
-        let create = OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false };
+        let create = OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false };
         assert_eq!(commit_in(&mut group, bucket, create.clone()), Outcome::BucketCreated { bucket });
         assert_eq!(commit_in(&mut group, bucket, create), Outcome::BucketCreated { bucket }, "again");
     }
@@ -64,7 +70,7 @@ fn with_buckets() -> (TestGroup, [BucketId; 3]) {
 /// Replaces the only object of a bucket.
 fn put_change(group: &TestGroup, bucket: BucketId, bytes: usize, quota_bytes: Option<u64>) -> OwnerChange {
     let content = NewContent::inline(BlobId::new(ROOT.key_of(bucket), group.time_ms, 1), Bytes::from(vec![0; bytes]));
-    OwnerChange::PutObject(PutObject { content, quota_bytes, ..put_object(bucket, "key") })
+    OwnerChange::put_object(PutObject { content, quota_bytes, ..put_object(bucket, "key") })
 }
 
 fn put(group: &mut TestGroup, bucket: BucketId, bytes: usize, quota_bytes: Option<u64>) -> Outcome {
@@ -186,7 +192,11 @@ fn many_keys_are_counted_once_and_again_after_a_restore() {
     let bucket = BucketId::spread(100);
     let name = "d".to_owned();
     let location = String::new();
-    commit_in(&mut group, bucket, OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false });
+    commit_in(
+        &mut group,
+        bucket,
+        OwnerChange::CreateBucket { spread: Some(bucket), name, location, object_lock: false },
+    );
     assert_eq!(total(&group, PLAIN), Some(5));
     drop_and_clear(&mut group, a);
     assert_eq!(total(&group, PLAIN), Some(0));
@@ -204,7 +214,7 @@ fn no_object_references_the_bytes_of_another_key() {
     let (mut group, [a, b, _]) = with_buckets();
     let Outcome::ObjectWritten(written) = put(&mut group, a, 5, None) else { panic!("not written") };
     let copy_to = |bucket| {
-        OwnerChange::CopyObject(CopyObject {
+        OwnerChange::copy_object(CopyObject {
             source_bucket: a,
             source_key: "key".to_owned(),
             source_version: written.version,
@@ -224,7 +234,7 @@ fn no_object_references_the_bytes_of_another_key() {
     assert!(is_written(&commit_in(&mut group, a, copy_to(a))));
 
     let content = NewContent::inline(BlobId::new(ROOT.key_of(a), 1, 2), Bytes::from_static(b"a"));
-    let astray = OwnerChange::PutObject(PutObject { content, ..put_object(b, "key") });
+    let astray = OwnerChange::put_object(PutObject { content, ..put_object(b, "key") });
     assert_eq!(commit_in(&mut group, b, astray), Outcome::Refused(Refusal::NoSuchBucket));
 }
 

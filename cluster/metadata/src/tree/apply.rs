@@ -8,10 +8,10 @@ pub(crate) mod draft;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::{self, Versioning};
-use crate::id::{BucketId, EntryId, OwnerKey, UserId};
+use crate::id::{BucketId, OwnerKey};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
-use crate::tree::command::{Below, TreeChange};
+use crate::tree::command::{PathOrigin, TreeChange};
 use crate::tree::dav;
 use crate::tree::{Author, comments, twins};
 
@@ -39,21 +39,8 @@ pub(crate) struct Change<'c> {
     pub(crate) bucket: BucketId,
     pub(crate) author: &'c Author,
     pub(crate) quota_bytes: Option<u64>,
-    pub(crate) begin: PathOrigin<'c>,
+    pub(crate) origin: &'c PathOrigin,
     pub(crate) change: &'c TreeChange,
-}
-
-/// Where the paths of a change begin.
-#[derive(Clone, Copy)]
-pub(crate) enum PathOrigin<'c> {
-    Root,
-    Below(&'c Below),
-    /// Paths begin at this shared folder, and the author may change nothing outside it. `holder` has the member record,
-    /// and is the author or one of the author's teams.
-    Shared {
-        folder: EntryId,
-        holder: UserId,
-    },
 }
 
 pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Decision<Outcome> {
@@ -71,7 +58,7 @@ pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Deci
 pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>) -> Decision<Outcome> {
     let mut tree = TreeDraft::open(draft, owner, change.bucket, change.author)?;
     let guard = departure::check_before_change(&tree, change.change)?;
-    let outcome = match change.begin {
+    let outcome = match change.origin {
         PathOrigin::Below(below) => {
             below::check(&tree, below)?;
             // The other region has already decided which entry is which, so saves are not detected again.
@@ -83,8 +70,9 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
             let placed = below::with_root_paths(&tree, below.folder, change.change)?;
             decide(&mut tree, &placed)?
         }
-        PathOrigin::Shared { folder, holder } => {
-            let shared = member::authorize_change(&tree, folder, holder, change.change)?;
+        PathOrigin::Shared { team, folder } => {
+            let holder = team.unwrap_or(change.author.user);
+            let shared = member::authorize_change(&tree, *folder, holder, change.change)?;
             shared.with_member_paths(decide(&mut tree, &shared.change)?)
         }
         PathOrigin::Root => decide(&mut tree, change.change)?,

@@ -15,108 +15,106 @@ use crate::upload::{NewPart, PartReference};
 
 #[derive(Clone, Debug, PartialEq, Field)]
 pub enum TreeChange {
-    #[tag(1)]
+    #[tag(1, level = 1)]
     PutFile(PutFile),
     /// Refused if the name is taken, unless the folder may be renamed.
-    #[tag(2)]
+    #[tag(2, level = 1)]
     CreateFolder { path: TreePath, rename: Option<AutoRename> },
-    #[tag(3)]
+    #[tag(3, level = 1)]
     Move { from: At, to: TreePath, rename: Option<AutoRename> },
     /// Copies the head, or the revision `rev` of a file.
-    #[tag(4)]
+    #[tag(4, level = 1)]
     Copy { from: At, rev: Option<u64>, to: TreePath, rename: Option<AutoRename> },
-    #[tag(5)]
+    #[tag(5, level = 1)]
     Trash { at: At, expected_rev: Option<u64> },
     /// Restores an item of the trash to its former place, or to `to`.
-    #[tag(6)]
+    #[tag(6, level = 1)]
     Untrash { trashed: u64, to: Option<TreePath>, rename: Option<AutoRename> },
     /// Removes at most `limit` rows of an item of the trash for good.
-    #[tag(7)]
+    #[tag(7, level = 1)]
     Purge { trashed: u64, limit: u32 },
     /// Adds a new revision with the contents of an old one.
-    #[tag(8)]
+    #[tag(8, level = 1)]
     Restore { entry: EntryId, rev: u64 },
-    #[tag(9)]
+    #[tag(9, level = 1)]
     MarkRevision { entry: EntryId, rev: u64, keep: Option<bool>, label: Option<String> },
     /// Removes a revision for good. If it is the head, the newest of the others becomes the head; with its last
     /// revision the file is deleted.
-    #[tag(10)]
+    #[tag(10, level = 1)]
     RemoveRevision { entry: EntryId, rev: u64 },
-    #[tag(11)]
+    #[tag(11, level = 1)]
     CreateSession(CreateSession),
-    #[tag(12)]
+    #[tag(12, level = 1)]
     AppendSession(AppendSession),
-    #[tag(13)]
+    #[tag(13, level = 1)]
     FinishSession(FinishSession),
-    #[tag(14)]
+    #[tag(14, level = 1)]
     AbortSession { session: UploadId },
     /// Turns a multipart upload that came through S3 into a file.
-    #[tag(15)]
+    #[tag(15, level = 1)]
     CompleteUpload(CompleteFile),
-    #[tag(16)]
+    #[tag(16, level = 1)]
     CreateLink { link: LinkRecord },
-    #[tag(17)]
+    #[tag(17, level = 1)]
     UpdateLink { link: LinkId, update: LinkUpdate },
-    #[tag(18)]
+    #[tag(18, level = 1)]
     RemoveLink { link: LinkId },
     /// Refused if the link has expired or its downloads are used up.
-    #[tag(19)]
+    #[tag(19, level = 1)]
     CountDownload { link: LinkId },
     /// Forgets at most `limit` vacated places, oldest first, that were left before `before_ms`. Older cursors start
     /// over.
-    #[tag(20)]
+    #[tag(20, level = 1)]
     TrimFeed { before_ms: u64, limit: u32 },
     /// Moves an entry to the trash, unless this device deletes too much of the tree at once.
-    #[tag(31)]
+    #[tag(31, level = 1)]
     Delete { at: At, expected_rev: Option<u64>, brake: Brake },
     /// Lets a blocked device delete again. Until `allowed_until_ms` its deletes are not counted.
-    #[tag(32)]
+    #[tag(32, level = 1)]
     ReleaseDevice { device: String, allowed_until_ms: u64 },
     /// One step of bringing a folder back to an earlier state.
-    #[tag(30)]
+    #[tag(30, level = 1)]
     Rewind(Rewind),
     /// Begins a copy of a folder of any size, with an empty folder to which no path leads. Refused if it plainly cannot
     /// be linked at `to`.
-    #[tag(33)]
+    #[tag(33, level = 1)]
     BeginCopy { from: EntryId, to: TreePath, rename: Option<AutoRename> },
     /// Adds the next entries of the original, each folder before its contents.
-    #[tag(34)]
+    #[tag(34, level = 1)]
     FillCopy { copy: EntryId, entries: Vec<CopiedEntry> },
     /// Puts the copy into its place.
-    #[tag(35)]
+    #[tag(35, level = 1)]
     LinkCopy { copy: EntryId },
     /// Removes at most `limit` rows of a copy that was not linked.
-    #[tag(36)]
+    #[tag(36, level = 1)]
     DropCopy { copy: EntryId, limit: u32 },
-    /// One step of a transfer to another owner. Needs format level 3.
-    #[tag(185)]
+    /// One step of a transfer to another owner.
+    #[tag(185, level = 3)]
     Transfer { run: TransferRun, step: TransferStep },
-    #[tag(37)]
+    #[tag(37, level = 1)]
     NoteTwins(NoteTwins),
     /// The drive that synchronises this one leaves a mark. Ignored if a later mark is known.
-    #[tag(39)]
+    #[tag(39, level = 1)]
     LeaveMark { by: OtherDriveId, mark: u64 },
     /// Announces the size of a session that did not have one when it began, and reserves it against the quota.
-    #[tag(38)]
+    #[tag(38, level = 1)]
     DeclareSession { session: UploadId, bytes: u64 },
-    #[tag(40)]
+    #[tag(40, level = 1)]
     CreateUpload(CreateUpload),
     /// Gives a user access to a folder, or another role there.
-    #[tag(41)]
+    #[tag(41, level = 1)]
     SetMember { folder: EntryId, user: UserId, role: MemberRole },
-    #[tag(42)]
+    #[tag(42, level = 1)]
     RemoveMember { folder: EntryId, user: UserId },
-    #[tag(43)]
+    #[tag(43, level = 2)]
     SetDav { entry: EntryId, next: DavRecord },
-    /// Needs format level 3.
-    #[tag(180)]
+    #[tag(180, level = 3)]
     Comment { file: EntryId, change: CommentChange },
-    /// Needs format level 3.
-    #[tag(44)]
+    #[tag(44, level = 3)]
     Save(SaveFile),
     /// Sets the time that a revision has on the client's disk. With `may_end_upload`, a revision that the device has
-    /// just written keeps its number. Needs format level 3.
-    #[tag(45)]
+    /// just written keeps its number.
+    #[tag(45, level = 3 as SET_MODIFIED_LEVEL)]
     SetModified { entry: EntryId, rev: u64, client_modified_ms: u64, may_end_upload: bool },
 }
 
@@ -150,6 +148,24 @@ pub struct NoteTwins {
     pub comparisons: Vec<(SideEntry, Option<ComparisonRecord>)>,
     /// The unsettled entries to store. `None` means that nothing is left to do for the entry.
     pub unsettled: Vec<(SideEntry, Option<UnsettledRecord>)>,
+}
+
+/// Where the paths of a change begin. Its tags are among those of `OwnerChange`.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub enum PathOrigin {
+    #[tag(16, level = 1)]
+    Root,
+    #[tag(36, level = 1)]
+    Below(Below),
+    /// Paths begin at a shared folder of which the author is a member. Changes outside it, and those that the member's
+    /// role does not allow, are refused.
+    #[tag(60, level = 1, omits(team))]
+    #[tag(150, level = 3, unwraps(team))]
+    Shared {
+        /// The team whose role applies instead of the author's own. The proposer has checked that the author is in it.
+        team: Option<UserId>,
+        folder: EntryId,
+    },
 }
 
 /// The entry at which the paths of a change begin, and the state for which the change was planned.

@@ -15,7 +15,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::owner_change::OwnerChange;
 use crate::test_group::{TestGroup, owner};
 use crate::tree::command::{
-    AppendSession, At, AutoRename, CreateSession, FinishSession, NewFile, PutFile, TreeChange, WriteMode,
+    AppendSession, At, AutoRename, CreateSession, FinishSession, NewFile, PathOrigin, PutFile, TreeChange, WriteMode,
 };
 use crate::tree::query::{self, LocatedEntry, Walk};
 use crate::tree::tree_test::copies::Copying;
@@ -91,7 +91,7 @@ impl Bed {
 
     fn change_within(&mut self, quota_bytes: Option<u64>, change: TreeChange) -> Outcome {
         let author = Author { user: UserId::ROOT, device: "test".to_owned() };
-        self.group.commit(OwnerChange::Tree { bucket: TREE, author, quota_bytes, change })
+        self.group.commit(OwnerChange::Tree { origin: PathOrigin::Root, bucket: TREE, author, quota_bytes, change })
     }
 
     /// Returns new contents, inline up to 100 bytes. They count as stored once a command with them is not refused.

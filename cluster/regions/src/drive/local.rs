@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::client::{MetadataClient, Route};
 use onggi_cluster::data::{ContentStream, DataClient};
+use onggi_cluster::metadata::tree::command::PathOrigin;
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::bucket;
@@ -119,10 +120,8 @@ impl LocalDrive {
         let bucket = self.bucket;
         let author = self.author.clone();
         let quota_bytes = self.quota_bytes;
-        let change = match below {
-            Some(below) => OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change },
-            None => OwnerChange::Tree { bucket, author, quota_bytes, change },
-        };
+        let origin = below.map_or(PathOrigin::Root, PathOrigin::Below);
+        let change = OwnerChange::Tree { origin, bucket, author, quota_bytes, change };
         self.metadata.commit(Change::Owner { owner: self.owner, change }).await
     }
 

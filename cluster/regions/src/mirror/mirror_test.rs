@@ -244,7 +244,14 @@ async fn users_arrive_once_and_then_it_is_quiet() {
     // An unrelated change in the system group causes no calls.
     let name = "photos".to_owned();
     let owner = UserId::ROOT;
-    here.change(SystemChange::ReserveBucketName { name, owner, location: String::new(), object_lock: false }).await;
+    here.change(SystemChange::ReserveBucketName {
+        name,
+        owner,
+        location: String::new(),
+        object_lock: false,
+        spreads: false,
+    })
+    .await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(wire.calls(), calls, "calls were made although no account had changed");
     here.change(SystemChange::UpdateUser { user: ann, enabled: Some(false), quota_bytes: None }).await;

@@ -271,11 +271,7 @@ impl MirrorReceiver {
             self.commit_system_change(mark(false)).await?;
         }
         let mirror = MirrorBucket { bucket, settings, digest };
-        let change = if policy_level == Level::FIRST {
-            OwnerChange::MirrorBucket(mirror)
-        } else {
-            OwnerChange::MirrorBucketAtLevel { mirror, policy_level }
-        };
+        let change = OwnerChange::MirrorBucket { mirror, policy_level };
         match self.metadata.commit(Change::Owner { owner, change }).await? {
             Outcome::Done if has_rules => self.commit_system_change(mark(true)).await,
             Outcome::Done => Ok(()),

@@ -23,7 +23,7 @@ async fn every_bucket_has_its_turn() {
     let (content, etag) = store(&region.cluster.data(), 1).await;
     for number in 0..BUCKETS {
         let bucket = BucketId(3 + number);
-        region.change(OwnerChange::CreateBucket { name: format!("n{number}"), location: String::new() }).await;
+        region.change(OwnerChange::create_bucket(format!("n{number}"), String::new())).await;
         region
             .change(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Versioning(Versioning::Enabled) })
             .await;

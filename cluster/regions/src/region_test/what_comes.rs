@@ -1,5 +1,6 @@
 //! Data from another region is validated before it is used, and sent again if it was wrong.
 
+use onggi_cluster::metadata::object::VersionOptions;
 use onggi_metadata::bucket;
 use onggi_metadata::id::VersionId;
 use onggi_metadata::key::BucketSpace;
@@ -230,6 +231,9 @@ async fn pieces_that_nobody_goes_on_with_are_dropped() {
     let upload = UploadId([7; 16]);
     let headers = ObjectHeaders::default();
     let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
         bucket: BUCKET,
         upload,
         key,

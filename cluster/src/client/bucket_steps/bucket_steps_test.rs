@@ -43,6 +43,7 @@ async fn reserve(cluster: &Cluster, object_lock: bool) -> BucketNameRecord {
         owner: UserId::ROOT,
         location: String::new(),
         object_lock,
+        spreads: false,
     };
     cluster.metadata().commit(Change::System(change)).await.expect("commits");
     name_record(cluster).await.expect("is reserved")
@@ -50,9 +51,9 @@ async fn reserve(cluster: &Cluster, object_lock: bool) -> BucketNameRecord {
 
 /// Step 2, as sent by the creation and by the janitor.
 async fn create_in_group(cluster: &Cluster, reservation: RequestId, time_ms: u64, retry: bool) -> Outcome {
-    let change = OwnerChange::CreateBucket { name: NAME.to_owned(), location: String::new() };
+    let change = OwnerChange::create_bucket(NAME.to_owned(), String::new());
     let change = Change::Owner { owner: UserId::ROOT.owner_key(), change };
-    let command = Command { request: reservation, retry, time_ms, change };
+    let command = Command { retry, ..Command::new(reservation, time_ms, change) };
     cluster.metadata().commit_command(command).await.expect("commits")
 }
 

@@ -36,7 +36,7 @@ async fn make_bucket(cluster: &Cluster, name: &str, is_locked: bool) -> BucketId
 }
 
 async fn put(cluster: &Cluster, bucket: BucketId, lock: ObjectLock) {
-    let put = OwnerChange::PutObject(PutObject { lock, ..put_object(bucket, "a") });
+    let put = OwnerChange::put_object(PutObject { lock, ..put_object(bucket, "a") });
     let change = Change::Owner { owner: ANNA.owner_key(), change: put };
     assert!(matches!(cluster.metadata().commit(change).await.expect("commits"), Outcome::ObjectWritten(_)));
 }

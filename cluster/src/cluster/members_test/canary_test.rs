@@ -32,7 +32,7 @@ async fn no_encrypted_body_can_be_read_in_a_snapshot() {
     let mut writer = first.data().blob_writer(owner, true);
     writer.push(SECRET).await.unwrap();
     let change =
-        OwnerChange::PutObject(PutObject { content: writer.finish().await.unwrap(), ..put_object(bucket, "secret") });
+        OwnerChange::put_object(PutObject { content: writer.finish().await.unwrap(), ..put_object(bucket, "secret") });
     first.metadata().commit(Change::Owner { owner, change }).await.unwrap();
 
     // Without these entries in the log, new members need a snapshot.

@@ -49,7 +49,7 @@ fn put_change(owner: OwnerKey, bucket: BucketId, key: &str) -> Change {
 
 fn put_if(condition: WriteCondition, owner: OwnerKey, bucket: BucketId, key: &str) -> Change {
     let put = PutObject { condition, ..put_object(bucket, key) };
-    Change::Owner { owner, change: OwnerChange::PutObject(put) }
+    Change::Owner { owner, change: OwnerChange::put_object(put) }
 }
 
 async fn find(cluster: &Cluster, owner: OwnerKey, bucket: BucketId, key: &str) -> Result<Option<VersionId>, Error> {
@@ -90,7 +90,7 @@ impl Nodes {
     async fn make_buckets(&self) -> Vec<BucketId> {
         let mut buckets = Vec::new();
         for number in 0..OWNERS {
-            let change = OwnerChange::CreateBucket { name: "bucket".to_owned(), location: String::new() };
+            let change = OwnerChange::create_bucket("bucket".to_owned(), String::new());
             let change = Change::Owner { owner: owner(number), change };
             match self.on(FIRST).metadata().commit(change).await.unwrap() {
                 Outcome::BucketCreated { bucket } => buckets.push(bucket),
@@ -359,7 +359,7 @@ async fn a_request_that_straddles_the_split_is_applied_once() {
         let change = put_change(owner(number), buckets[number as usize], "once");
         let request = RequestId(rand::random());
         let time_ms = metadata.now_ms();
-        let command = Command { request, retry: false, time_ms, change };
+        let command = Command::new(request, time_ms, change);
         let outcome = metadata.commit_command(command.clone()).await.unwrap();
         assert!(matches!(outcome, Outcome::ObjectWritten(_)), "{outcome:?}");
         commands.push((command, outcome));
@@ -376,7 +376,7 @@ async fn a_request_that_straddles_the_split_is_applied_once() {
     // The parent refuses a proposal for an owner that it has lost, and nothing changes.
     let leader = nodes.wait_for_leader(PARENT).await;
     let change = put_change(owner(OWNERS - 1), buckets[OWNERS as usize - 1], "never");
-    let command = Command { request: RequestId(rand::random()), retry: false, time_ms: metadata.now_ms(), change };
+    let command = Command::new(RequestId(rand::random()), metadata.now_ms(), change);
     let refused = nodes.on(leader).groups().get(PARENT).unwrap().propose(command.encode()).await.unwrap();
     assert_eq!(refused, Outcome::Refused(Refusal::OwnerElsewhere));
 }

@@ -19,6 +19,9 @@ async fn commit(cluster: &Cluster, change: OwnerChange) -> Outcome {
 /// Begins an upload of `logs/big`, at the time `time_ms` by the clock of the client's node.
 async fn begin_upload(cluster: &Cluster, bucket: BucketId, id: u8, time_ms: u64) {
     let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
         bucket,
         upload: UploadId([id; 16]),
         key: "logs/big".to_owned(),
@@ -28,7 +31,7 @@ async fn begin_upload(cluster: &Cluster, bucket: BucketId, id: u8, time_ms: u64)
         lock: ObjectLock::NONE,
     };
     let change = Change::Owner { owner: UserId::ROOT.owner_key(), change: create };
-    let command = Command { request: RequestId([id; 16]), retry: false, time_ms, change };
+    let command = Command::new(RequestId([id; 16]), time_ms, change);
     cluster.metadata().commit_command(command).await.expect("commits");
 }
 
@@ -46,7 +49,7 @@ async fn a_bucket_is_followed_until_it_is_gone() {
     let created = client.create_bucket(UserId::ROOT, "b".to_owned(), String::new()).await;
     let Ok(Outcome::BucketCreated { bucket }) = created else { panic!("{created:?}") };
     for key in ["logs/1", "logs/2", "other"] {
-        commit(&cluster, OwnerChange::PutObject(put_object(bucket, key))).await;
+        commit(&cluster, OwnerChange::put_object(put_object(bucket, key))).await;
     }
     begin_upload(&cluster, bucket, 1, 1).await;
     begin_upload(&cluster, bucket, 2, client.now_ms()).await;

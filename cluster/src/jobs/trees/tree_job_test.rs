@@ -13,10 +13,12 @@ use crate::metadata::command::Change;
 use crate::metadata::key::{BucketSpace, TreeSpace};
 use crate::metadata::object::command::NewContent;
 use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::{ETag, ObjectHeaders};
+use crate::metadata::object::{ETag, ObjectHeaders, VersionOptions};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
-use crate::metadata::tree::command::{At, CopiedEntry, CreateSession, NewFile, PutFile, TreeChange, WriteMode};
+use crate::metadata::tree::command::{
+    At, CopiedEntry, CreateSession, NewFile, PathOrigin, PutFile, TreeChange, WriteMode,
+};
 use crate::metadata::tree::{self, Author, EntryName, SessionKind, TreePath};
 use crate::metadata::upload::NewPart;
 use crate::metadata::upload::query::{ListUploads, parts};
@@ -29,7 +31,7 @@ fn path(text: &str) -> TreePath {
 
 async fn change(cluster: &Cluster, bucket: BucketId, change: TreeChange) -> Outcome {
     let author = Author { user: UserId::ROOT, device: String::new() };
-    let change = OwnerChange::Tree { bucket, author, quota_bytes: None, change };
+    let change = OwnerChange::Tree { origin: PathOrigin::Root, bucket, author, quota_bytes: None, change };
     let owner = UserId::ROOT.owner_key();
     cluster.metadata().commit(Change::Owner { owner, change }).await.expect("commits")
 }
@@ -117,6 +119,9 @@ async fn an_upload_by_parts_lives_as_long_as_parts_come() {
     let key = "a".to_owned();
     let commit = async |change| cluster.metadata().commit(Change::Owner { owner, change }).await.expect("commits");
     let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
         bucket,
         upload,
         key: key.clone(),
@@ -128,7 +133,7 @@ async fn an_upload_by_parts_lives_as_long_as_parts_come() {
     commit(create).await;
     tokio::time::sleep(Duration::from_millis(20)).await;
     let part = NewPart { number: 1, content: NewContent::empty(), md5: [0; 16], checksum: None };
-    commit(OwnerChange::PutPart { bucket, key, upload, part, quota_bytes: None }).await;
+    commit(OwnerChange::PutPart { sealed_key: None, bucket, key, upload, part, quota_bytes: None }).await;
 
     let tree = TreeSpace(BucketSpace::new(owner, bucket));
     let idle_at = async |before_ms: u64| {

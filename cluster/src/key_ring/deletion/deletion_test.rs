@@ -54,7 +54,7 @@ impl Store {
     async fn put(&self, key: &str, lock: ObjectLock) -> Result<VersionId> {
         let options = VersionOptions { sealed_key: Some(self.sealed.clone()), ..VersionOptions::default() };
         let put = PutObject { lock, ..put_object(self.bucket, key) };
-        match self.commit(OwnerChange::PutObjectWith { options, event: EventKind::Put, put }).await? {
+        match self.commit(OwnerChange::PutObject { options, event: EventKind::Put, put }).await? {
             Outcome::ObjectWritten(written) => Ok(written.version),
             outcome => panic!("{outcome:?}"),
         }

@@ -9,7 +9,7 @@ use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::transfer::{self, TransferChange};
-use onggi_cluster::metadata::tree::command::{At, TreeChange};
+use onggi_cluster::metadata::tree::command::{At, PathOrigin, TreeChange};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep, names_below};
 use onggi_cluster::metadata::tree::{self, LinkRecord, Totals};
 use onggi_cluster::metadata::view::MetadataView;
@@ -83,7 +83,7 @@ impl TransferSide {
         let bucket = self.tree.0.bucket;
         let author = self.actor.author();
         let quota_bytes = self.actor.principal.quota_bytes;
-        let change = OwnerChange::Tree { bucket, author, quota_bytes, change };
+        let change = OwnerChange::Tree { origin: PathOrigin::Root, bucket, author, quota_bytes, change };
         self.drive.metadata.commit(&self.actor.principal.credential_check, self.tree.0.owner, change).await
     }
 

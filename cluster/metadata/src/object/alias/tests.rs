@@ -20,7 +20,7 @@ const BUCKET: BucketId = BucketId(1);
 fn versioned() -> TestGroup {
     let mut group = TestGroup::new();
     group.level = Level::NEWEST;
-    group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+    group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
     let setting = BucketSetting::Versioning(Versioning::Enabled);
     group.commit(OwnerChange::SetBucketSetting { bucket: BUCKET, setting });
     group
@@ -36,7 +36,7 @@ fn origin(clock: u64, number: u8) -> Origin {
 
 fn import(group: &mut TestGroup, origin: Origin) -> Outcome {
     let options = VersionOptions { origin: Some(origin), ..VersionOptions::default() };
-    group.commit(OwnerChange::PutObjectWith { options, event: EventKind::Put, put: put_object(BUCKET, "k") })
+    group.commit(OwnerChange::PutObject { options, event: EventKind::Put, put: put_object(BUCKET, "k") })
 }
 
 fn delete(group: &mut TestGroup, version: VersionSelector) {
@@ -82,6 +82,7 @@ fn a_renamed_object_is_a_new_version() {
     let mut group = versioned();
     import(&mut group, origin(1, 1));
     group.commit(OwnerChange::RenameObject {
+        token: None,
         bucket: BUCKET,
         source: "k".to_owned(),
         target: "new".to_owned(),

@@ -14,6 +14,7 @@ use crate::region::{MirrorBucket, MirroredSettings, query};
 use crate::system_change::SystemChange;
 use crate::test_group::{TestGroup, owner};
 use crate::testing::access_key;
+use onggi_types::format::Level;
 
 #[test]
 fn the_settings_of_a_bucket_follow_when_they_change_at_home() {
@@ -34,9 +35,9 @@ fn the_settings_of_a_bucket_follow_when_they_change_at_home() {
         let lifecycle = LifecycleRecord { rules, ..LifecycleRecord::default() };
         let settings =
             MirroredSettings { tags: tags(value), policy: value.to_owned(), lifecycle, ..MirroredSettings::default() };
-        OwnerChange::MirrorBucket(MirrorBucket { bucket, settings, digest })
+        OwnerChange::MirrorBucket { mirror: MirrorBucket { bucket, settings, digest }, policy_level: Level::FIRST }
     };
-    let create = || OwnerChange::CreateBucket { name: "photos".to_owned(), location: String::new() };
+    let create = || OwnerChange::create_bucket("photos".to_owned(), String::new());
     let standing = |group: &TestGroup| {
         let record = bucket::query::bucket_by_id(&group.records, owner(), bucket).unwrap().unwrap();
         (record.versioning, record.tags)
@@ -89,6 +90,7 @@ fn a_change_of_users_raises_the_revision_and_nothing_else_does() {
         owner: UserId::ROOT,
         location: String::new(),
         object_lock: false,
+        spreads: false,
     };
     assert_eq!(raised_by(reserve), 0);
 }

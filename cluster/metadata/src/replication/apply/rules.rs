@@ -302,7 +302,7 @@ mod tests {
 
     fn with_bucket() -> (TestGroup, BucketId) {
         let mut group = TestGroup::new();
-        let created = group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        let created = group.commit(OwnerChange::create_bucket("b".to_owned(), String::new()));
         let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
         group.commit(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Versioning(Versioning::Enabled) });
         (group, bucket)
@@ -314,7 +314,7 @@ mod tests {
         let rules = vec![rule("there", 1, "", &[]), rule("there", 2, "logs/", &[])];
         group.commit(OwnerChange::SetReplication(SetReplication { bucket, role: String::new(), rules }));
         for key in ["x", "logs/x", "logs/y"] {
-            group.commit(OwnerChange::PutObject(put_object(bucket, key)));
+            group.commit(OwnerChange::put_object(put_object(bucket, key)));
         }
         let rows = |group: &TestGroup| {
             let counts = query::outbox_counts(&group.records, BucketSpace::new(owner(), bucket)).unwrap();

@@ -13,12 +13,12 @@ const KEYS: [&str; 12] =
 /// The same keys in a tree and in a bucket.
 fn both(keys: &[usize]) -> (Bed, BucketId) {
     let mut bed = Bed::new();
-    let create = OwnerChange::CreateBucket { name: "plain".to_owned(), location: String::new() };
+    let create = OwnerChange::create_bucket("plain".to_owned(), String::new());
     let Outcome::BucketCreated { bucket } = bed.group.commit(create) else { panic!("no bucket") };
     for key in keys {
         let key = KEYS[*key];
         bed.put(key, WriteMode::Overwrite, false, 1);
-        bed.group.commit(OwnerChange::PutObject(put_object(bucket, key)));
+        bed.group.commit(OwnerChange::put_object(put_object(bucket, key)));
     }
     (bed, bucket)
 }

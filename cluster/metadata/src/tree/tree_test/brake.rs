@@ -1,6 +1,6 @@
 //! Brake: which devices are held, and for how long.
 
-use crate::tree::command::Brake;
+use crate::tree::command::{Brake, PathOrigin};
 use crate::tree::tree_test::*;
 use crate::tree::{DeviceDeletes, query};
 
@@ -17,7 +17,13 @@ impl Bed {
 
     fn by(&mut self, device: &str, change: TreeChange) -> Outcome {
         let author = Author { user: UserId::ROOT, device: device.to_owned() };
-        self.group.commit(OwnerChange::Tree { bucket: TREE, author, quota_bytes: None, change })
+        self.group.commit(OwnerChange::Tree {
+            origin: PathOrigin::Root,
+            bucket: TREE,
+            author,
+            quota_bytes: None,
+            change,
+        })
     }
 
     fn delete(&mut self, device: &str, at: &str) -> &'static str {

@@ -1,6 +1,7 @@
 //! Comments: who may change which, their limits, and how they follow their file.
 
 use crate::tree::MemberRole;
+use crate::tree::command::PathOrigin;
 use crate::tree::comments::{
     self, AUTHOR_MEBIBYTES_MAX, CommentChange, MENTIONS_MAX, PER_AUTHOR_MAX, PER_FILE_MAX, comment,
 };
@@ -36,7 +37,13 @@ fn by(bed: &mut Bed, user: UserId, file: EntryId, change: CommentChange) -> Resu
     let folder = bed.entry("in");
     let outcome = match user {
         UserId::ROOT => bed.change(change),
-        _ => bed.group.commit(OwnerChange::TreeShared { folder, bucket: TREE, author, quota_bytes: None, change }),
+        _ => bed.group.commit(OwnerChange::Tree {
+            origin: PathOrigin::Shared { team: None, folder },
+            bucket: TREE,
+            author,
+            quota_bytes: None,
+            change,
+        }),
     };
     match outcome {
         Outcome::Commented { number } => Ok(number),

@@ -1,7 +1,7 @@
 //! Members of shared folders: to them the folder is a drive of its own, and they can reach nothing outside.
 
 use crate::tree::MemberRole;
-use crate::tree::command::{Brake, LinkUpdate, Rewind};
+use crate::tree::command::{Brake, LinkUpdate, PathOrigin, Rewind};
 use crate::tree::query::{self, ChangesAfter, SharedFolder, TreeEvent};
 use crate::tree::tree_test::*;
 
@@ -17,7 +17,13 @@ impl Bed {
     fn change_by(&mut self, folder: Option<EntryId>, change: TreeChange) -> Outcome {
         let Some(folder) = folder else { return self.change(change) };
         let author = Author { user: MEMBER, device: "test".to_owned() };
-        self.group.commit(OwnerChange::TreeShared { folder, bucket: TREE, author, quota_bytes: None, change })
+        self.group.commit(OwnerChange::Tree {
+            origin: PathOrigin::Shared { team: None, folder },
+            bucket: TREE,
+            author,
+            quota_bytes: None,
+            change,
+        })
     }
 
     fn put_by(&mut self, folder: Option<EntryId>, at: &str, mode: WriteMode, rename: bool, letter: u8) -> Outcome {
@@ -368,7 +374,13 @@ fn who_comes_through_a_team_has_its_role_and_cannot_end_its_share() {
     let team = UserId(8);
     let through_team = |change| {
         let author = Author { user: MEMBER, device: "test".to_owned() };
-        OwnerChange::TreeThroughTeam { team, folder, bucket: TREE, author, quota_bytes: None, change }
+        OwnerChange::Tree {
+            origin: PathOrigin::Shared { team: Some(team), folder },
+            bucket: TREE,
+            author,
+            quota_bytes: None,
+            change,
+        }
     };
     let create = || through_team(TreeChange::CreateFolder { path: path("new"), rename: None });
     bed.let_in(folder, MemberRole::Editor);

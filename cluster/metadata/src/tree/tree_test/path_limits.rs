@@ -2,7 +2,7 @@
 
 use crate::limits::{ENTRY_PATH_BYTES, ENTRY_PATH_NAMES, PAGE_PATH_BYTES};
 use crate::object::query::ListObjects;
-use crate::tree::command::{Below, Rewind, RewindCursor, RewindStage};
+use crate::tree::command::{Below, PathOrigin, Rewind, RewindCursor, RewindStage};
 use crate::tree::tree_test::*;
 
 /// Returns a path of equal names.
@@ -72,7 +72,8 @@ fn new_entries_stop_at_the_limits_wherever_their_path_begins() {
             let change = TreeChange::CreateFolder { path: path(&below), rename: None };
             let below = Below { folder, seen: None, kept: None };
             let author = author.clone();
-            let create = OwnerChange::TreeBelow { below, bucket: TREE, author, quota_bytes: None, change };
+            let create =
+                OwnerChange::Tree { origin: PathOrigin::Below(below), bucket: TREE, author, quota_bytes: None, change };
             assert_eq!(refusal(&bed.group.commit(create)), expected.as_ref());
         }
     }

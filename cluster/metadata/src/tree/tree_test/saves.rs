@@ -1,7 +1,7 @@
 //! Saves through other names keep the file, real renames do not, and helper files skip the trash.
 
 use crate::id::LinkId;
-use crate::tree::command::{Brake, Rewind, SaveFile};
+use crate::tree::command::{Brake, PathOrigin, Rewind, SaveFile};
 use crate::tree::tree_test::*;
 use crate::tree::{LinkRecord, LinkRole, MemberRole};
 
@@ -78,8 +78,14 @@ impl Desk {
             _ => panic!("{words:?}"),
         };
         self.bed.group.commit(match user {
-            EDITOR => OwnerChange::TreeShared { folder, bucket, author, quota_bytes, change },
-            _ => OwnerChange::Tree { bucket, author, quota_bytes, change },
+            EDITOR => OwnerChange::Tree {
+                origin: PathOrigin::Shared { team: None, folder },
+                bucket,
+                author,
+                quota_bytes,
+                change,
+            },
+            _ => OwnerChange::Tree { origin: PathOrigin::Root, bucket, author, quota_bytes, change },
         })
     }
 

@@ -2,10 +2,11 @@
 
 use crate::bucket::BucketSetting;
 use crate::id::LinkId;
+use crate::object::VersionOptions;
 use crate::object::lock::ObjectLock;
 use crate::outcome::EntryChanged;
 use crate::testing::put_object;
-use crate::tree::command::{Below, CompleteFile, LinkUpdate, SeenEntry};
+use crate::tree::command::{Below, CompleteFile, LinkUpdate, PathOrigin, SeenEntry};
 use crate::tree::query::{self, ChangesAfter, DEPTH_MAX};
 use crate::tree::tree_test::*;
 use crate::tree::{LinkRecord, LinkRole};
@@ -61,7 +62,8 @@ fn new_contents_go_to_the_file_wherever_it_stands() {
         let author = Author { user: UserId::ROOT, device: "test".to_owned() };
         let below = Below { folder: seen, seen: None, kept: None };
         let change = TreeChange::PutFile(put);
-        let change = OwnerChange::TreeBelow { below, bucket: TREE, author, quota_bytes: None, change };
+        let change =
+            OwnerChange::Tree { origin: PathOrigin::Below(below), bucket: TREE, author, quota_bytes: None, change };
         let outcome = bed.group.commit(change);
         if refusal(&outcome).is_none() {
             bed.stored(&content);
@@ -87,7 +89,13 @@ fn what_was_planned_upon_an_older_state_changes_nothing() {
         let below = Below { folder: EntryId::ROOT, seen: Some(seen), kept: None };
         let author = Author { user: UserId::ROOT, device: "test".to_owned() };
         let change = TreeChange::Trash { at: At::Entry(seen.entry), expected_rev: None };
-        bed.group.commit(OwnerChange::TreeBelow { below, bucket: TREE, author, quota_bytes: None, change })
+        bed.group.commit(OwnerChange::Tree {
+            origin: PathOrigin::Below(below),
+            bucket: TREE,
+            author,
+            quota_bytes: None,
+            change,
+        })
     };
     let stale = Refusal::StaleRevision { head: moved.changed_seq };
     assert_eq!(refusal(&trash(&mut bed, seen.changed_seq)), Some(&stale));
@@ -224,7 +232,7 @@ fn a_length_that_is_said_late_counts_from_then_on() {
 fn objects_cannot_be_written_around_the_tree() {
     let mut bed = Bed::new();
     let put = put_object(TREE, "key");
-    let outcome = bed.group.commit(OwnerChange::PutObject(put));
+    let outcome = bed.group.commit(OwnerChange::put_object(put));
     assert_eq!(refusal(&outcome), Some(&Refusal::WrongBucketKind));
     let versioning = crate::bucket::Versioning::Suspended;
     let outcome = bed
@@ -315,6 +323,9 @@ fn an_upload_of_s3_becomes_a_revision_and_is_answered_again() {
     let upload = UploadId([8; 16]);
     let key = "d/f".to_owned();
     let create = OwnerChange::CreateUpload {
+        options: VersionOptions::default(),
+        is_encrypted: false,
+        initiator: None,
         bucket: TREE,
         upload,
         key: key.clone(),
@@ -327,7 +338,14 @@ fn an_upload_of_s3_becomes_a_revision_and_is_answered_again() {
     let content = bed.content(300);
     bed.stored(&content);
     let part = NewPart { number: 1, content, md5: [3; 16], checksum: None };
-    bed.group.commit(OwnerChange::PutPart { bucket: TREE, key: key.clone(), upload, part, quota_bytes: None });
+    bed.group.commit(OwnerChange::PutPart {
+        sealed_key: None,
+        bucket: TREE,
+        key: key.clone(),
+        upload,
+        part,
+        quota_bytes: None,
+    });
     let complete = |condition| {
         TreeChange::CompleteUpload(CompleteFile {
             path: path("d/f"),

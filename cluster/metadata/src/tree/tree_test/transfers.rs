@@ -1,6 +1,7 @@
 //! Tests of the steps of a transfer. One tree is both the source and the target, which the steps do not notice.
 
 use super::*;
+use crate::tree::command::PathOrigin;
 use crate::tree::comments::CommentChange;
 use crate::tree::dav::{DavProperty, DavRecord};
 use crate::tree::transfer::attachment::{Attachment, attachments};
@@ -74,7 +75,13 @@ fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
     }
     for change in [comment(entry, 1), TreeChange::CreateFolder { path: path("b"), rename: None }] {
         let author = Author { user: UserId(7), device: String::new() };
-        let change = OwnerChange::TreeThroughTeam { team, folder, bucket: TREE, author, quota_bytes: None, change };
+        let change = OwnerChange::Tree {
+            origin: PathOrigin::Shared { team: Some(team), folder },
+            bucket: TREE,
+            author,
+            quota_bytes: None,
+            change,
+        };
         assert_eq!(bed.group.commit(change), Outcome::Refused(Refusal::FolderSealed));
     }
     assert_eq!(refusal(&bed.put("top/beside", WriteMode::Add, false, 1)), None);

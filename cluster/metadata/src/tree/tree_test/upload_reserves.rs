@@ -20,7 +20,14 @@ fn put_part(bed: &mut Bed, upload: u8, number: u16, bytes: u64) -> Outcome {
     let part = NewPart { number, content: content.clone(), md5: [number as u8; 16], checksum: None };
     let upload = UploadId([upload; 16]);
     let key = KEY.to_owned();
-    let outcome = bed.group.commit(OwnerChange::PutPart { bucket: TREE, key, upload, part, quota_bytes: QUOTA });
+    let outcome = bed.group.commit(OwnerChange::PutPart {
+        sealed_key: None,
+        bucket: TREE,
+        key,
+        upload,
+        part,
+        quota_bytes: QUOTA,
+    });
     if refusal(&outcome).is_none() {
         bed.stored(&content);
     }
