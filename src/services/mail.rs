@@ -21,7 +21,6 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_config::mail::MailConfig;
 use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Smtp;
-use onggi_types::format::Level;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::sync::Semaphore;
@@ -159,7 +158,7 @@ impl MailService {
         }
         let known = read_recipient(&self.metadata, user).await?;
         let is_news = known.is_some_and(|to| !to.contact.has_chosen_language && to.contact.language != language);
-        if !is_news || self.metadata.require_level(Level(3)).await.is_err() {
+        if !is_news || self.metadata.require_level(SystemChange::MAIL_LEVEL).await.is_err() {
             return Ok(());
         }
         commit(&self.metadata, MailChange::FollowLanguage { user, language }).await
@@ -182,7 +181,7 @@ pub(crate) async fn sync_address(metadata: &MetadataAccess, user: UserId, addres
     let address = Some(address.text());
     let known = read_recipient(metadata, user).await?;
     let is_news = known.is_some_and(|known| !known.contact.is_managed || known.contact.address != address);
-    if !is_news || metadata.require_level(Level(3)).await.is_err() {
+    if !is_news || metadata.require_level(SystemChange::MAIL_LEVEL).await.is_err() {
         return Ok(());
     }
     commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
@@ -212,7 +211,6 @@ async fn read_recipient(metadata: &MetadataAccess, user: UserId) -> Result<Optio
 }
 
 async fn commit(metadata: &MetadataAccess, change: MailChange) -> Result<()> {
-    metadata.require_level(Level(3)).await?;
     metadata.commit_system(SystemChange::ChangeMail(change)).await.map(drop)
 }
 

@@ -5,7 +5,6 @@ use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::rate_limit::{self, RateLimitRecord, RateSubject};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_types::format::Level;
 
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
@@ -22,7 +21,6 @@ impl RateLimitService {
 
     /// Replaces the limit of the subject. A record without rates removes it.
     pub async fn set(&self, limit: RateLimitRecord) -> Result<()> {
-        self.metadata.require_level(Level(3)).await?;
         self.metadata.commit_system(SystemChange::SetRateLimit(limit)).await.map(drop)
     }
 

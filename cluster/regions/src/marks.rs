@@ -20,9 +20,6 @@ use crate::fault::RegionFault;
 use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::marks::{BucketPair, LeaveMark, MarkLeft, MarksRead, ReadMarks, ReverseMarks, TargetMarks};
 
-/// The format level that marks need.
-pub const MARKS_LEVEL: Level = Level(4);
-
 /// Maximum number of pairs in one `ReadMarks`.
 pub const PAIRS_MAX: usize = 256;
 
@@ -139,7 +136,7 @@ impl MarkReceiver {
         if count > count_max {
             return Err(Error::new(ErrorKind::Conflict, "the request asks for more than fits into one answer"));
         }
-        require_level(&self.metadata, MARKS_LEVEL).await
+        require_level(&self.metadata, OwnerChange::MARKS_LEVEL).await
     }
 
     /// Finds the target bucket of a pair. A bucket keeps its marks while its owner is disabled or its versioning is

@@ -12,6 +12,7 @@ use md5::{Digest, Md5};
 use onggi_cluster::client::{MetadataClient, Route};
 use onggi_cluster::data::{BlobWriter, ContentStream, DataClient, DataKey};
 use onggi_cluster::key_ring::{KeyChoice, KeyRing};
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account;
 use onggi_metadata::bucket::Versioning;
@@ -27,7 +28,7 @@ use onggi_metadata::replication::{PutReplica, Replica, ReplicaContent, SetReplic
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::upload::{self, NewPart, UploadRecord};
 use onggi_metadata::view::MetadataView;
-use onggi_types::format::{Level, Record};
+use onggi_types::format::Record;
 
 use crate::comparison::{NamedVersion, destination_versions};
 use crate::drive::{DriveReceiver, NameRules};
@@ -242,10 +243,10 @@ impl VersionReceiver {
                 return self.commit_change(place, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
             }
             SentVersion::Alias { key, version, alias } => {
-                if !self.metadata.has_reached_level(Level(3)).await {
+                let set = OwnerChange::SetReplicaAlias { bucket: place.bucket, key, version, alias };
+                if !self.metadata.has_reached_level(set.needed_level()).await {
                     return Ok(Some("an imported version's id requires the new release on all machines".to_owned()));
                 }
-                let set = OwnerChange::SetReplicaAlias { bucket: place.bucket, key, version, alias };
                 return self.commit_change(place, set).await.map(|_| None);
             }
         };

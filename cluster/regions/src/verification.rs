@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use onggi_cluster::client::Route;
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::id::{BucketId, UserId};
 use onggi_metadata::key::BucketSpace;
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::comparison::RegionComparison;
 use crate::drive::{DriveInRegion, sequences_there};
-use crate::marks::{MARKS_LEVEL, PAIRS_MAX, is_unsupported, read_marks};
+use crate::marks::{PAIRS_MAX, is_unsupported, read_marks};
 use crate::message::Target;
 use crate::message::marks::{BucketPair, ReverseMarks, TargetMarks};
 
@@ -91,7 +92,7 @@ impl RegionComparison {
     }
 
     async fn ask(&self, region: &str, candidates: &[Candidate]) -> Result<Vec<Option<TargetMarks>>> {
-        if self.metadata.level() < MARKS_LEVEL {
+        if self.metadata.level() < OwnerChange::MARKS_LEVEL {
             return Err(Error::new(ErrorKind::Unavailable, "not all machines of this cluster are upgraded"));
         }
         let pairs = candidates.iter().map(|candidate| candidate.pair.clone()).collect();

@@ -21,7 +21,6 @@
 use std::time::Duration;
 
 use onggi_storage_engine::env::spawn;
-use onggi_types::format::Level;
 use onggi_types::layout::SpreadBuckets;
 use tokio_util::sync::CancellationToken;
 
@@ -81,9 +80,9 @@ impl MetadataClient {
                 let placement = self.inner.proposer.placement();
                 let disks = placement.nodes.values().filter(|node| node.state != NodeState::Removed).count();
                 // Waiting for the level would hold up every creation during an upgrade.
-                disks > 1 && self.level() >= Level(3)
+                disks > 1 && self.level() >= SystemChange::SPREAD_BUCKETS_LEVEL
             }
-            SpreadBuckets::Always => self.has_reached_level(Level(3)).await,
+            SpreadBuckets::Always => self.has_reached_level(SystemChange::SPREAD_BUCKETS_LEVEL).await,
             SpreadBuckets::Never => false,
         }
     }
@@ -230,9 +229,9 @@ impl MetadataClient {
         Ok(Outcome::Done)
     }
 
-    /// Fails unless all nodes support dropped buckets, which came with format level 2.
+    /// Fails unless all nodes support dropped buckets. It runs before the first step.
     pub(crate) async fn check_level(&self) -> Result<()> {
-        if self.has_reached_level(Level(2)).await {
+        if self.has_reached_level(OwnerChange::DROP_BUCKET_LEVEL).await {
             Ok(())
         } else {
             let reason =

@@ -3,8 +3,6 @@
 //!
 //! Invariant: the user is disabled first, and no bucket is dropped while another one has to stay.
 
-use onggi_types::format::Level;
-
 use crate::client::bucket_steps::in_own_task;
 use crate::client::user_keys::ListBuckets;
 use crate::client::{MetadataClient, Route};
@@ -13,6 +11,7 @@ use crate::id::{OwnerKey, UserId};
 use crate::metadata::account::{self, UserRecord};
 use crate::metadata::bucket::{self, BucketRecord, Counters};
 use crate::metadata::command::Change;
+use crate::metadata::field::Field;
 use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
@@ -85,7 +84,8 @@ impl MetadataClient {
 
     async fn finish_removal(&self, user: UserId) -> Result<UserRemovalOutcome> {
         // Without the user, nothing would find the keys of spread buckets.
-        if self.level() >= Level(3) || self.keys_of(user).await?.last != user.owner_key() {
+        if self.level() >= OwnerChange::ForgetUsage.needed_level() || self.keys_of(user).await?.last != user.owner_key()
+        {
             for owner in self.read_keys(user, |_, owner| Ok(owner)).await? {
                 self.commit(Change::Owner { owner, change: OwnerChange::ForgetUsage }).await?;
             }

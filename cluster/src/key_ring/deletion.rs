@@ -30,6 +30,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::key_ring::{KeyFault, KeyRing};
 use crate::metadata::command::Change;
+use crate::metadata::field::Field;
 use crate::metadata::named_key::{self, KeyChange, NamedKeyRecord, SealedKey};
 use crate::metadata::object::command::VersionSelector;
 use crate::metadata::object::query::{ListVersions, ListedVersion};
@@ -125,7 +126,7 @@ impl KeyRing {
     pub fn claim<'a>(&'a self, sealed: &'a SealedKey) -> BoxFuture<'a, Result<(), KeyFault>> {
         Box::pin(async move {
             let (mut key, level) = self.key_and_level(&sealed.name).await?;
-            if !key.enabled && level >= Level(4) {
+            if !key.enabled && level >= KeyChange::TouchKey.needed_level() {
                 // It is refused only if the key is gone, which the next read finds.
                 self.change(&sealed.name, KeyChange::TouchKey).await?;
                 (key, _) = self.key_and_level(&sealed.name).await?;

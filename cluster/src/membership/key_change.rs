@@ -1,8 +1,6 @@
 //! Changes the master key in two steps: all nodes learn the new one, and then it replaces the old one
 //! (docs/internals/master-key.md).
 
-use onggi_types::format::Level;
-
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
 use crate::membership::Membership;
@@ -25,12 +23,6 @@ impl Membership {
 
     /// Begins changing the master key to `new`. The call can be repeated with the same key.
     pub async fn begin_key_change(&self, new: &MasterKey) -> Result<()> {
-        if !self.inner.metadata.has_reached_level(Level(3)).await {
-            return Err(Error::new(
-                ErrorKind::Unavailable,
-                "this requires the new release on all machines of the cluster",
-            ));
-        }
         let KeyState { earlier, is_changing } = self.master_key_state().await?;
         let keys = &self.inner.master_keys;
         // Check that this node has the cluster's current key, because the other nodes learn the new key through it.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_storage_engine::StorageEngine;
-use onggi_types::format::Level;
 
 use crate::error::Result;
 use crate::id::NodeId;
@@ -16,7 +15,6 @@ use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use crate::metadata::system_change::SystemChange;
 use crate::placement::NodeComponents;
 
-const LEVEL: Level = Level(3);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Groups leave a fast disk while it still accepts their changes: when objects can use less than 1/N of it, and less
@@ -49,7 +47,7 @@ impl KindReport {
         let health = self.engine.disk().health();
         let disk = health.status();
         let refused_bytes = health.take_refused_snapshot_bytes();
-        if !is_member || disk.failed.is_some() || self.parts.metadata.level() < LEVEL {
+        if !is_member || disk.failed.is_some() || self.parts.metadata.level() < SystemChange::DISK_KIND_LEVEL {
             return Ok(());
         }
         if !should_record_kind(self.kind, node, &placement.disk_kinds) {

@@ -19,7 +19,6 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_factors::passkey::{Assertion, Passkey, Site};
 use onggi_factors::totp;
 use onggi_formats::reason::Reason;
-use onggi_types::format::Level;
 use sha2::{Digest, Sha256};
 
 use crate::accounts::grants::require_account_manager;
@@ -234,7 +233,6 @@ impl AccountService {
     }
 
     async fn commit_factors(&self, change: FactorChange) -> Result<Outcome> {
-        self.metadata.require_level(Level(3)).await?;
         self.commit_system(SystemChange::ChangeFactors(change)).await
     }
 }

@@ -29,7 +29,6 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_config::oidc::OidcConfig;
 use onggi_formats::reason::Reason;
 use onggi_outbound::{JsonClient, quoted};
-use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -323,7 +322,6 @@ impl SingleSignOn {
                 name
             }
         };
-        self.metadata.require_level(Level(2)).await?;
         let change = PersonChange::Vouched {
             sealed_token: self.seal_refresh_token(&subject, refresh)?,
             subject,

@@ -16,7 +16,6 @@ use onggi_cluster::metadata::names::check_team_name;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_types::format::Level;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::credential_check::CredentialCheck;
@@ -102,7 +101,9 @@ impl TeamService {
         let asked = groups.clone();
         let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
         // People must still be able to sign in during an upgrade. Nobody is in a team until the upgrade has finished.
-        if plan == Plan::default() || (plan.leave.is_empty() && self.metadata.require_level(Level(3)).await.is_err()) {
+        if plan == Plan::default()
+            || (plan.leave.is_empty() && self.metadata.require_level(SystemChange::TEAMS_LEVEL).await.is_err())
+        {
             return Ok(());
         }
         let departure = Departure::from_teams(&self.metadata, check.clone(), plan.leave.clone(), vec![user]).await?;
@@ -197,7 +198,6 @@ impl TeamService {
 
     /// Commits a change and clears the cache, so that the change takes effect on this node at once.
     async fn commit(&self, change: TeamChange) -> Result<()> {
-        self.metadata.require_level(Level(3)).await?;
         let outcome = self.metadata.commit_system(SystemChange::ChangeTeam(change)).await;
         self.metadata.teams.clear();
         outcome.map(drop)

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::lifecycle::{
     self, LifecycleOptions, LifecycleRecord, LifecycleRule, ObjectTraits, SetLifecycle, SmallObjects,
 };
@@ -11,7 +12,6 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::ObjectWritten;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
-use onggi_types::format::Level;
 
 use crate::access::principal::Principal;
 use crate::error::Result;
@@ -48,11 +48,10 @@ impl LifecycleService {
     ) -> Result<()> {
         let options = match self.short_day {
             None => LifecycleOptions::Usual { small_objects },
-            Some(day) => {
-                self.metadata.require_level(Level(2)).await?;
-                LifecycleOptions::ShortDays { small_objects, day_ms: day.as_millis() as u64 }
-            }
+            Some(day) => LifecycleOptions::ShortDays { small_objects, day_ms: day.as_millis() as u64 },
         };
+        // Check the level before the bucket is marked.
+        self.metadata.require_level(options.needed_level()).await?;
         let lifecycle = LifecycleRecord { rules, options };
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
         let user = principal.user;

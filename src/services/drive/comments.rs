@@ -12,7 +12,6 @@ use onggi_cluster::metadata::tree::command::{At, TreeChange};
 use onggi_cluster::metadata::tree::comments::{self, CommentChange, CommentRecord, MENTIONS_MAX};
 use onggi_cluster::metadata::tree::query;
 use onggi_formats::reason::Reason;
-use onggi_types::format::Level;
 use sha2::{Digest, Sha256};
 
 use crate::drive::actor::Actor;
@@ -115,7 +114,6 @@ impl CommentService {
 
     /// Commits a change to a comment, and returns the comment's number.
     async fn change(&self, actor: &Actor, file: EntryId, change: CommentChange) -> Result<u64> {
-        self.drive.metadata.require_level(Level(3)).await?;
         match self.drive.change(actor, TreeChange::Comment { file, change }).await? {
             Outcome::Commented { number } => Ok(number),
             outcome => Err(Error::unexpected(outcome).into()),

@@ -16,7 +16,6 @@ use onggi_cluster::metadata::tree::command::{At, Below, PathOrigin, SeenEntry, T
 use onggi_cluster::metadata::tree::dav::{self, DavLock, DavRecord};
 use onggi_cluster::metadata::tree::{self, EntryName, TreePath};
 use onggi_cluster::metadata::view::{KeyRange, MetadataView};
-use onggi_types::format::Level;
 
 use super::actor::{Actor, TreeScope};
 use super::entries::Entry;
@@ -148,7 +147,6 @@ impl DriveService {
     }
 
     async fn store_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
-        self.metadata.require_level(Level(2)).await?;
         let owner = Actor { member: None, ..actor.clone() };
         let next = DavRecord { step: read.step + 1, ..read };
         match self.change(&owner, TreeChange::SetDav { entry, next }).await {

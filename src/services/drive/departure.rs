@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use onggi_cluster::id::{BucketId, EntryId, UserId};
+use onggi_cluster::metadata::account::team::TeamChange;
 use onggi_cluster::metadata::account::{query, team};
 use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::{PathOrigin, TreeChange};
 use onggi_cluster::metadata::tree::{self, Author};
-use onggi_types::format::Level;
 use tokio::time::{Instant, timeout_at};
 
 use super::{bucket_names, space};
@@ -108,7 +108,7 @@ impl Departure {
         joining: &[UserId],
     ) -> Result<Vec<&'a NotedSpace>> {
         let Leavers { metadata, holders, .. } = &self.leavers;
-        if metadata.level() < Level(4) {
+        if metadata.level() < TeamChange::DEPARTURES_LEVEL {
             for space in &spaces {
                 self.leavers.end_shares_if_member(&space.owner, joining).await?;
             }

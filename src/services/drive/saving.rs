@@ -3,12 +3,12 @@
 //! `apply` decides what counts as a save.
 
 use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::EntryName;
 use onggi_cluster::metadata::tree::command::{At, SaveFile, TreeChange};
 use onggi_cluster::metadata::tree::dav::DavProperty;
 use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_draft_of, is_helper, is_random};
-use onggi_types::format::Level;
 
 use crate::drive::DriveService;
 use crate::drive::activity::{ActivityItem, ActivityPage};
@@ -32,10 +32,11 @@ const ATTEMPTS_MAX: usize = 20;
 impl DriveService {
     /// Tries to commit a move or copy as a save. Returns `None` if it does not count as one; nothing has changed then.
     pub async fn save_file(&self, actor: &Actor, save: SaveFile) -> Result<Option<Entry>> {
-        if self.metadata.level() < Level(3) {
+        let change = TreeChange::Save(save);
+        if self.metadata.level() < change.needed_level() {
             return Ok(None);
         }
-        match self.change_entry(actor, TreeChange::Save(save)).await {
+        match self.change_entry(actor, change).await {
             Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(None),
             saved => Ok(Some(saved?.into())),
         }
@@ -43,7 +44,7 @@ impl DriveService {
 
     /// Returns whether all nodes run a release that can set a file's modification time.
     pub fn can_set_modified(&self) -> bool {
-        self.metadata.level() >= Level(3)
+        self.metadata.level() >= TreeChange::SET_MODIFIED_LEVEL
     }
 
     /// Sets the date of the revision that was seen, even if the file has a newer one by now.
@@ -54,7 +55,6 @@ impl DriveService {
         client_modified_ms: u64,
         may_end_upload: bool,
     ) -> Result<()> {
-        self.metadata.require_level(Level(3)).await?;
         let rev = seen.record.file().ok_or(Error::Refused(Refusal::NotAFile))?.head.rev;
         let change = TreeChange::SetModified { entry: seen.record.id, rev, client_modified_ms, may_end_upload };
         match self.change_entry(actor, change).await {

@@ -18,7 +18,6 @@ use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{self, CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
 use onggi_formats::reason::Reason;
-use onggi_types::format::Level;
 
 use crate::accounts::user_name;
 use crate::drive::actor::Actor;
@@ -100,7 +99,6 @@ impl TransferService {
                 Reason::TransferToOwner.message("the folder already belongs to this user"),
             ));
         }
-        self.drive.metadata.require_level(Level(3)).await?;
         if is_space && !giver.admin {
             match self.drive.check_role(&actor_of(to.clone()).principal, giver.user, MemberRole::Editor).await {
                 // Strangers do not learn which spaces exist.
@@ -256,7 +254,6 @@ impl TransferService {
     }
 
     async fn commit(&self, change: TransferChange) -> Result<()> {
-        self.drive.metadata.require_level(Level(3)).await?;
         self.drive.metadata.commit_system(SystemChange::Transfer(change)).await.map(drop)
     }
 

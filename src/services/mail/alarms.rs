@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use onggi_cluster::metadata::mail::query::{self, Recipient};
 use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
+use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_formats::http::timestamp::iso_8601;
 use onggi_mail::letter::{Note, sanitize_line};
 use onggi_mail::smtp::Failure;
-use onggi_types::format::Level;
 use tokio::time::timeout;
 
 use crate::mail::{FILE_CHARS_MAX, MailService, TEXT_CHARS_MAX, commit};
@@ -69,7 +69,7 @@ impl AlarmWatch {
         if disk_works {
             self.read(mail).await;
         }
-        let seen = if mail.metadata.level() >= Level(3) { seen } else { None };
+        let seen = if mail.metadata.level() >= SystemChange::MAIL_LEVEL { seen } else { None };
         let Some(seen) = seen else {
             self.differing.clear();
             return Ok(());

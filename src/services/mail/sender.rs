@@ -16,7 +16,6 @@ use onggi_mail::MailAddress;
 use onggi_mail::letter::{MailComposer, Note};
 use onggi_mail::problem;
 use onggi_mail::smtp::{Failure, Smtp};
-use onggi_types::format::Level;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -134,7 +133,7 @@ impl MailService {
                 None => MailResult::Obsolete,
                 Some((recipient, address)) => match self.send(smtp, &mail, &recipient, &address).await {
                     Ok(()) => MailResult::Sent,
-                    Err(Failure::Held(why)) if self.metadata.level() >= Level(4) => {
+                    Err(Failure::Held(why)) if self.metadata.level() >= MailResult::HELD_LEVEL => {
                         tracing::warn!(why, "the mail server does not take a mail, which waits until that is mended");
                         MailResult::Held(why)
                     }

@@ -15,11 +15,11 @@ use onggi_cluster::metadata::limits::check_text;
 use onggi_cluster::metadata::named_key::{self, KeyChange, NamedKeyRecord, SealedKey};
 use onggi_cluster::metadata::object::{CustomerKeyCheck, VersionOptions};
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::replication;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::upload::UploadRecord;
 use onggi_observability::access;
-use onggi_types::format::Level;
 
 use crate::error::{Error, Result};
 use crate::fresh;
@@ -203,7 +203,7 @@ impl EncryptionService {
         if bucket_view::is_drive(bucket) {
             return Err(CustomerKeyFault::InDrive.into());
         }
-        self.metadata.require_level(Level(2)).await?;
+        self.metadata.require_level(OwnerChange::VERSION_OPTIONS_LEVEL).await?;
         match encryption {
             Encryption::Customer(_) if bucket.encryption.blocks_customer_keys => Err(CustomerKeyFault::Blocked.into()),
             Encryption::Customer(_) if self.is_replicated(user.key_of(bucket.id), bucket).await? => {
@@ -221,7 +221,7 @@ impl EncryptionService {
 
     /// Fails unless the buckets of this user can use the key now.
     pub async fn require_key(&self, user: UserId, name: &str) -> Result<()> {
-        self.metadata.require_level(Level(2)).await?;
+        self.metadata.require_level(SystemChange::NAMED_KEYS_LEVEL).await?;
         Ok(self.keys.usable_key(user, name).await.map(drop)?)
     }
 
@@ -251,7 +251,7 @@ impl EncryptionService {
 
     /// Refused while the key is enabled, or a locked version needs it.
     pub async fn delete_key(&self, name: &str) -> Result<()> {
-        self.metadata.require_level(Level(4)).await?;
+        self.metadata.require_level(KeyChange::DELETION_LEVEL).await?;
         check_text("ChangeNamedKey.name", name.len())?;
         let _step = access::commit_step();
         match Box::pin(self.keys.delete(name)).await? {
@@ -262,7 +262,6 @@ impl EncryptionService {
     }
 
     async fn change_key(&self, name: &str, change: KeyChange) -> Result<()> {
-        self.metadata.require_level(Level(2)).await?;
         self.metadata.commit_system(SystemChange::ChangeNamedKey { name: name.to_owned(), change }).await.map(drop)
     }
 }

@@ -54,7 +54,7 @@ impl MirrorReceiver {
     /// Records the lineage of the region, and makes it the home of the users of a removed region that it was restored
     /// from. It writes nothing if both are done.
     pub async fn identify_home(&self, region: &str, identify: IdentifyHome) -> Result<()> {
-        require_level(&self.metadata, Level(4)).await?;
+        require_level(&self.metadata, SystemChange::IDENTIFY_HOME_LEVEL).await?;
         let IdentifyHome { founded_ms } = identify;
         let home = self.home(region).await?;
         let lineage = HomeLineageRecord { cluster: home, region: region.to_owned(), founded_ms };
@@ -245,9 +245,9 @@ impl MirrorReceiver {
         if document.is_empty() {
             return Ok(TranslatedPolicy::none());
         }
-        // Before level 4, no command stores a replicated policy at another level than the first.
-        let level_max =
-            if self.metadata.has_reached_level(Level(4)).await { self.metadata.level() } else { Level::FIRST };
+        // Older releases store every replicated policy at the first level.
+        let stores_level = self.metadata.has_reached_level(OwnerChange::MIRRORED_POLICY_LEVEL).await;
+        let level_max = if stores_level { self.metadata.level() } else { Level::FIRST };
         let sent = SentPolicy { document, bucket, owner, level_max };
         let translate = self.translate_policy;
         let read = self.metadata.read(Route::System, move |view| {

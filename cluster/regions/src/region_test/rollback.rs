@@ -1,11 +1,11 @@
 //! A destination is replaced by one that lacks what was sent, at the moments that real servers cannot be made to hit.
 
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_metadata::key::BucketSpace;
 use onggi_metadata::replication::marks::{MarkChange, MarkSource, SentMarks};
 use onggi_metadata::replication::{DestinationId, RefillOutbox};
 use parking_lot::Mutex;
 
-use crate::marks::MARKS_LEVEL;
 use crate::region_test::*;
 use crate::{RegionComparison, RegionFault, Verdict};
 
@@ -46,7 +46,8 @@ async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
 /// Returns a source, and two empty destinations. The switch is turned to the first one.
 async fn regions() -> ([Region; 3], Arc<Switch>) {
     let regions = [Region::new().await, Region::new().await, Region::new().await];
-    let have_marks = async || regions.iter().all(|region| region.cluster.metadata().level() >= MARKS_LEVEL);
+    let have_marks =
+        async || regions.iter().all(|region| region.cluster.metadata().level() >= OwnerChange::MARKS_LEVEL);
     until("the level is not raised", have_marks).await;
     let switch = Arc::new(Switch::default());
     switch.turn_to(&regions[1]);

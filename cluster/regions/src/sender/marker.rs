@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use onggi_cluster::client::Route;
+use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::key::BucketSpace;
 use onggi_metadata::replication::marks::{ClockRange, Mark, MarkChange, SentMarks};
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::comparison::NamedVersion;
 use crate::link::{RegionCall, RegionMethod};
-use crate::marks::{DELIVERED_MAX, MARKS_LEVEL, commit_marks, is_unsupported, read_marks};
+use crate::marks::{DELIVERED_MAX, commit_marks, is_unsupported, read_marks};
 use crate::message::Target;
 use crate::message::marks::{BucketPair, LeaveMark, MarkLeft};
 use crate::sender::bucket_state::BucketState;
@@ -172,7 +173,7 @@ impl Marker {
     }
 
     async fn try_to_check(&self, has_rows: bool) -> Result<()> {
-        if self.sender.metadata.level() < MARKS_LEVEL {
+        if self.sender.metadata.level() < OwnerChange::MARKS_LEVEL {
             return Ok(());
         }
         let marks = self.marks().await?;
@@ -216,7 +217,8 @@ impl Marker {
     /// Tries to leave the first mark, and returns `None` if none was left. Errors are ignored, because replication must
     /// continue with an older release, however that fails to answer.
     async fn leave_first_mark(&self, rows: &[DeliveredRow]) -> Option<Vec<bool>> {
-        if self.queue.is_unsupported.load(Ordering::Relaxed) || self.sender.metadata.level() < MARKS_LEVEL {
+        if self.queue.is_unsupported.load(Ordering::Relaxed) || self.sender.metadata.level() < OwnerChange::MARKS_LEVEL
+        {
             return None;
         }
         self.find_mark().await.ok()??;
@@ -225,7 +227,7 @@ impl Marker {
 
     /// Returns for each row whether its version has arrived.
     async fn leave_mark(&self, rows: &[DeliveredRow]) -> Result<Vec<bool>> {
-        if !self.sender.metadata.has_reached_level(MARKS_LEVEL).await {
+        if !self.sender.metadata.has_reached_level(OwnerChange::MARKS_LEVEL).await {
             return Err(Error::new(ErrorKind::Unavailable, "the machine is starting"));
         }
         let mut failure = Error::new(ErrorKind::Unavailable, "the mark of the destination keeps changing");

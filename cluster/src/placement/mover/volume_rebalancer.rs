@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use onggi_types::format::Level;
 use onggi_types::layout::{Code, Tolerance};
 
 use crate::client::disk_roles::roles;
@@ -26,11 +25,6 @@ use crate::placement::volumes::{
     DiskView, Sizes, VolumeGoal, VolumeStep, advance_recodings, balance, begin_recodings, home_host, steps,
 };
 use crate::placement::{LoadReporter, NodeComponents};
-
-/// The first format level that has volumes.
-const LEVEL: Level = Level(2);
-/// The first format level that records the failures to tolerate, and has recoding.
-const SAFETY_LEVEL: Level = Level(3);
 
 /// The most targets that are set in one round.
 const TARGETS_MAX: usize = 64;
@@ -67,7 +61,7 @@ impl VolumeRebalancer {
         let nodes = with_unreported_kinds(nodes, placement, &self.host);
         let held = placement.groups.values().map(|record| record.target.as_slice());
         let Some(home) = home_host(&nodes, held) else { return Ok(()) };
-        if self.parts.metadata.level() < LEVEL {
+        if self.parts.metadata.level() < SystemChange::VOLUMES_LEVEL {
             return Ok(());
         }
         let disk = |node: &NodeView| DiskView {
@@ -78,7 +72,8 @@ impl VolumeRebalancer {
         let disks: Vec<DiskView> = nodes.iter().map(disk).collect();
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
         let aim = VolumeGoal { home, code: self.code, failures: placement.failures_to_tolerate };
-        let has_safety_level = self.parts.metadata.level() >= SAFETY_LEVEL;
+        // The commands that recode volumes came with the same level.
+        let has_safety_level = self.parts.metadata.level() >= SystemChange::TOLERANCE_LEVEL;
         let kept = failures_to_keep(aim.failures, &nodes, self.host.fast_disks());
         let failures = tolerance::tolerated_failures_after(self.tolerance, kept, self.code, &nodes, home);
         if has_safety_level && failures != aim.failures {

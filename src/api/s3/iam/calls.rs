@@ -19,7 +19,6 @@ use onggi_cluster::metadata::limits::BUCKET_TAGS;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_formats::text::straightened;
 use onggi_observability::access;
-use onggi_types::format::Level;
 
 use crate::iam::answers::{Content, ListedIdentity};
 use crate::iam::{IamFault, Result};
@@ -296,7 +295,7 @@ impl Call {
         let new = self.new_user(caller)?;
         let session_s = self.session_s()?.filter(|seconds| *seconds != SESSION_SECONDS);
         if session_s.is_some() {
-            identity.require_level(Level(3)).await?;
+            identity.require_level(IamChange::UPDATE_LEVEL).await?;
         }
         let name = identity.create_iam_user(caller.user, new).await?.name;
         if session_s.is_some() {

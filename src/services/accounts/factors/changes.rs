@@ -11,10 +11,10 @@ use onggi_cluster::metadata::account::factor::{
     AuthenticatorApp, FactorChange, FactorEdit, FactorsRecord, StoredPasskey,
 };
 use onggi_cluster::metadata::account::{self, SetPassword, UserRecord, iam};
+use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_factors::passkey::{Passkey, Site};
 use onggi_factors::totp;
 use onggi_formats::reason::Reason;
-use onggi_types::format::Level;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
@@ -87,7 +87,7 @@ impl AccountService {
     pub async fn begin_factor_change(&self, sign_in: SignIn) -> Result<FactorChangeTicket> {
         let (user, sign_ins) = self.authenticate_for_factor_change(&sign_in).await?;
         // Check the level now. Otherwise a change could replace the password and then fail to add the factor.
-        self.metadata.require_level(Level(3)).await?;
+        self.metadata.require_level(SystemChange::FACTORS_LEVEL).await?;
         let record = self.factors(user.id).await?.record;
         let needs_new_password = !record.has_factor() && self.is_secret_of_key(user.id, &sign_in.password).await?;
         let mut secret = [0; totp::SECRET_BYTES];

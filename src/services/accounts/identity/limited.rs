@@ -186,7 +186,7 @@ impl IdentityService {
         let key = self.seal_key(user, pair, description)?;
         self.check_rights(rights.as_ref()).await?;
         add_audit_details(&pair.access_key, rights.as_ref(), expires_ms);
-        let maker = admin.filter(|admin| admin.user != user && self.metadata.level() >= Level(3));
+        let maker = admin.filter(|admin| admin.user != user && self.metadata.level() >= SystemChange::KEY_MAKER_LEVEL);
         let change = match (maker, rights) {
             (Some(maker), rights) => {
                 SystemChange::CreateKeyAsAdmin { key, rights, expires_ms, maker: maker.name.clone() }
@@ -206,7 +206,8 @@ impl IdentityService {
         secret: Option<Secret>,
         (rights, expires_ms): (Option<KeyRights>, Option<u64>),
     ) -> Result<()> {
-        self.require_level(Level(3)).await?;
+        // Check the level now, so that a refused change does not invalidate the password.
+        self.require_level(SystemChange::REPLACE_KEY_LEVEL).await?;
         self.check_rights(rights.as_ref()).await?;
         if let Some(secret) = secret {
             let pair = KeyPair { access_key: key.access_key.clone(), secret };
@@ -218,13 +219,10 @@ impl IdentityService {
 
     async fn check_rights(&self, rights: Option<&KeyRights>) -> Result<()> {
         match rights {
-            Some(KeyRights::Policy(policy)) => self.check_policy(policy).await,
-            Some(KeyRights::IamUser(_)) => self.require_level(Level(2)).await,
-            Some(KeyRights::IamUserWithin { policy, .. }) => {
-                self.require_level(Level(3)).await?;
+            Some(KeyRights::Policy(policy) | KeyRights::IamUserWithin { policy, .. }) => {
                 self.check_policy(policy).await
             }
-            None => Ok(()),
+            Some(KeyRights::IamUser(_)) | None => Ok(()),
         }
     }
 
@@ -317,7 +315,6 @@ impl IdentityService {
     }
 
     pub async fn change_iam_user(&self, account: UserId, name: &str, mut change: IamChange) -> Result<()> {
-        self.require_level(Level(if matches!(change, IamChange::Update(_)) { 3 } else { 2 })).await?;
         let new_name = match &change {
             IamChange::Create { .. } => Some(name),
             IamChange::Update(update) => update.name.as_deref(),

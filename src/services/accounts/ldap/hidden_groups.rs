@@ -10,7 +10,6 @@ use onggi_cluster::metadata::account::person::{DirectoryGroup, PersonChange};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_config::ldap::LdapConfig;
 use onggi_ldap::{Group, Memberships, Person};
-use onggi_types::format::Level;
 
 use crate::Result;
 use crate::accounts::group_links::groups_named;
@@ -59,7 +58,7 @@ impl LdapService {
         let do_groups_count = groups_give_rights(self.config()) || !admits_everybody(self.config());
         if do_groups_count
             && !profile.are_groups_hidden
-            && self.metadata.level() >= Level(4)
+            && self.metadata.level() >= PersonChange::DIRECTORY_GROUPS_LEVEL
             && let Some(groups) = &profile.changed_groups
             && let Err(error) = self.store_groups(user, &profile.person, groups).await
         {

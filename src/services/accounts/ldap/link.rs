@@ -6,7 +6,6 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::PersonChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_formats::reason::Reason;
-use onggi_types::format::Level;
 
 use crate::access::credential_check::CredentialCheck;
 use crate::accounts::ldap::sign_in::unavailable;
@@ -28,7 +27,6 @@ impl AccountService {
                 Reason::RootCannotBeLinked.message("root cannot be linked to the directory"),
             ));
         }
-        self.metadata.require_level(Level(4)).await?;
         let profile = ldap.look_up(name).await.map_err(unavailable)?;
         let profile = profile.ok_or_else(|| {
             AccountError::Invalid(Reason::NoSuchPerson.message("the directory has nobody with this name"))

@@ -15,7 +15,6 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::view::KeyRange;
 use onggi_formats::reason::Reason;
-use onggi_types::format::Level;
 
 use super::{Result, ShareError, ShareService};
 use crate::accounts::user_name;
@@ -34,7 +33,6 @@ impl ShareService {
                 Reason::SpaceNameNotFolderName.message("the name of a space must also be valid for a folder"),
             ));
         }
-        self.metadata.require_level(Level(3)).await?;
         let typed = name.to_owned();
         if self.metadata.read_system(move |view| user_name::exists_in_other_spelling(view, &typed)).await? {
             return Err(Error::Refused(Refusal::UserExists).into());

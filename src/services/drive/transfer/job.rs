@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use onggi_cluster::id::{EntryId, LinkId, UserId};
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
 use onggi_formats::reason::Reason;
 use onggi_storage_engine::jobs::count_panic;
-use onggi_types::format::Level;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -158,7 +158,8 @@ impl TransferService {
             () = Box::pin(interrupted) => Ok(()),
         };
         let Err(error) = advanced else { return Ok(true) };
-        let lacks_space = error.kind() == ErrorKind::Full && self.drive.metadata.level() >= Level(4);
+        let can_wait = self.drive.metadata.level() >= TransferState::WaitingForSpace.needed_level();
+        let lacks_space = error.kind() == ErrorKind::Full && can_wait;
         let last_end = if lacks_space { TransferEnd::NoSpace } else { TransferEnd::Failed };
         let end = end_for_error(&error).or(is_last.then_some(last_end));
         match end {
