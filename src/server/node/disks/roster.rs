@@ -106,7 +106,8 @@ impl Roster {
         let inner = self.inner.read();
         let failed = inner.nodes.iter().filter_map(|node| {
             let why = node.failure()?;
-            Some(format!("the disk {} (number {}) failed: {why}", node.data_dir.display(), node.number().0))
+            // The words before the colon are the stored name of an alarm; see `alarm_mail::alarm_name`.
+            Some(format!("the disk {} (node {}) failed: {why}", node.data_dir.display(), node.number().0))
         });
         let idle =
             inner.idle.iter().map(|(path, idle)| format!("the disk {} is not in use: {}", path.display(), idle.why));

@@ -69,6 +69,9 @@ fn merge_reports(reports: Vec<HostReport>) -> AlarmSnapshot {
 
 /// Returns the name by which the mail tells alarms apart. A disk's alarm includes the disk, so that a second failed
 /// disk is reported, too. The text before the colon names the disk; the rest may change.
+///
+/// The name is stored, and machines of other releases compute it, too. If the text before the colon were reworded, an
+/// upgrade would mail that a firing alarm is over.
 fn alarm_name(alarm: &Alarm) -> String {
     match alarm.text.split(": ").next() {
         Some(disk) if alarm.name.starts_with("OnggiDrive") => format!("{}, {disk}", alarm.name),

@@ -40,7 +40,8 @@ pub fn firing(status: &Status, signs: &AlarmInputs) -> Vec<Alarm> {
     };
     status.failures.iter().for_each(|failure| fire(true, Page, "OnggiDriveFailed", failure));
     for disk in status.drives.iter().filter(|disk| disk.failure.is_none() && !disk.drive.takes_objects) {
-        fire(true, Page, "OnggiDriveFull", &format!("disk {} ({}) is full", disk.node, disk.data_dir));
+        // This text is part of the stored name of the alarm; see `alarm_mail::alarm_name`.
+        fire(true, Page, "OnggiDriveFull", &format!("the disk of node {} ({}) is full", disk.node, disk.data_dir));
     }
     let groups = signs.groups_without_majority;
     fire(
