@@ -7,6 +7,7 @@ use onggi_cluster::metadata::account::iam::{
 };
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, UserRecord};
 use onggi_cluster::metadata::expiry::LatestTime;
+use onggi_cluster::metadata::field::Field;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -218,6 +219,8 @@ impl IdentityService {
     }
 
     async fn check_rights(&self, rights: Option<&KeyRights>) -> Result<()> {
+        // Wait for the level now, because it decides whether the maker of a key is recorded.
+        self.require_level(rights.map_or(Level::FIRST, KeyRights::needed_level)).await?;
         match rights {
             Some(KeyRights::Policy(policy) | KeyRights::IamUserWithin { policy, .. }) => {
                 self.check_policy(policy).await
@@ -315,6 +318,8 @@ impl IdentityService {
     }
 
     pub async fn change_iam_user(&self, account: UserId, name: &str, mut change: IamChange) -> Result<()> {
+        // Wait for the level now. If it rose only during the commit, the trust policies would be left without pins.
+        self.require_level(change.needed_level()).await?;
         let new_name = match &change {
             IamChange::Create { .. } => Some(name),
             IamChange::Update(update) => update.name.as_deref(),
