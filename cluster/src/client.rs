@@ -120,6 +120,8 @@ impl MetadataClient {
     }
 
     async fn commit_once(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
+        // Wait for the level first, because it decides which times and request the command can carry.
+        self.require_level(change.needed_level()).await?;
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
         let is_far = latest_ms - time_ms > FAR_OFF_MS;
         if is_far
